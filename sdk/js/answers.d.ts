@@ -136,6 +136,10 @@ export interface AnswersOptions {
  *
  * Both receive the name as you gave it to `keep` or `load`. Their errors reject the call of `load`,
  * `update`, `save` or `delete`.
+ *
+ * Return each message as an object, with the `id`, `role`, `parts` and `metadata` that you
+ * received. An altered question counts as edited, so its answer is dropped, and `onError` is told.
+ * Without the marks of `markEnding` in `metadata`, one refused question blocks the chat.
  */
 export interface HistoryStore {
   /** Returns the chat's messages in their order, or an empty array. */

@@ -4,6 +4,7 @@
 
 const { AnswerError } = require("../client/error.js")
 const { changedTexts, textsOf } = require("./history.js")
+const { isSame } = require("./unsaved.js")
 
 /** @typedef {import("../answers").HistoryStore} HistoryStore */
 /** @typedef {import("../answers").AnswerName} AnswerName */
@@ -11,13 +12,36 @@ const { changedTexts, textsOf } = require("./history.js")
 /** @param {string} message */
 const invalid = (message) => new AnswerError("invalid_option", message)
 
+/** @param {any[]} stored */
+function checked(stored) {
+  if (stored.every((it) => it && typeof it === "object" && !Array.isArray(it))) return stored
+  throw invalid("`history` must return each message as an object. If you store JSON text, parse it")
+}
+
+/**
+ * Finds a store that alters questions, which `mergeAnswer` would take for an edit. A chat that was
+ * cleared has no question in that place.
+ *
+ * @param {readonly any[]} stored
+ * @param {readonly any[]} written the result of the same answer's previous `update`
+ */
+function alterationIn(stored, written) {
+  const at = written.length - 1
+  if (written[at]?.role !== "user" || stored[at]?.role !== "user") return undefined
+  if (stored.some((message) => isSame(message, written[at]))) return undefined
+  return invalid(
+    "the stored question was altered, so `mergeAnswer` drops its answer. Unless it has just been " +
+      "edited, make `history` return each message's `id`, `role`, `parts` and `metadata` unchanged",
+  )
+}
+
 /**
  * @param {HistoryStore} store
  * @param {AnswerName} name
  */
 async function loadFrom(store, name) {
   const messages = await store.load(name)
-  if (Array.isArray(messages)) return messages
+  if (Array.isArray(messages)) return checked(messages)
   throw invalid("`history.load` must return an array of messages, also for a new chat")
 }
 
@@ -31,8 +55,9 @@ async function loadFrom(store, name) {
  * @param {AnswerName} name
  * @param {(stored: any[]) => readonly unknown[] | null} change
  * @param {() => Promise<boolean>} isCurrent
+ * @param {(stored: any[]) => void} [inspect] called before `change`
  */
-async function updateIn(store, name, change, isCurrent) {
+async function updateIn(store, name, change, isCurrent, inspect) {
   // This check waits out an outage of the server, so that no transaction has to.
   if (!(await isCurrent())) return null
   /** @type {any[] | null | undefined} */
@@ -40,8 +65,9 @@ async function updateIn(store, name, change, isCurrent) {
   await store.update(name, async (stored) => {
     if (!Array.isArray(stored))
       throw invalid("`history.update` must pass an array of messages to `change`")
-    const texts = (await isCurrent()) ? changedTexts(change, stored) : null
-    messages = texts?.map((text) => JSON.parse(text)) ?? null
+    if (!(await isCurrent())) return (messages = null)
+    inspect?.(checked(stored))
+    messages = changedTexts(change, stored)?.map((text) => JSON.parse(text)) ?? null
     return messages
   })
   if (messages !== undefined) return messages
@@ -70,4 +96,4 @@ async function clearIn(store, name) {
   await store.update(name, async () => [])
 }
 
-module.exports = { clearIn, loadFrom, saveIn, updateIn }
+module.exports = { alterationIn, clearIn, loadFrom, saveIn, updateIn }

@@ -7,7 +7,7 @@ const { find } = require("../client/lives.js")
 const { deferred } = require("../client/time.js")
 const { OPENER } = require("./blocks.js")
 const { Claim } = require("./claim.js")
-const { saveIn, updateIn } = require("./database.js")
+const { alterationIn, saveIn, updateIn } = require("./database.js")
 const { isEventStream } = require("./events.js")
 const { HISTORY_HEADER, fingerprint } = require("./fingerprint.js")
 const { save, tailOf, update } = require("./history.js")
@@ -44,6 +44,11 @@ class KeptAnswer {
   #earlySave
   /** The checksum of the history after the last `update`, if the client is `resumableFetch`. */
   #fingerprint = ""
+  /**
+   * A copy of what the last `update` gave to the application's database.
+   * @type {unknown[]}
+   */
+  #written = []
   /** The start of the answer's stream. */
   #start = "-1"
   /** Whether the marker is being deleted beside the running answer. */
@@ -238,6 +243,7 @@ class KeptAnswer {
       : save({ stream }, messages, isCurrent)
     return this.#recording.chore(async () => {
       const isEarly = !this.#recording.incarnation
+      this.#written = []
       const tail = await write()
       this.#earlySave = isEarly ? { write, tail } : undefined
     })
@@ -250,13 +256,20 @@ class KeptAnswer {
     const isCurrent = () => this.#isCurrent(stream)
     return this.#recording.chore(async () => {
       const messages = history
-        ? await updateIn(history, this.#name, change, isCurrent)
+        ? await updateIn(history, this.#name, change, isCurrent, this.#inspect)
         : await update(stream, change, isCurrent)
       // Repeating an earlier `save` would undo this change.
       if (messages) this.#earlySave = undefined
+      if (messages && history) this.#written = structuredClone(messages)
       if (messages && this.#settings.isResumable) this.#fingerprint = fingerprint(messages)
       return messages
     })
+  }
+
+  /** @param {unknown[]} stored */
+  #inspect = (stored) => {
+    const error = alterationIn(stored, this.#written)
+    if (error) this.#settings.onError(error)
   }
 
   /**

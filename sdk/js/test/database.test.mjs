@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
+import { mergeAnswer } from "../answers/merge.js"
 import { ask, data, never, proxy, worker } from "./answers-kit.mjs"
 import { Program } from "./kit.mjs"
 
@@ -30,9 +31,9 @@ test("update, save, load and delete use the database, and not a stream", async (
   const answers = worker(server, { history })
   const name = ["users", "ada", "own"]
   const answer = await ask(answers, { name })
-  await answer.save(["a"])
+  await answer.save([{ id: "a" }])
   const added = await answer.update((stored) => [...stored, { text: "\ud83d", none: undefined }])
-  assert.deepEqual(added, ["a", { text: "\ufffd" }])
+  assert.deepEqual(added, [{ id: "a" }, { text: "\ufffd" }])
   assert.equal(await answer.update(() => null), null)
   await answer.finish()
   assert.deepEqual([await answers.load(name), await worker(server).load(name)], [added, []])
@@ -108,4 +109,60 @@ test("a store that breaks its contract is refused", async () => {
     await assert.rejects(answers.load("a"), { code: "invalid_option", message: /history\.load/ })
     await answer.finish()
   }
+})
+
+test("stored messages that are not objects are refused, and can be deleted", async () => {
+  const history = new Database()
+  const answers = worker(server, { history })
+  const answer = await ask(answers)
+  const error = { code: "invalid_option", message: /parse/ }
+  for (const item of ['{"id":"q"}', null, [{ id: "q" }]]) {
+    history.messages = [{ id: "first" }, item]
+    await assert.rejects(answer.update(never), error)
+    await assert.rejects(answers.load(answer.name), error)
+  }
+  await answer.finish()
+  await answers.delete(answer.name)
+  assert.deepEqual(history.messages, [])
+})
+
+const QUESTION = { id: "q", role: "user", parts: [{ type: "file" }, { type: "text", text: "?" }] }
+const REPLY = { id: "a", role: "assistant", parts: [] }
+const ALTERED = { ...QUESTION, parts: QUESTION.parts.slice(1) }
+
+/** What the database returns after it has received the question, and whether that is an error. */
+const RETURNED = {
+  "its own ids": [[{ ...QUESTION, id: "1" }], true],
+  "only text parts": [[ALTERED], true],
+  "the parts as a string": [[{ ...QUESTION, parts: JSON.stringify(QUESTION.parts) }], true],
+  "more members": [[{ createdAt: 1, ...QUESTION }], false],
+  "a cleared chat": [[], false],
+  "a cleared chat with a greeting": [[{ ...REPLY, id: "hello" }], false],
+}
+
+for (const [name, [returned, isError]] of Object.entries(RETURNED)) {
+  test(`a database that returns ${name} is ${isError ? "" : "not "}reported`, async () => {
+    const history = new Database()
+    const answers = worker(server, { history })
+    const answer = await ask(answers)
+    await answer.update(() => [QUESTION])
+    history.messages = returned
+    await answer.update((stored) => mergeAnswer(stored, [QUESTION, REPLY]))
+    await answer.finish()
+    const reports = answers.errors.map(({ code, message }) => [code, /altered/.test(message)])
+    assert.deepEqual(reports, isError ? [["invalid_option", true]] : [])
+  })
+}
+
+test("an edit by the answer itself, or by a newer one, is not reported", async () => {
+  const answers = worker(server, { history: new Database() })
+  const old = await ask(answers)
+  await old.update(() => [QUESTION])
+  await old.save([ALTERED])
+  await old.update(() => [QUESTION])
+  const newer = await ask(answers, { name: old.name })
+  await newer.update(() => [ALTERED])
+  assert.equal(await old.update(never), null)
+  await newer.finish()
+  assert.deepEqual(answers.errors, [])
 })

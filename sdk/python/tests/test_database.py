@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 import streamkeeper
-from streamkeeper import AnswerError, Answers
+from streamkeeper import AnswerError, Answers, merge_answer
 
 
 class BlockingDatabase:
@@ -62,9 +62,10 @@ def test_update_save_load_and_delete_use_the_database_and_not_a_stream(
 ):
     name = ["users", "ann", name]
     with answers.sync_writer(name) as answer:
-        answer.save(["a"])
-        added = answer.update(lambda stored: [*stored, ("\ud83d",)])
-        assert (added, answer.update(lambda _: None)) == (["a", ["\ufffd"]], None)
+        answer.save([{"id": "a"}])
+        added = answer.update(lambda stored: [*stored, {"parts": ("\ud83d",)}])
+        assert added == [{"id": "a"}, {"parts": ["\ufffd"]}]
+        assert answer.update(lambda _: None) is None
     assert (answers.sync_load(name), Answers(server.url).sync_load(name)) == (added, [])
     answers.sync_delete(name)
     assert database.messages == []
@@ -137,3 +138,57 @@ def test_a_store_that_breaks_its_contract_is_refused(server, name, update):
         answer.save(["a"])
     with pytest.raises(AnswerError, match=r"history\.load"):
         answers.sync_load(name)
+
+
+def test_stored_messages_that_are_not_dictionaries_are_refused_and_can_be_deleted(
+    answers, database, name
+):
+    with answers.sync_writer(name) as answer:
+        for item in ['{"id":"q"}', None, ({"id": "q"},)]:
+            database.messages = [{"id": "first"}, item]
+            with pytest.raises(AnswerError, match="parse"):
+                answer.update(lambda stored: stored)
+            with pytest.raises(AnswerError, match="parse"):
+                answers.sync_load(name)
+    answers.sync_delete(name)
+    assert database.messages == []
+
+
+QUESTION = {"id": "q", "role": "user", "parts": [{"type": "file"}, {"type": "text", "text": "?"}]}
+REPLY = {"id": "a", "role": "assistant", "parts": []}
+ALTERED = {**QUESTION, "parts": QUESTION["parts"][1:]}
+
+
+@pytest.mark.parametrize(
+    ("returned", "is_error"),
+    [
+        pytest.param([{**QUESTION, "id": "1"}], True, id="its own ids"),
+        pytest.param([ALTERED], True, id="only text parts"),
+        pytest.param([{**QUESTION, "parts": "[]"}], True, id="the parts as a string"),
+        pytest.param([{"createdAt": 1, **QUESTION}], False, id="more members"),
+        pytest.param([], False, id="a cleared chat"),
+        pytest.param([{**REPLY, "id": "hello"}], False, id="a cleared chat with a greeting"),
+    ],
+)
+def test_a_database_that_alters_the_question_is_reported(server, name, returned, is_error):
+    errors = []
+    database = BlockingDatabase()
+    with Answers(server.url, history=database, on_error=errors.append).sync_writer(name) as answer:
+        answer.update(lambda _: [QUESTION])
+        database.messages = returned
+        answer.update(lambda stored: merge_answer(stored, [QUESTION, REPLY]))
+    reports = [(error.code, "altered" in str(error)) for error in errors]
+    assert reports == ([("invalid_option", True)] if is_error else [])
+
+
+def test_an_edit_by_the_answer_itself_or_by_a_newer_one_is_not_reported(server, database, name):
+    errors = []
+    answers = Answers(server.url, history=database, on_error=errors.append)
+    with answers.sync_writer(name) as old:
+        old.update(lambda _: [QUESTION])
+        old.save([ALTERED])
+        old.update(lambda _: [QUESTION])
+    with answers.sync_writer(name) as newer:
+        newer.update(lambda _: [ALTERED])
+        assert old.update(lambda stored: stored) is None
+    assert errors == []

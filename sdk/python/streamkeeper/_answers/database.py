@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from typing import Any, Awaitable, Callable, Protocol
+from typing import Any, Awaitable, Callable, Protocol, Sequence
 
+from .._client.errors import AnswerError
 from .._client.options import require
 from .application import in_thread
 from .history import Change, changed
+from .merge import is_same
 from .names import Name
 from .sync.loop import call_in
 
@@ -18,6 +20,10 @@ class HistoryStore(Protocol):
 
     Each may be `async`. Otherwise it runs in a thread. Both receive the name as you gave it to
     `keep` or `load`. Their exceptions reach the caller of `load`, `update`, `save` or `delete`.
+
+    Return each message as a dictionary, with the `id`, `role`, `parts` and `metadata` that you
+    received. An altered question counts as edited, so its answer is dropped, and `on_error` is
+    told. Without the marks of `mark_ending` in `metadata`, one refused question blocks the chat.
     """
 
     def load(self, name: Any, /) -> Any:
@@ -37,14 +43,18 @@ async def load(store: HistoryStore, name: Name) -> list[Any]:
     messages = await _call(store.load, name)
     is_list = isinstance(messages, (list, tuple))
     require(is_list, "history.load must return a list of messages, also for a new chat")
-    return list(messages)
+    return _checked(messages)
 
 
 async def update(
-    store: HistoryStore, name: Name, change: Change, is_current: Callable[[], Awaitable[bool]]
+    store: HistoryStore,
+    name: Name,
+    change: Change,
+    is_current: Callable[[], Awaitable[bool]],
+    on_stored: Callable[[list[Any]], None] | None = None,
 ) -> list[Any] | None:
     """Changes the history by a function. Returns the messages as the store receives them, or
-    `None`.
+    `None`. `on_stored` is called before `change`.
 
     The answer is checked while the application holds its lock. So a late save of a replaced answer
     either comes before those of the next answer, or is dropped.
@@ -58,7 +68,10 @@ async def update(
     async def guarded(stored: Any) -> list[Any] | None:
         is_list = isinstance(stored, (list, tuple))
         require(is_list, "history.update must pass a list of messages to change")
-        results.append(changed(change, list(stored)) if await is_current() else None)
+        may_write = await is_current()
+        if may_write and on_stored:
+            on_stored(_checked(stored))
+        results.append(changed(change, list(stored)) if may_write else None)
         return results[-1]
 
     def blocking(stored: Any) -> list[Any] | None:
@@ -77,6 +90,36 @@ async def clear(store: HistoryStore, name: Name) -> None:
         return True
 
     await update(store, name, lambda _: [], always)
+
+
+def alteration_in(stored: list[Any], written: list[Any]) -> AnswerError | None:
+    """Finds a store that alters questions, which `merge_answer` would take for an edit. A chat that
+    was cleared has no question in that place.
+
+    `written` is the result of the same answer's previous `update`.
+    """
+    at = len(written) - 1
+    if not 0 <= at < len(stored) or not (_is_question(written[at]) and _is_question(stored[at])):
+        return None
+    if any(is_same(message, written[at]) for message in stored):
+        return None
+    return AnswerError(
+        "invalid_option",
+        "the stored question was altered, so merge_answer drops its answer. Unless it has just "
+        "been edited, make history return each message's id, role, parts and metadata unchanged",
+    )
+
+
+def _is_question(message: object) -> bool:
+    return isinstance(message, dict) and message.get("role") == "user"
+
+
+def _checked(stored: Sequence[object]) -> list[Any]:
+    require(
+        all(isinstance(message, dict) for message in stored),
+        "history must return each message as a dictionary. If you store JSON text, parse it",
+    )
+    return list(stored)
 
 
 async def _call(function: Callable[..., Any], *arguments: object) -> Any:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from copy import deepcopy
 from dataclasses import dataclass, replace
 from typing import Any, Awaitable, Callable, Sequence, TypeVar
 
@@ -55,6 +56,8 @@ class KeptAnswer(Recorder):
         self._saving = asyncio.Lock()
         self._early_save: list[Any] | None = None
         """The last save before the name was taken."""
+        self._written: list[Any] = []
+        """A copy of what the last `update` gave to the application's database."""
         self.fingerprint: str | None = None
         """The checksum of the history after the last `update`."""
 
@@ -182,24 +185,34 @@ class KeptAnswer(Recorder):
 
     async def _store(self, messages: list[Any]) -> None:
         self._early_save = None if self.incarnation else messages
+        self._written = []
         if self.reason != "replaced":
             await self._write_history(lambda _: messages, self._may_write)
 
     async def _change(self, change: history.Change) -> list[Any] | None:
         if self.reason == "replaced":
             return None
-        messages = await self._write_history(change, self._may_write)
+        messages = await self._write_history(change, self._may_write, self._inspect)
         if messages is not None:
             # Repeating an earlier `save` would undo this change.
             self._early_save = None
             self.fingerprint = fingerprint(messages)
+            if self.stream.options.history is not None:
+                self._written = deepcopy(messages)
         return messages
 
+    def _inspect(self, stored: list[Any]) -> None:
+        if error := database.alteration_in(stored, self._written):
+            self.stream.options.report(error)
+
     async def _write_history(
-        self, change: history.Change, is_current: Callable[[], Awaitable[bool]]
+        self,
+        change: history.Change,
+        is_current: Callable[[], Awaitable[bool]],
+        on_stored: Callable[[list[Any]], None] | None = None,
     ) -> list[Any] | None:
         if (store := self.stream.options.history) is not None:
-            return await database.update(store, self._name, change, is_current)
+            return await database.update(store, self._name, change, is_current, on_stored)
         return await history.update(self.stream, change, is_current)
 
     async def _may_write(self) -> bool:

@@ -78,7 +78,7 @@ def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list
         )
         return list(messages)
     question, answer = messages[-2:]
-    at = next((n for n, message in enumerate(stored) if _is_same(message, question)), -1)
+    at = next((n for n, message in enumerate(stored) if is_same(message, question)), -1)
     later = stored[at + 1 :]
     is_answered = bool(later) and _is_answer(later[0])
     # The question was edited or removed, or the chat has continued from another answer to it.
@@ -140,7 +140,7 @@ def _continued(stored: Sequence[Message], sent: Sequence[Message]) -> list[Messa
     merged = _with_unsaved(stored, sent)
     answer = merged[-1]
     is_behind = len(_parts(sent[-1])) < len(_parts(answer))
-    adds_nothing = _is_same(answer, stored[-1])
+    adds_nothing = is_same(answer, stored[-1])
     return None if answer.get("id") != sent[-1]["id"] or (is_behind and adds_nothing) else merged
 
 
@@ -148,7 +148,7 @@ def _rewritten(
     stored: Sequence[Message], at: int, question: Message, body: Mapping[str, Any]
 ) -> list[Message] | None:
     """An edit or a regeneration, which removes the messages after its question."""
-    is_edit = body.get("trigger") != "regenerate-message" and not _is_same(stored[at], question)
+    is_edit = body.get("trigger") != "regenerate-message" and not is_same(stored[at], question)
     later = stored[at + 1 :]
     if body.get("seen") is None:
         is_allowed = is_edit or all(map(_is_answer, later))
@@ -167,7 +167,7 @@ def _with_unsaved(stored: Sequence[Message], shown: Sequence[Message]) -> list[M
         parts = [_further(part, copy) for part in _parts(last)]
         return [*stored[:-1], {**last, "parts": parts} if parts else last]
     is_unsaved = bool(later) and _is_answer(later[0]) and later[0]["id"] not in _ids(stored)
-    return [*stored, later[0]] if is_unsaved and _is_same(last, copy) else list(stored)
+    return [*stored, later[0]] if is_unsaved and is_same(last, copy) else list(stored)
 
 
 def _further(part: Any, copy: Message) -> Any:
@@ -217,7 +217,7 @@ def _is_answer(message: Message) -> bool:
     return message.get("role") == "assistant"
 
 
-def _is_same(a: Message, b: Message) -> bool:
+def is_same(a: Message, b: Message) -> bool:
     """An edit keeps the id of its question, so the content counts too."""
     return all(a.get(name) == b.get(name) for name in ("id", "parts", "content"))
 
