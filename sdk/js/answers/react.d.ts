@@ -26,8 +26,11 @@ export interface WithAnswers extends Pick<AnswerState, "isLoaded" | "ending"> {
 }
 
 /**
- * Keeps the result of `useChat({ id, transport })` equal to the history. Create the transport with
- * `useMemo`. During an answer, `sendMessage` and `regenerate` replace that answer.
+ * Keeps the result of `useChat({ id, transport })` equal to the history. During an answer,
+ * `sendMessage` and `regenerate` replace that answer.
+ *
+ * The transport must be stable, so create it with `useMemo`. A new one for each render reloads the
+ * history endlessly.
  */
 export function useAnswers<Chat extends UseChatResult>(
   transport: AnswerTransport,

@@ -70,7 +70,10 @@ export interface AnswerTransport {
 
 /**
  * Returns the transport for one chat whose routes use `keep`. It sends no request until it is used.
- * In React, pass it to `useChat` and to `useAnswers` of `streamkeeper/answers/react`.
+ * An unknown option throws `invalid_option`.
+ *
+ * In React, pass it to `useChat` and to `useAnswers` of `streamkeeper/answers/react`. It must be
+ * stable, so create it with `useMemo`. A new one for each render reloads the history endlessly.
  */
 export function answerTransport(id: string, options?: AnswerTransportOptions): AnswerTransport
 

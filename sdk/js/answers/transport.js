@@ -20,6 +20,8 @@ const { partsOf } = require("./unsaved.js")
 /** @typedef {import("./routes.js").Chunks} Chunks */
 /** @typedef {Record<string, any>} Chunk */
 
+const OPTIONS = ["api", "headers", "credentials", "body", "fetch", "silenceTimeout", "retryTimeout"]
+
 /** @implements {AnswerTransport} */
 class Transport {
   resumeStreamIsReplay = true
@@ -355,6 +357,12 @@ async function* prepend(first, rest) {
 
 /** @type {typeof import("./transport").answerTransport} */
 function answerTransport(id, options = {}) {
+  const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name))
+  if (unknown !== undefined)
+    throw new ResumeError(
+      "invalid_option",
+      `There is no option \`${unknown}\`. The options are ${OPTIONS.join(", ")}.`,
+    )
   if (typeof id === "string" && !["", ".", ".."].includes(id)) return new Transport(id, options)
   throw new ResumeError("invalid_option", "`answerTransport` needs the id of the chat.")
 }

@@ -308,6 +308,15 @@ test("wrong arguments are refused", () => {
     assert.throws(() => answerTransport(...given), { code: "invalid_option" })
 })
 
+test("an unknown option is refused by its name", () => {
+  for (const name of ["header", "prepareSendMessagesRequest"]) {
+    const error = { code: "invalid_option", message: new RegExp(`no option \`${name}\``) }
+    assert.throws(() => answerTransport("c", { [name]: {} }), error)
+  }
+  const known = { api: "/a", headers: {}, credentials: "include", body: {}, fetch }
+  answerTransport("c", { ...known, silenceTimeout: 1, retryTimeout: 1 })
+})
+
 test("the route's mark decides whether an answer is incomplete", () => {
   const parts = [{ state: "streaming" }]
   const answers = [{ metadata: { isPartial: true } }, { parts }, { metadata: null }]
