@@ -11,7 +11,7 @@ const name = (id, user = "guest") => ["users", user, id]
 export async function send(request, user, waitUntil) {
   const body = await request.json()
   const sent = body.messages ?? [body.message]
-  if (!sent.every?.((it) => Array.isArray(it?.parts))) return new Response("The request is not valid.", { status: 400 })
+  if (!sent.length || !sent.every?.((it) => Array.isArray(it?.parts))) return new Response("The request is not valid.", { status: 400 })
   return createAnswers({ ...settings, waitUntil }).keep(name(body.id, user), async ({ signal, update }) => {
     const messages = await update((stored) => mergeQuestion(stored, body))
     if (!messages) return new Response("The chat has changed on another device.", { status: 409 })

@@ -92,7 +92,7 @@ def event(chunk: dict[str, Any]) -> str:
 @app.post("/api/chat")
 async def ask(request: Request, question: Question, user: User) -> Response:
     sent = [question.message or {}] if question.messages is None else question.messages
-    if not all(isinstance(message.get("parts"), list) for message in sent):
+    if not sent or not all(isinstance(message.get("parts"), list) for message in sent):
         raise HTTPException(400, "The request is not valid.")
     text = {"type": "text", "text": ""}
     metadata = {"isPartial": True}

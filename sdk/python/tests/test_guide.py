@@ -107,7 +107,8 @@ def test_the_complete_chat_works_with_the_key_of_the_guide(folder):
         for question in ("first", "second"):
             chat.ask(worker, question).shows("A script").leave()
         chat.stop(worker)
-        question = {"id": "twice", "messages": [], "key": "k"}
+        message = {"id": "1", "role": "user", "parts": [{"type": "text", "text": "Hello"}]}
+        question = {"id": "twice", "messages": [message], "key": "k"}
         tabs = [
             RawTab(f"{worker.url}/api/chat", question, {"Cookie": "session=a"}).has(b"text-start")
             for _ in range(2)

@@ -123,7 +123,7 @@ async function takesOneMessageAndRemovals(app, rowsOf) {
   const chat = new Chat()
   const odd = question("b 2 0 '\"\\ \u0000 😀")
   for (const message of [short("a"), odd]) assert.equal(await post(chat, app, { message }), "finished")
-  for (const body of [{}, { message: { id: "1" } }, { messages: [null] }]) assert.ok([400, 422].includes(await post(chat, app, body)))
+  for (const body of [{}, { message: { id: "1" } }, { messages: [null] }, { messages: [] }]) assert.ok([400, 422].includes(await post(chat, app, body)))
   const before = await chat.messages(app)
   const seen = idsOf(before)
   const removal = { message: short("c"), removed: seen.slice(0, 2) }
@@ -233,6 +233,13 @@ test("a connection to Postgres that breaks during an update fails only that upda
   const kept = short("kept")
   await update(name, async (stored) => [...stored, kept])
   assert.deepEqual(await load(name), [kept])
+})
+
+test("an update that cannot get the lock of Postgres fails", async () => {
+  const { update } = await historyOf("AI SDK with Postgres")
+  const name = ["users", "ada", "locked"]
+  await inPostgres("select pg_advisory_lock(hashtext($1))", name.join("/"))
+  await assert.rejects(update(name, async () => []), /statement timeout/)
 })
 
 test("SQLite loses no simultaneous update of both examples", async () => {
