@@ -5,6 +5,7 @@
 
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
 import { Program, eventually, withVariables } from "../kit/app.mjs"
 import { launch } from "../kit/browser.mjs"
 import { textOf } from "../kit/strict.mjs"
@@ -35,7 +36,9 @@ class Visitor {
   text = async () =>
     (await this.page.locator("main p:not(.by), main small").allTextContents()).join("")
   #stop = () => this.page.getByRole("button", { name: "Stop", exact: true, disabled: false })
-  #until = (what, holds) => eventually(what, holds, DEADLINE_MS)
+  /** A look at the page costs processor time, so the next one waits. */
+  #until = (what, holds) =>
+    eventually(what, async () => (await holds()) || sleep(100, false), DEADLINE_MS)
 
   /** The number of answers with a notice. */
   count = async (notice) => (await this.text()).match(notice)?.length ?? 0
@@ -46,8 +49,11 @@ class Visitor {
   async ask(text, plan = {}) {
     provider.plan = plan
     const known = provider.calls.length
-    await this.page.getByLabel("Your message").fill(text)
+    const input = this.page.getByLabel("Your message")
+    await input.fill(text)
     await this.page.getByRole("button", { name: "Send" }).click()
+    await this.#until("the input is cleared", async () => !(await input.inputValue()))
+    await this.shows(text)
     await this.#until("a call of the provider", () => provider.calls.length > known)
     const call = provider.calls[known]
     await this.#until("the end or pause of the call", () => call.isPaused || !call.isOpen)
