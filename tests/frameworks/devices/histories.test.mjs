@@ -217,6 +217,7 @@ class History {
   async #isCurrent({ page }) {
     if (!this.#isQuiet() || !(await this.#hasEnded())) return false
     const stored = await this.#stored()
+    if (page.isRendered?.() === false) return false
     const essence = (messages) => [idsOf(messages), outline(messages), messages.map(({ parts }) => parts.flatMap((it) => (it.toolCallId ? it.state : [])))]
     return this.#isQuiet() && isDeepStrictEqual(essence(page.messages()), essence(stored))
   }

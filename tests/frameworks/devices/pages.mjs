@@ -2,6 +2,7 @@
 //
 // Each page has `view()`, which returns what the user sees, and a function for each of its controls.
 
+import { isDeepStrictEqual } from "node:util"
 import { RELEASED, bundled, compile, installed, source } from "./modules.mjs"
 import { LOGIN } from "./tab.mjs"
 
@@ -100,9 +101,7 @@ function mountReact(makePage, tab, isReleased) {
   const button = (label) => elements.find(({ textContent }) => textContent === label)
   const textOf = (role) => elements.find((element) => element.role === role)?.textContent
   const edit = (messageId, text) => chat.sendMessage({ messageId, text })
-  /** The page of 0.1.8 takes `seen` from its last render. The hook uses the SDK's list, which may be newer. */
   function messages() {
-    if (isReleased) return chat.messages
     let current
     chat.setMessages((shown) => (current = shown))
     return current
@@ -112,6 +111,8 @@ function mountReact(makePage, tab, isReleased) {
     toolRuns,
     messages,
     isReleased,
+    // The page of 0.1.8 takes `seen` from its last render, which may be older than the SDK's list.
+    isRendered: () => isDeepStrictEqual(chat.messages, messages()),
     parts: () => chat.messages.at(-1)?.parts ?? [],
     view: () => ({
       isLoaded: elements[0]?.tag === "form",
