@@ -2,6 +2,7 @@
 
 mod target;
 
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -10,7 +11,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::{ArchiveError, Restore as State, verify};
 use streamkeeper_server::Timestamp;
-use streamkeeper_storage_log::{Repair, backup, check, has_inventory, hold};
+use streamkeeper_storage_log::{HeldLog, Repair, backup, check, has_inventory, hold};
 
 use self::target::Target;
 use crate::backup::open;
@@ -151,8 +152,8 @@ impl Restore {
 /// Refuses a source that is known to lack files, because its copy would seem intact.
 fn expect_all_files(source: &Path) -> Result<(), Failure> {
     let files = hold(source).map_err(Failure::general)?;
-    // `hold` has compared such a source with its inventory.
-    if has_inventory(source) {
+    // `hold` has compared the lengths of the files with such an inventory.
+    if has_inventory(source) && holds_whole_journal(source, &files) {
         return Ok(());
     }
     let has_segments = !files.journal.is_empty() || !files.filed.is_empty();
@@ -164,6 +165,16 @@ fn expect_all_files(source: &Path) -> Result<(), Failure> {
          this one with `streamkeeper log check`",
         source.display()
     )))
+}
+
+/// Whether a copy would contain every byte of the journal. It omits zeros at the end as unwritten
+/// space, but an interrupted transfer that preallocates its files leaves such zeros too.
+fn holds_whole_journal(source: &Path, files: &HeldLog) -> bool {
+    let held: u64 = files.journal.iter().map(|segment| segment.file.length()).sum();
+    let stored = fs::read_dir(source.join("journal")).and_then(|entries| {
+        entries.map(|entry| Ok(entry?.metadata()?.len())).sum::<io::Result<u64>>()
+    });
+    stored.is_ok_and(|stored| stored == held)
 }
 
 /// Checks a staged log, and moves it into place. A damaged one moves too, to be repaired there.

@@ -112,6 +112,19 @@ fn each_missing_or_shortened_file_is_named() {
 }
 
 #[test]
+fn a_journal_of_the_right_length_that_ends_in_zeros_is_refused() {
+    let home = Home::with_backup();
+    let journal = home.transfer().join("journal");
+    let newest = journal.join(files(&journal).into_iter().max().unwrap());
+    let mut content = fs::read(&newest).unwrap();
+    let lost = content.windows(8).position(|bytes| bytes == b"precious").unwrap();
+    content[lost..].fill(0);
+    fs::write(newest, content).unwrap();
+    home.assert_refuses(&["restore", "copy", "restored"], "nothing was restored");
+    assert!(!home.path("restored").exists());
+}
+
+#[test]
 fn a_repair_recovers_what_an_incomplete_backup_has() {
     let home = Home::with_backup();
     fs::remove_dir_all(home.transfer().join("journal")).unwrap();
