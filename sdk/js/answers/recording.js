@@ -314,10 +314,12 @@ class Recording {
    */
   async #finish(own) {
     const { onEnd } = this.#options
+    const isBeforeResponse = own.reason !== "done" && !this.#source
     if (own.reason !== "done") await this.#closeSource()
     if (onEnd) await this.#writer?.flush()
     let cause = (await this.#failure) ?? own
     if (onEnd) await this.#runHook(onEnd, this.#withReported(cause))
+    if (isBeforeResponse) await this.#closeLateSource()
     await this.#chores
     await this.#writer?.close(
       ...(cause.reason === "done" ? [] : lastBlocks(cause.reason, this.#format)),
@@ -346,6 +348,16 @@ class Recording {
     return error && cause.reason === "done" ? { reason: "failed", error } : cause
   }
 
+  /**
+   * The application may respond as soon as its writes have finished, and save when that response
+   * ends. A page loads the history when the stream is closed, so that save must come first.
+   */
+  async #closeLateSource() {
+    await this.#chores
+    await sleep(0)
+    await this.#closeSource()
+  }
+
   async #closeSource() {
     if (!this.#source) return
     const { reader, cutter, copied } = this.#source
@@ -362,6 +374,8 @@ class Recording {
     await within(GRACE_MS, copied)
     // It rejects for a body that has failed, which is reported already.
     await within(GRACE_MS, reader.cancel(this.signal.reason)).catch(() => {})
+    // Behind a pipe, the cancellation arrives after it has resolved.
+    await sleep(0)
   }
 
   /**
