@@ -66,6 +66,11 @@ class Claim {
    * @type {Promise<unknown>}
    */
   #queue = Promise.resolve()
+  /**
+   * Whether another question may have written to the history while this one waited for the name.
+   * That question had the marker, or its answer was not known to have ended.
+   */
+  isContested = false
 
   /**
    * @param {Stream} stream
@@ -148,6 +153,8 @@ class Claim {
           throw new AnswerError("replaced", message)
         }
         if (isFinal(action)) return { action, state }
+        if (action === "deleteMarker" || (action === "readAnswer" && state.phase === "taking"))
+          this.isContested = true
         state = learn(state, action, await this.#send(action, state, stream))
       }
     })

@@ -229,7 +229,8 @@ class KeptAnswer {
     const lead = runAhead && response ? this.#recording.runAhead() : undefined
     const source = { incarnation, page, format, exactType, note: { ahead: runAhead } }
     const reply = respond(source, this.#settings, { headers, status, feed, lead })
-    if (this.#fingerprint) reply.headers.set(HISTORY_HEADER, this.#fingerprint)
+    if (this.#fingerprint && !this.#claim.isContested)
+      reply.headers.set(HISTORY_HEADER, this.#fingerprint)
     return reply
   }
 

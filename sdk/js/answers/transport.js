@@ -100,9 +100,7 @@ class Transport {
     const sent = [...messages]
     const changes = this.#known.onRequest(sent)
     this.#hasContinued = sent[sent.length - 1]?.role === "assistant"
-    // The answer to an earlier question may be saved after this one.
-    const hasGap = !this.#hasContinued && sent[sent.length - 2]?.role === "user"
-    const expected = this.#isUnsettled || hasGap ? undefined : fingerprint(sent)
+    const expected = this.#isUnsettled ? undefined : fingerprint(sent)
     this.#errors.request = undefined
     const request = new AbortController()
     this.#read(request, abortSignal)

@@ -1,8 +1,11 @@
 // The routes' side of a chat on several devices: `update`, and the checks of `watch`.
 
 import assert from "node:assert/strict"
+import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
 import { fingerprint } from "../answers/fingerprint.js"
+import { deferred } from "../client/time.js"
 import { ask, proxy, typed, worker } from "./answers-kit.mjs"
 import { Program } from "./kit.mjs"
 
@@ -70,3 +73,77 @@ test("only the response to `resumableFetch` has the checksum of the updated hist
   assert.equal(await checksum(resumable, () => null), null)
   assert.equal(await checksum({}, () => messages), null)
 })
+
+/** A question that has called its handler. `respond` resolves with the checksum. */
+async function waiting({ keep }, name, id) {
+  const [called, allowed] = [deferred(), deferred()]
+  const answer = async ({ update }) => {
+    called.resolve(() => update((stored) => [...stored, { id }]))
+    return allowed.promise.then(() => typed("data: [DONE]\n\n"))
+  }
+  const responded = keep(name, answer, { request: { headers: { "streamkeeper-answer": "new" } } })
+  async function respond() {
+    allowed.resolve()
+    const response = await responded
+    await response.text()
+    return response.headers.get("streamkeeper-history")
+  }
+  return { store: await called.promise, respond }
+}
+
+for (const place of ["has the name", "waits behind an ended answer"]) {
+  test(`a question has no checksum if an older one that ${place} may store later`, async () => {
+    const [answers, name] = [worker(server), randomUUID()]
+    if (place !== "has the name") await (await ask(answers, { name })).finish()
+    const older = await waiting(answers, name, "older")
+    const newer = await waiting(answers, name, "newer")
+    await newer.store()
+    await older.store()
+    assert.equal(await newer.respond(), null)
+    await older.respond()
+
+    const next = await waiting(answers, name, "next")
+    await next.store()
+    assert.equal(
+      await next.respond(),
+      fingerprint([{ id: "newer" }, { id: "older" }, { id: "next" }]),
+    )
+  })
+}
+
+/** Like a response of the AI SDK, it learns of its cancellation only through pipes. */
+function piped(cancel) {
+  let body = new ReadableStream({ cancel })
+  for (let count = 0; count < 20; count++) body = body.pipeThrough(new TransformStream())
+  return typed(body)
+}
+
+for (const moment of ["during its answer", "before it has the name", "during its first update"]) {
+  test(`a question that is stopped ${moment} saves before its stream is closed`, async () => {
+    const [name, other] = [randomUUID(), worker(server)]
+    let stored = []
+    let stopped
+    const stop = () => (stopped = other.stop(name))
+    let aborted
+    const history = {
+      load: () => stored,
+      async update(_, change) {
+        if (moment === "during its first update" && !stopped) await (stop(), aborted)
+        // A slow database gives an early close the time to overtake.
+        await sleep(300)
+        stored = (await change(stored)) ?? stored
+      },
+    }
+    const answers = worker(server, { history, onEnd() {} })
+    if (moment === "before it has the name") await (await ask(answers, { name })).finish()
+    const response = await answers.keep(name, async ({ signal, update }) => {
+      aborted = new Promise((resolve) => signal.addEventListener("abort", resolve))
+      await update(() => [{ id: "question" }])
+      if (moment === "before it has the name") await stop()
+      return piped(() => void update((messages) => [...messages, { id: "answer" }]))
+    })
+    await (stopped ?? stop())
+    await response.text()
+    assert.deepEqual([stored, answers.errors], [[{ id: "question" }, { id: "answer" }], []])
+  })
+}

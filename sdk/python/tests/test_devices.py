@@ -1,12 +1,16 @@
 """The routes' side of a chat on several devices: `update`, and the checks of `watch`."""
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import httpx
 import pytest
 from werkzeug.test import EnvironBuilder
 
 from kit import fetch, until
-from site_kit import events, silent_after
+from site_kit import events, silent_after, wait_for
 from streamkeeper import AnswerError, Answers
+from streamkeeper._answers.fingerprint import HISTORY_HEADER, fingerprint
 
 HEADER = "streamkeeper-answer"
 
@@ -61,3 +65,40 @@ def test_an_update_stores_nothing_if_it_declines_is_wrong_or_is_replaced(server,
                 answer.update(change)
     with answers.sync_writer(name):
         assert (answer.update(lambda _: []), answers.sync_load(name)) == (None, ["a"])
+
+
+@pytest.mark.parametrize("has_previous_answer", [False, True])
+def test_a_question_has_no_checksum_if_an_older_one_may_store_later(site, has_previous_answer):
+    def done():
+        return events(iter(["data: [DONE]\n\n"]))
+
+    async def store(run, id):
+        await run.update(lambda stored: [*stored, {"id": id}])
+        return done()
+
+    older_runs = []
+    may_respond = threading.Event()
+
+    async def older(run):
+        older_runs.append(run)
+        await wait_for(may_respond)
+        return done()
+
+    async def newer(run):
+        await store(run, "newer")
+        return await store(older_runs[0], "older")
+
+    def checksum(handler):
+        return site.ask(handler, {HEADER: "new"}).end().response.headers[HISTORY_HEADER]
+
+    if has_previous_answer:
+        site.ask(done()).end()
+    with ThreadPoolExecutor() as pool:
+        asked = pool.submit(site.ask, older)
+        until(lambda: older_runs, "older question")
+        contested = checksum(newer)
+        may_respond.set()
+        asked.result().end()
+    assert contested is None
+    history = [{"id": "newer"}, {"id": "older"}, {"id": "next"}]
+    assert checksum(lambda run: store(run, "next")) == fingerprint(history)

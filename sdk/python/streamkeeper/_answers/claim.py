@@ -58,6 +58,10 @@ class Claim:
         self._marker: Incarnation | None = None
         self._watcher: asyncio.Task[None] | None = None
         self._is_released = False
+        self.is_contested = False
+        """Whether another question may have written to the history while this one waited for the
+        name. That question had the marker, or its answer was not known to have ended.
+        """
         # A save may look at the name while the question does, so calls run one after the other.
         self._lock = asyncio.Lock()
 
@@ -108,6 +112,8 @@ class Claim:
     async def _drive(self, state: State, stream: Stream) -> tuple[Action, State]:
         async with self._lock:
             while (action := decide_claim(state)) not in FINAL:
+                if action == "delete_marker" or (action, state.phase) == ("read_answer", "taking"):
+                    self.is_contested = True
                 state = learn(state, action, await self._send(action, state, stream))
         if action == "fail":
             message = f"{stream.url}: other requests keep taking this name. Try again"

@@ -58,8 +58,12 @@ class KeptAnswer(Recorder):
         """The last save before the name was taken."""
         self._written: list[Any] = []
         """A copy of what the last `update` gave to the application's database."""
-        self.fingerprint: str | None = None
-        """The checksum of the history after the last `update`."""
+        self._fingerprint: str | None = None
+
+    @property
+    def fingerprint(self) -> str | None:
+        """The checksum of the history after the last `update`, unless it may be outdated."""
+        return None if self._claim.is_contested else self._fingerprint
 
     async def take(self, content_type: str) -> None:
         """Begins the answer in place of the previous one."""
@@ -196,7 +200,7 @@ class KeptAnswer(Recorder):
         if messages is not None:
             # Repeating an earlier `save` would undo this change.
             self._early_save = None
-            self.fingerprint = fingerprint(messages)
+            self._fingerprint = fingerprint(messages)
             if self.stream.options.history is not None:
                 self._written = deepcopy(messages)
         return messages
