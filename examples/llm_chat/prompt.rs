@@ -19,7 +19,9 @@ impl Notice {
 
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Self::Refused => "[The model refused this question. It may be too long.]",
+            Self::Refused => {
+                "[The model refused this question. The question or the whole chat may be too long.]"
+            }
             Self::Cut => "[Incomplete: the token limit or a content filter has ended the answer.]",
             Self::Failed => "[The answer has failed. The terminal of the chat shows why.]",
             Self::Restarted => "[The server was restarted.]",

@@ -13,7 +13,7 @@ const UNSUPPORTED = "AI_UnsupportedFunctionalityError"
 /** Parts of `streamText` which show that the provider has accepted the prompt. */
 const OUTPUT = ["text-delta", "reasoning-delta", "tool-input-start", "tool-call", "file"]
 
-const REFUSED = "The model refused this question. It may be too long."
+const REFUSED = "The model refused this question. The question or the whole chat may be too long."
 /** The AI SDK's own text. */
 const FAILED = "An error occurred."
 

@@ -24,8 +24,8 @@ export interface PromptOptions<Message> {
  *   one, so the model still sees it after a stop or a failure. Adjacent answers are joined too.
  * * Empty answers and blank text are left out. An open tool call becomes an error or a denial,
  *   except for an approval that the last message has just received.
- * * A short note stands in for an empty or missing question, and for the last text of an answer
- *   that has ended with a tool result.
+ * * A short note replaces an empty or missing question. Another note is appended to an answer that
+ *   has ended with a tool result.
  * * An earlier answer that {@link markEnding} has marked as refused is left out, with the questions
  *   that it answers. The newest question always remains, so a regeneration sends it again.
  * * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and

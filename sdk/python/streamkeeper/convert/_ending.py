@@ -15,7 +15,7 @@ _REFUSALS = (400, 413, 415, 422)
 _OUTPUT = ("text-delta", "reasoning-delta", "tool-input-start", "tool-input-available", "file")
 """Chunks which show that the provider has accepted the prompt."""
 
-_REFUSED = "The model refused this question. It may be too long."
+_REFUSED = "The model refused this question. The question or the whole chat may be too long."
 
 _REASONS = {
     "stop": ("stop", "end_turn", "stop_sequence"),
