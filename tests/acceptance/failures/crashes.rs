@@ -232,7 +232,7 @@ async fn a_stream_that_crashes_too_often_is_quarantined_and_can_still_be_read() 
     for request in [stream.post("x"), stream.post_close(), stream.put()] {
         let response = stream.send(&request).await.expect_problem(503, "quarantined");
         assert!(response.header("retry-after").is_some());
-        assert!(response.text().contains("injected"), "the reason is reported: {response:?}");
+        assert!(!response.text().contains("injected"), "the cause is hidden: {response:?}");
     }
     let read = stream.read("").await.expect(200);
     assert_eq!((read.text().as_str(), read.up_to_date()), ("kept", true));
