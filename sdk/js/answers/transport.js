@@ -7,6 +7,9 @@
 // the history lacks. A request aborts all that a report has begun.
 //
 // After the page's own answer, the history is loaded only if it may differ from the page.
+//
+// Requests carry no order. If a page edits a question before the route has received it, the edit
+// can arrive first, and the original question then replaces it.
 "use strict"
 
 const { fingerprint } = require("./fingerprint.js")
