@@ -135,7 +135,7 @@ async fn requests_are_refused_while_jetstream_is_away() {
     // At first, the node answers from memory, because its lease is still valid.
     let refused = until(2 * DEADLINE, "a refusal", async || stream.read("-1").await.err());
     let refused = refused.await.to_string();
-    assert!(refused.contains("no node of the cluster serves this stream"), "{refused}");
+    assert!(refused.contains("no node that serves this stream"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
