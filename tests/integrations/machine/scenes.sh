@@ -113,7 +113,9 @@ mistakes() {
 
 # The second boot.
 absent_disk() {
-    eventually has_logged warning 'Dependency failed'
+    # The journal may lack the failure, because a slow guest gives up on the disk before journald runs.
+    has_given_up() { [ -z "$(systemctl show --value -p Job streamkeeper)" ] && expect_state inactive service; }
+    eventually has_given_up
     receive_address
     has_status 000 orders -X PUT -m 10
     fails_with dependency start
