@@ -12,7 +12,7 @@ use super::Request;
 use super::compaction::Job;
 use super::in_flight::{CounterId, InFlight};
 use super::queue::QueueReceiver;
-use super::spacing::Spacing;
+use super::spacing::{Pause, Spacing, Synced};
 use crate::engine::{Engine, Submission};
 
 /// Maximum number of commits per sync.
@@ -48,11 +48,11 @@ impl Committer {
         let mut requests = VecDeque::new();
         let mut spacing = Spacing::default();
         while self.queue.take(&mut requests) {
-            let taken_at = Instant::now();
-            let taken = requests.len();
-            self.write(&mut requests);
-            if let Some(pause) = spacing.pause(taken, taken_at.elapsed(), self.queue.len()) {
-                spacing.paused(self.queue.collect_for(pause));
+            let Some(synced) = self.write(&mut requests) else { continue };
+            match spacing.pause(synced) {
+                Some(Pause::ForWriters(time)) => self.queue.collect_writers(time),
+                Some(Pause::Fixed(time)) => spacing.paused(self.queue.collect_for(time)),
+                None => {}
             }
         }
         self.engine.trim();
@@ -64,13 +64,21 @@ impl Committer {
         self.write(&mut self.queue.take_now());
     }
 
-    fn write(&mut self, requests: &mut VecDeque<Request>) {
+    /// Writes all requests. Returns the last batch that was synced.
+    fn write(&mut self, requests: &mut VecDeque<Request>) -> Option<Synced> {
         let batch = &mut self.batch;
+        let mut synced = None;
         while !requests.is_empty() {
             let bytes = batch.fill(requests);
             let begun = Instant::now();
             let count = batch.submissions.len();
-            if self.engine.commit(&mut batch.submissions) {
+            // After the first outcome, the queue could already contain a writer that has returned.
+            let on_synced = || {
+                let (waiting, returned_in) = self.queue.expect_writers(count);
+                let spent = begun.elapsed();
+                synced = Some(Synced { commits: count, bytes, spent, waiting, returned_in });
+            };
+            if self.engine.commit(&mut batch.submissions, on_synced) {
                 let _ = self.jobs.send(Job::Sealed);
             }
             if count > 0 {
@@ -84,6 +92,7 @@ impl Committer {
             }
             self.engine.throttle(bytes);
         }
+        synced
     }
 }
 

@@ -9,12 +9,11 @@ use std::collections::VecDeque;
 use std::mem;
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use streamkeeper_scheduling::yield_once;
 use tokio::runtime::Handle;
-use tokio::time::Instant;
 
 use super::Request;
 
@@ -43,6 +42,48 @@ struct Pending {
     wake_requested: bool,
     /// No more requests are accepted, or the thread has ended.
     closed: bool,
+    writers: Writers,
+}
+
+impl Pending {
+    /// Spares requests the task that wakes the thread. Returns the rest of a pause that lasts for
+    /// `time` from the end of the sync.
+    fn start_collecting(&mut self, time: Duration) -> Duration {
+        self.is_collecting = true;
+        time.saturating_sub(self.writers.since_sync())
+    }
+
+    fn stop_collecting(&mut self) {
+        self.is_collecting = false;
+        self.wake_requested |= !self.requests.is_empty();
+    }
+}
+
+/// The return of the writers that the last sync has answered. Any request counts as one of them.
+#[derive(Default)]
+struct Writers {
+    /// The end of that sync. The thread waits in real time, even if tokio's clock is paused.
+    synced_at: Option<Instant>,
+    /// Number of writers that have not returned.
+    missing: usize,
+    /// Time from the sync until the last writer returned.
+    returned_in: Option<Duration>,
+}
+
+impl Writers {
+    /// Counts a request. Returns whether it was the last one that was missing.
+    fn count_request(&mut self) -> bool {
+        let is_last = self.missing == 1;
+        self.missing = self.missing.saturating_sub(1);
+        if is_last {
+            self.returned_in = Some(self.since_sync());
+        }
+        is_last
+    }
+
+    fn since_sync(&self) -> Duration {
+        self.synced_at.map_or(Duration::ZERO, |time| time.elapsed())
+    }
 }
 
 impl Queue {
@@ -55,9 +96,12 @@ impl Queue {
             return false;
         }
         pending.requests.push_back(request);
+        let ends_wait = pending.writers.count_request() && pending.is_collecting;
         let first = !pending.is_collecting && !mem::replace(&mut pending.is_waking, true);
         drop(pending);
-        if first {
+        if ends_wait {
+            self.wake.notify_one();
+        } else if first {
             self.wake_soon();
         }
         true
@@ -80,7 +124,7 @@ impl Queue {
 
     /// Lets other tasks run as long as this brings more requests and takes little time.
     async fn gather(&self) {
-        let begun = Instant::now();
+        let begun = tokio::time::Instant::now();
         let mut gathered = 1;
         for _ in 0..MAX_ROUNDS {
             yield_once().await;
@@ -110,21 +154,35 @@ impl Drop for WakeOnDrop {
 pub(super) struct QueueReceiver(pub(super) Arc<Queue>);
 
 impl QueueReceiver {
-    /// Number of requests that are waiting.
-    pub(super) fn len(&self) -> usize {
-        self.0.pending.lock().requests.len()
+    /// Starts to time the return of the writers of a batch, at the end of its sync. Returns the
+    /// number of waiting requests, and the time in which the writers of the previous batch returned.
+    pub(super) fn expect_writers(&self, count: usize) -> (usize, Option<Duration>) {
+        let writers =
+            Writers { synced_at: Some(Instant::now()), missing: count, returned_in: None };
+        let mut pending = self.0.pending.lock();
+        let previous = mem::replace(&mut pending.writers, writers);
+        (pending.requests.len(), previous.returned_in)
     }
 
-    /// Lets requests collect, without a task that wakes the thread for them. Returns whether some
-    /// have arrived in the second half of the time.
+    /// Lets requests collect until the writers have returned, the queue is closed, or `time` has
+    /// passed since the sync.
+    pub(super) fn collect_writers(&self, time: Duration) {
+        let mut pending = self.0.pending.lock();
+        let time = pending.start_collecting(time);
+        let is_early = |pending: &mut Pending| pending.writers.missing > 0 && !pending.closed;
+        self.0.wake.wait_while_for(&mut pending, is_early, time);
+        pending.stop_collecting();
+    }
+
+    /// Lets requests collect until `time` has passed since the sync. Returns whether some have
+    /// arrived in the second half of this pause.
     pub(super) fn collect_for(&self, time: Duration) -> bool {
-        self.0.pending.lock().is_collecting = true;
+        let time = self.0.pending.lock().start_collecting(time);
         thread::sleep(time / 2);
-        let early = self.len();
+        let early = self.0.pending.lock().requests.len();
         thread::sleep(time / 2);
         let mut pending = self.0.pending.lock();
-        pending.is_collecting = false;
-        pending.wake_requested |= !pending.requests.is_empty();
+        pending.stop_collecting();
         pending.requests.len() > early
     }
 

@@ -1,74 +1,119 @@
-//! Spaces out the syncs of a steady flow of commits.
+//! Decides whether the commit thread pauses after a sync, so that more commits share the next one.
 //!
-//! Many independent writers keep a fast disk busy with syncs of one or two commits each, and these
-//! syncs take a fifth of the processor. A short pause between them lets more commits share one.
-//! Writers that wait for each other's outcomes send nothing in such a pause, and would only lose
-//! time. So pauses continue only while commits keep arriving until their end.
+//! A pause helps in two situations:
+//!
+//! * **Writers send their next commit soon after each outcome, and the disk is slow.** Without a
+//!   pause, they just miss the next sync. They split into two groups, and each commit waits for two
+//!   syncs. So the thread waits until as many commits have arrived as it has answered. The queue
+//!   measures that time after every sync, so no pause is needed to learn whether one would pay.
+//! * **Commits arrive steadily, and the disk is fast.** Syncs of one or two commits then take a
+//!   fifth of the processor, so they are spaced out. Writers that wait for each other's outcomes
+//!   send nothing in such a pause. So these pauses continue only while commits keep arriving until
+//!   their end.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
-/// Time from the start of one batch to that of the next.
-const INTERVAL: Duration = Duration::from_millis(1);
+/// Longest wait for writers, as a share of the sync. With a share of 1, it would gain nothing.
+const WAIT_SHARE: f32 = 0.75;
+/// Longest wait for writers, also after a sync that has stalled.
+const MAX_WAIT: Duration = Duration::from_millis(10);
+/// Time in which a slow disk writes a byte. Batches can share the rest of a sync, but not this time.
+const NANOS_PER_BYTE: u64 = 10;
+/// The credit above which the thread waits for writers. The credit is at most twice as high.
+const ENOUGH_CREDIT: f32 = 3.0;
 
+/// Time between the starts of two batches in a steady flow.
+const INTERVAL: Duration = Duration::from_millis(1);
 /// Number of commits for which a sync is cheap enough.
 const ENOUGH_COMMITS: usize = 24;
-
-/// Maximum number of batches between two pauses that bring nothing.
+/// Maximum number of batches between two fixed pauses that bring nothing.
 const MAX_SKIPPED: u32 = 512;
 
-/// Decides whether the commit thread pauses before its next batch.
+/// A batch at the end of its sync, before its writers have their outcomes.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Synced {
+    /// Number of commits in the batch.
+    pub(super) commits: usize,
+    /// Size of their messages.
+    pub(super) bytes: u64,
+    /// Time since the start of the batch.
+    pub(super) spent: Duration,
+    /// Number of commits that wait for the next batch.
+    pub(super) waiting: usize,
+    /// Time in which the writers of the previous batch returned, if all of them have.
+    pub(super) returned_in: Option<Duration>,
+}
+
+impl Synced {
+    /// The longest wait for this batch's writers that could gain something.
+    fn longest_wait(&self) -> Duration {
+        let transfer = Duration::from_nanos(self.bytes.saturating_mul(NANOS_PER_BYTE));
+        self.spent.saturating_sub(transfer).mul_f32(WAIT_SHARE).min(MAX_WAIT)
+    }
+
+    /// The gain of a wait for this batch's writers, from -1 to 1. A wait saves its own writers a
+    /// sync, but delays all writers.
+    fn gain(&self, returned_in: Option<Duration>) -> f32 {
+        let writers = self.commits + self.waiting;
+        let longest = self.longest_wait();
+        match returned_in {
+            // A lone writer misses no sync.
+            _ if writers < 2 => 0.0,
+            Some(wait) if wait < longest => {
+                self.commits as f32 / writers as f32 - wait.div_duration_f32(longest)
+            }
+            _ => -1.0,
+        }
+    }
+}
+
+/// A pause of the commit thread. Its time counts from the end of the sync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pause {
+    /// Lasts until the writers of the batch have returned, but at most for this time.
+    ForWriters(Duration),
+    /// Lasts for this time. Report its result with [`Spacing::paused`].
+    Fixed(Duration),
+}
+
+/// The recent history of batches, from which the next pause follows.
 #[derive(Debug, Default)]
 pub(super) struct Spacing {
-    /// Whether commits still arrived in the second half of the last pause.
+    previous: Option<Synced>,
+    /// The sum of what recent waits for writers have gained, or would have gained.
+    credit: f32,
+    /// Whether commits still arrived in the second half of the last fixed pause.
     is_steady: bool,
-    /// Number of batches without a pause after the last one that brought nothing.
+    /// Number of batches without a fixed pause after the last one that brought nothing.
     skipped: u32,
     /// Number of those batches that are left.
     left: u32,
 }
 
 impl Spacing {
-    /// Returns the pause after a batch that took the time `spent`, while others are `waiting`.
-    pub(super) fn pause(
-        &mut self,
-        batch: usize,
-        spent: Duration,
-        waiting: usize,
-    ) -> Option<Duration> {
+    /// Returns the pause after a batch.
+    pub(super) fn pause(&mut self, batch: Synced) -> Option<Pause> {
+        if let Some(previous) = self.previous.replace(batch) {
+            let credit = self.credit + previous.gain(batch.returned_in);
+            self.credit = credit.clamp(0.0, 2.0 * ENOUGH_CREDIT);
+        }
+        if self.credit > ENOUGH_CREDIT && batch.commits + batch.waiting > 1 {
+            return Some(Pause::ForWriters(batch.longest_wait()));
+        }
         self.left = self.left.saturating_sub(1);
-        let is_due = self.left == 0 && (self.is_steady || waiting > 0);
-        INTERVAL.checked_sub(spent).filter(|_| is_due && batch.max(waiting) < ENOUGH_COMMITS)
+        let is_due = self.left == 0 && (self.is_steady || batch.waiting > 0);
+        let is_small = batch.commits.max(batch.waiting) < ENOUGH_COMMITS;
+        INTERVAL.checked_sub(batch.spent).filter(|_| is_due && is_small).map(Pause::Fixed)
     }
 
-    /// Notes whether commits arrived in the second half of a pause.
+    /// Notes whether commits arrived in the second half of a fixed pause.
     pub(super) fn paused(&mut self, is_steady: bool) {
         self.is_steady = is_steady;
         self.skipped =
             if is_steady { self.skipped / 2 } else { MAX_SKIPPED.min(4 * self.skipped + 1) };
         self.left = if is_steady { 0 } else { self.skipped };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SYNC: Duration = Duration::from_micros(200);
-
-    /// The number of pauses in 10,000 batches.
-    fn pauses(batch: usize, spent: Duration, waiting: usize, is_steady: bool) -> usize {
-        let mut spacing = Spacing::default();
-        let mut pauses = || spacing.pause(batch, spent, waiting).map(|_| spacing.paused(is_steady));
-        (0..10_000).filter_map(|_| pauses()).count()
-    }
-
-    #[test]
-    fn only_a_steady_flow_of_small_batches_on_a_fast_disk_is_spaced_out() {
-        assert_eq!(Spacing::default().pause(2, SYNC, 1), Some(INTERVAL - SYNC));
-        assert_eq!(pauses(2, SYNC, 1, true), 10_000);
-        assert_eq!(pauses(1, SYNC, 0, false), 0, "a lone writer");
-        assert_eq!(pauses(64, SYNC, 1, true), 0, "large batches");
-        assert_eq!(pauses(2, 2 * INTERVAL, 1, true), 0, "a slow disk");
-        assert!(pauses(2, SYNC, 2, false) < 30, "writers that wait for their outcomes");
     }
 }

@@ -174,7 +174,7 @@ mod tests {
             let name = StreamName::new("s").unwrap();
             let entry = Entry { name, id: id(1), follows, record };
             let (completer, commit) = Commit::pending();
-            self.engine().commit(&mut vec![Submission { entry, completer, stream: None }]);
+            self.engine().commit(&mut vec![Submission { entry, completer, stream: None }], || ());
             assert_eq!(commit.try_outcome().unwrap(), Ok(()));
         }
 

@@ -28,8 +28,12 @@ impl Engine {
     /// Writes a batch of commits durably, applies them, and reports their outcomes.
     ///
     /// Returns whether there is something to compact: a segment was sealed, or space was freed
-    /// while it is short.
-    pub(crate) fn commit(&self, submissions: &mut Vec<Submission>) -> bool {
+    /// while it is short. Calls `on_synced` before the first outcome, unless nothing is written.
+    pub(crate) fn commit(
+        &self,
+        submissions: &mut Vec<Submission>,
+        on_synced: impl FnOnce(),
+    ) -> bool {
         // Taken out of the lock, so that a panic drops the completers, which makes the commits
         // fail.
         let mut batch = std::mem::take(&mut *self.batch.lock());
@@ -52,7 +56,7 @@ impl Engine {
                 batch.refused.extend(submissions.drain(..).map(refuse));
             }
         }
-        let calls = !batch.staged.is_empty() && self.write(&mut batch);
+        let calls = !batch.staged.is_empty() && self.write(&mut batch, on_synced);
         // Refusals are reported last, because the commits that caused them had to become durable
         // first.
         for (completer, error) in batch.refused.drain(..) {
@@ -81,7 +85,7 @@ impl Engine {
         })
     }
 
-    fn write(&self, batch: &mut Batch) -> bool {
+    fn write(&self, batch: &mut Batch, on_synced: impl FnOnce()) -> bool {
         debug_assert_eq!(batch.completers.len(), batch.staged.len(), "each commit is answered");
         let mut writing = self.journal.lock();
         let mut written = self.write_to(&mut writing, batch);
@@ -100,6 +104,7 @@ impl Engine {
             self.condition.wrote();
             self.traffic.commits.note(batch.frames.bytes());
             self.apply_all(batch, segment, offset);
+            on_synced();
         });
         for completer in batch.completers.drain(..) {
             completer.complete(outcome.clone());

@@ -123,7 +123,7 @@ impl Log {
         let name = stream.name.clone();
         let entry = Entry { name, id: stream.id, follows: stream.version, record };
         let (completer, commit) = Commit::pending();
-        if self.engine.commit(&mut vec![Submission { entry, completer, stream: None }]) {
+        if self.engine.commit(&mut vec![Submission { entry, completer, stream: None }], || ()) {
             self.round();
         }
         commit.try_outcome().expect("a commit has an outcome")?;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use super::*;
 
@@ -43,7 +44,7 @@ async fn a_lone_request_waits_for_no_timer() {
     assert!(queue.push(request));
     // The thread takes the request and drops it.
     assert!(passed.await.is_err());
-    assert_eq!(begun.elapsed(), std::time::Duration::ZERO);
+    assert_eq!(begun.elapsed(), Duration::ZERO);
     assert_eq!(taken.join().unwrap(), 1);
 }
 
@@ -84,4 +85,43 @@ fn requests_are_rejected_after_the_receiver_is_dropped() {
     drop(QueueReceiver(queue.clone()));
     assert_eq!(passed.try_recv(), Err(oneshot::error::TryRecvError::Closed));
     assert!(!queue.push(request().0));
+}
+
+/// A queue whose thread waits for this number of writers, and then takes the requests.
+fn waiting_for(writers: usize, time: Duration) -> (Arc<Queue>, JoinHandle<(usize, bool)>) {
+    let queue = Arc::new(Queue::default());
+    let receiver = QueueReceiver(queue.clone());
+    assert_eq!(receiver.expect_writers(writers), (0, None));
+    let taken = thread::spawn(move || {
+        receiver.collect_writers(time);
+        let mut requests = VecDeque::new();
+        assert!(receiver.take(&mut requests));
+        let (_, returned_in) = receiver.expect_writers(requests.len());
+        (requests.len(), returned_in.is_some())
+    });
+    (queue, taken)
+}
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+#[test]
+fn a_wait_for_writers_ends_with_the_last_one() {
+    let (queue, taken) = waiting_for(3, HOUR);
+    (0..3).for_each(|_| assert!(queue.push(request().0)));
+    assert_eq!(taken.join().unwrap(), (3, true));
+}
+
+#[test]
+fn a_wait_for_a_writer_that_has_left_ends_in_time() {
+    let (queue, taken) = waiting_for(2, Duration::from_millis(10));
+    assert!(queue.push(request().0));
+    assert_eq!(taken.join().unwrap(), (1, false));
+}
+
+#[test]
+fn closing_ends_a_wait_for_writers_and_loses_no_request() {
+    let (queue, taken) = waiting_for(2, HOUR);
+    assert!(queue.push(request().0));
+    queue.close();
+    assert_eq!(taken.join().unwrap(), (1, false));
 }

@@ -61,7 +61,7 @@ impl Meanwhile {
             (range, read)
         };
         self.read.lock().extend(work.ranges.into_iter().map(read));
-        work.engine.commit(&mut work.submissions);
+        work.engine.commit(&mut work.submissions, || ());
     }
 }
 

@@ -130,7 +130,7 @@ fn deleting_small_streams_frees_a_full_disk() {
     // Without the model, which is slow with so many streams.
     let commit = |sim: &mut LogSimulation, entries: Vec<Entry>| {
         let (mut submissions, commits) = submissions(&entries);
-        sim.engine.as_ref().expect("the log is open").commit(&mut submissions);
+        sim.engine.as_ref().expect("the log is open").commit(&mut submissions, || ());
         assert!(commits.into_iter().all(|commit| matches!(commit.try_outcome(), Ok(Ok(())))));
         sim.tidy();
     };

@@ -92,7 +92,7 @@ impl LogSimulation {
         let Some(engine) = self.engine.as_ref().filter(|_| !self.env.is_down()) else { return };
         let poisoned = engine.health().is_err();
         let (mut submissions, commits) = submissions(&entries);
-        engine.commit(&mut submissions);
+        engine.commit(&mut submissions, || ());
         self.judge(entries, commits, poisoned);
     }
 
@@ -328,7 +328,7 @@ impl LogSimulation {
     /// Submits a commit without adding it to the model, and returns its outcome.
     pub(super) fn outcome(&self, entry: Entry) -> Result<(), StorageError> {
         let (mut submissions, commits) = submissions(&[entry]);
-        self.engine.as_ref().expect("it is open").commit(&mut submissions);
+        self.engine.as_ref().expect("it is open").commit(&mut submissions, || ());
         let commit = commits.into_iter().next().and_then(|commit| commit.try_outcome().ok());
         commit.expect("a commit has an outcome")
     }
