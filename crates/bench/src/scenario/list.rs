@@ -29,6 +29,15 @@ pub(crate) const ALL: &[Scenario] = &[
     ),
     append("append-1x1", "1 connection, 1 stream, 100-byte appends", 1, 1, Body::Text),
     append("append-2x2", "2 connections over 2 streams, 100-byte appends", 2, 2, Body::Text),
+    append("append-4x4", "4 connections over 4 streams, 100-byte appends", 4, 4, Body::Text),
+    append("append-16x16", "16 connections over 16 streams, 100-byte appends", 16, 16, Body::Text),
+    append(
+        "append-256x256",
+        "256 connections over 256 streams, 100-byte appends",
+        256,
+        256,
+        Body::Text,
+    ),
     Scenario {
         name: "append-paced",
         about: "64 writers that keep a rate, as the tokens of answers do",
