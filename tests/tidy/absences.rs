@@ -112,7 +112,7 @@ fn no_channel_leaves_the_streams_crate() {
 fn no_two_public_types_of_the_libraries_share_a_name() {
     // The client has its own types for things that the server's crates also name. The test kit and
     // the benchmarks are not published.
-    let apart = ["client", "testkit", "testkit-embedded", "bench"];
+    let apart = ["client", "testkit", "testkit-embedded", "testkit-http", "bench"];
     let mut seen: BTreeMap<String, String> = BTreeMap::new();
     let mut wrong = Vec::new();
     for folder in folders("crates").into_iter().filter(|folder| !apart.contains(&folder.as_str())) {

@@ -12,9 +12,15 @@ const PARSERS: &[&str] = &["crates/server/tests/library/flags.rs"];
 fn tests_name_no_address_of_another_machine() {
     let of_crates = folders("crates").into_iter().map(|name| format!("crates/{name}/tests"));
     let tests = of_crates.filter(|folder| root().join(folder).exists());
-    let shared =
-        ["tests", "conformance", "crates/testkit", "crates/testkit-embedded", "crates/bench"]
-            .map(str::to_owned);
+    let shared = [
+        "tests",
+        "conformance",
+        "crates/testkit",
+        "crates/testkit-embedded",
+        "crates/testkit-http",
+        "crates/bench",
+    ]
+    .map(str::to_owned);
     let files = tests.chain(shared).flat_map(|folder| sources(&folder));
     let mut wrong = Vec::new();
     for file in files.filter(|file| !PARSERS.contains(&file.as_str())) {

@@ -107,7 +107,11 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
         ],
     ),
     ("testkit", &[]),
-    ("testkit-embedded", &["streamkeeper", "streamkeeper-*"]),
+    (
+        "testkit-embedded",
+        &["streamkeeper", "streamkeeper-protocol", "streamkeeper-storage", "streamkeeper-testkit"],
+    ),
+    ("testkit-http", &["streamkeeper", "streamkeeper-*"]),
     (
         "fuzz",
         &[

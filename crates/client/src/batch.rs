@@ -11,7 +11,7 @@ use crate::{InvalidItems, items};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let stream = client.stream("a");
@@ -45,7 +45,7 @@ pub struct DataBatch {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let stream = client.stream("image");
@@ -131,7 +131,7 @@ impl DataBatch {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// let stream = client.stream("numbers");
@@ -158,7 +158,7 @@ impl DataBatch {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use streamkeeper_client::JsonBatch;

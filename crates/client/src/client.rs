@@ -62,7 +62,7 @@ impl Client {
     ///
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let keeper = streamkeeper_testkit_embedded::Setup::default().start().await.keeper.clone();
+    /// # let keeper = streamkeeper_testkit_http::Setup::default().start().await.keeper.clone();
     /// let client = Client::embedded(StreamService::new(keeper, HttpConfig::default()))?;
     /// // Later: let client = Client::new("https://streams.example/v1/stream")?;
     /// client.stream("a").create().data("hello").await?;

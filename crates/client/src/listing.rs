@@ -19,7 +19,7 @@ use crate::{Client, RequestContext, RequestError};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use futures::TryStreamExt;
@@ -47,7 +47,7 @@ pub struct List {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use futures::TryStreamExt;
@@ -72,7 +72,7 @@ pub struct ListedStream {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// for name in ["a", "b"] {
@@ -98,7 +98,7 @@ pub struct ListedPage {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use streamkeeper_client::{Client, ListError};
@@ -220,7 +220,7 @@ impl List {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use futures::TryStreamExt;

@@ -39,7 +39,7 @@ impl StreamOffset {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// use streamkeeper_client::StreamOffset;
@@ -73,7 +73,7 @@ impl StreamOffset {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// use streamkeeper_client::StreamOffset;

@@ -36,7 +36,7 @@ const PATH: &AsciiSet =
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let stream = client.stream("greetings/en");
@@ -114,7 +114,7 @@ impl Stream {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// let log = client.stream("log");
@@ -153,7 +153,7 @@ impl Stream {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// let orders = client.stream("orders");
@@ -205,7 +205,7 @@ impl Stream {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// let stream = client.stream("report");
@@ -230,7 +230,7 @@ impl Stream {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// let stream = client.stream("short-lived");

@@ -34,7 +34,7 @@ use crate::{InvalidOption, Stream, StreamError, StreamOffset};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let events = client.stream("events");
@@ -59,7 +59,7 @@ pub struct Receipt {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let events = client.stream("events");
@@ -89,7 +89,7 @@ pub struct WriterStats {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let events = client.stream("events");
@@ -135,7 +135,7 @@ impl Future for ReceiptFuture {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let events = client.stream("events");

@@ -1,6 +1,5 @@
 //! The part of the test kit that runs in the test's own process: a storage with fault injection, a
-//! clock controlled by the test, a server that uses them, and the clients and the checker of
-//! storms.
+//! clock controlled by the test, and the clients and the checker of storms.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -10,9 +9,7 @@
 pub mod clock;
 pub mod faulty;
 pub mod history;
-pub mod in_process;
 pub mod racing;
 
 pub use clock::TestClock;
 pub use faulty::FaultyStorage;
-pub use in_process::{InProcess, Setup};

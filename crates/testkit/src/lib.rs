@@ -13,7 +13,8 @@
 //! | read the log of code in the same process | [`Log`] |
 //! | find tools, seeds and ports, or skip a test | [`rig`] |
 //!
-//! `streamkeeper-testkit-embedded` adds what runs in the test's own process.
+//! `streamkeeper-testkit-embedded` and `streamkeeper-testkit-http` add what runs in the test's own
+//! process.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

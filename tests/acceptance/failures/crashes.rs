@@ -12,7 +12,7 @@ use streamkeeper_testkit::reader::{Got, Mode, follow};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, Stream, eventually, spawn, within};
 use streamkeeper_testkit_embedded::faulty::{PANIC, PANIC_AFTER, PANIC_ONCE, Pace};
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,7 @@ use streamkeeper_storage::StorageError;
 use streamkeeper_testkit::stream::{answer, in_background, offset, overtake};
 use streamkeeper_testkit::{Request, Response, Stream};
 use streamkeeper_testkit_embedded::faulty::Pace;
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::task::JoinHandle;
 
 /// Starts a server whose storage delays commits, with a stream that was created before.

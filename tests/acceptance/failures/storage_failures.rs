@@ -9,7 +9,7 @@ use streamkeeper_testkit::reader::{Mode, follow};
 use streamkeeper_testkit::stream::{answer, in_background};
 use streamkeeper_testkit::{Response, Stream, eventually, spawn};
 use streamkeeper_testkit_embedded::faulty::Pace;
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::time::sleep;
 
 fn unavailable() -> StorageError {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::{answer, offset};
 use streamkeeper_testkit::{Request, Stream, eventually};
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 
 async fn start() -> InProcess {
     let mut setup = Setup { manual_clock: true, ..Setup::default() };

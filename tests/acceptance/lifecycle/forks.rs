@@ -4,8 +4,7 @@ use streamkeeper_testkit::reader::{Mode, follow};
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, SMALL_PAGES, Shared};
 use streamkeeper_testkit::stream::{answer, fresh_name, offset};
 use streamkeeper_testkit::{OffsetToken, Stream, spawn};
-use streamkeeper_testkit_embedded::Setup;
-use streamkeeper_testkit_embedded::in_process::OTHER_MOUNT;
+use streamkeeper_testkit_http::{OTHER_MOUNT, Setup};
 
 /// Forks a stream at an offset and a sub-offset, both as header values; empty ones are left out.
 async fn fork(source: &Stream, at: &str, sub: &str) -> Stream {

@@ -9,7 +9,7 @@ use streamkeeper::SystemConfig;
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Stream, eventually};
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 
 /// The size of one message, which exceeds the socket buffers. Encoded in base64, it uses the whole
 /// limit.

@@ -6,7 +6,7 @@ use streamkeeper_testkit::shared::Shared;
 use streamkeeper_testkit::stream::{answer, in_background};
 use streamkeeper_testkit::{Connection, Stream, spawn};
 use streamkeeper_testkit_embedded::faulty::Pace;
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 
 /// Starts a server with limits for `all` empty requests in total, and for `one` per stream.
 async fn start(all: usize, one: usize) -> InProcess {

@@ -14,7 +14,7 @@ use streamkeeper_testkit::stream::{MOUNT, fresh_name, offset};
 use streamkeeper_testkit::{
     Connection, EventReader, NatsServers, OffsetToken, Request, Server, Stream, eventually, spawn,
 };
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 

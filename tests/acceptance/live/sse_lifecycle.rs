@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Connection, EventReader, Stream};
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 /// Connects like an `EventSource` that reconnects.
 async fn reconnect(stream: &Stream, last_event_id: &str) -> EventReader {

@@ -3,7 +3,7 @@
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, SMALL_PAGES, Shared};
 use streamkeeper_testkit::stream::answer;
 use streamkeeper_testkit::{Request, Response, Stream};
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 const PUBLIC: &str = "public, max-age=60, stale-while-revalidate=300";
 const PRIVATE: &str = "private, max-age=60, stale-while-revalidate=300";

@@ -6,7 +6,7 @@ use std::time::Duration;
 use flate2::read::GzDecoder;
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, SMALL_PAGES, Shared};
 use streamkeeper_testkit::{Request, Response, Stream};
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 /// The `Accept-Encoding` of browsers.
 const BROWSER: &str = "gzip, deflate, br, zstd";

@@ -8,7 +8,7 @@ use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{
     Client, Connection, OffsetToken, Request, Server, Stream, binary, eventually, rig,
 };
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 /// Appends numbered lines of about 100 KB, and returns all of them.
 async fn fill(stream: &Stream, lines: usize) -> String {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Request, Response, Stream};
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 
 async fn list(server: &InProcess, query: &str) -> Response {
     let stream = Stream::at(server.address, MOUNT, "text/plain");

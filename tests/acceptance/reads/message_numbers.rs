@@ -5,7 +5,7 @@ use std::process::Command;
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, SMALL_PAGES, Shared};
 use streamkeeper_testkit::stream::{answer, offset};
 use streamkeeper_testkit::{Request, Response, Server, Stream, binary, eventually};
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 const NEXT: &str = "stream-next-message";
 const EARLIEST: &str = "stream-earliest-message";

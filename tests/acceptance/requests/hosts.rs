@@ -4,7 +4,7 @@ use streamkeeper_http::{AllowedHosts, AllowedOrigins};
 use streamkeeper_testkit::shared::{self, LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::fresh_name;
 use streamkeeper_testkit::{Connection, Request, Stream};
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 
 /// A server without authentication on the loopback interface.
 async fn guarded() -> InProcess {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::fresh_name;
 use streamkeeper_testkit::{Request, Stream};
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 fn at(address: SocketAddr, name: &str) -> Stream {
     Stream::at(address, format!("/v1/stream/{name}"), "text/plain")

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{Request, Response, Subscription};
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 
 async fn list(server: &InProcess, query: &str) -> Response {
     let any = Subscription::fresh(server.address);

@@ -9,8 +9,8 @@ use streamkeeper_testkit::shared::start;
 use streamkeeper_testkit::stream::{MOUNT, answer, in_background};
 use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{Connection, Request, Response, Stream, eventually};
-use streamkeeper_testkit_embedded::Setup;
 use streamkeeper_testkit_embedded::faulty::Pace;
+use streamkeeper_testkit_http::Setup;
 
 const PATH: &str = "/v1/stream/__ds/batch";
 

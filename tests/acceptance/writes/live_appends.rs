@@ -16,7 +16,7 @@ use streamkeeper_testkit::{
     Connection, Request, Response, Server, Stream, eventually, spawn, within,
 };
 use streamkeeper_testkit_embedded::faulty::Pace;
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 

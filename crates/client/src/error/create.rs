@@ -9,7 +9,7 @@ use super::{BufferedResponse, RequestContext, RequestError};
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use streamkeeper_client::CreateError;

@@ -25,7 +25,7 @@ const BYTES: &str = "application/octet-stream";
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use streamkeeper_client::RetentionLimits;
@@ -51,7 +51,7 @@ pub struct RetentionLimits {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use std::time::Duration;
@@ -81,7 +81,7 @@ pub struct Create {
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+/// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// let stream = client.stream("a");

@@ -25,7 +25,7 @@ impl Stream {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// let stream = client.stream("a");
@@ -55,7 +55,7 @@ impl Stream {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # use std::time::Duration;
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// let stream = client.stream("a");
@@ -110,7 +110,7 @@ impl Stream {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let server = streamkeeper_testkit_embedded::Setup::default().start().await;
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
     /// #[derive(serde::Deserialize)]

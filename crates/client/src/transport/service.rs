@@ -24,7 +24,7 @@ use super::{BoxError, Transport, TransportBody, TransportError, chain};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let keeper = streamkeeper_testkit_embedded::Setup::default().start().await.keeper.clone();
+/// # let keeper = streamkeeper_testkit_http::Setup::default().start().await.keeper.clone();
 /// let routes = streamkeeper_http::router(keeper, HttpConfig::default());
 /// let app: axum::Router = axum::Router::new().nest("/v1/stream", routes);
 /// let builder = Client::builder("http://embedded/v1/stream");

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use streamkeeper_client::consumer::{ConsumerExit, StreamOffsets};
 use streamkeeper_client::{BatchHandler, Client, Consumer, DataBatch, Live, Stream};
 use streamkeeper_http::{HttpConfig, StreamService};
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 /// A handler that collects numbers.
 #[derive(Clone, Default)]

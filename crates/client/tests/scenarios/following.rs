@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use streamkeeper_client::{Live, ReadError, StreamOffset, StreamStatus};
 use streamkeeper_testkit::spawn;
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 use crate::kit::{Bench, Fault, quick};
 

@@ -2,7 +2,7 @@
 
 use futures::TryStreamExt;
 use streamkeeper_client::ListError;
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 use crate::kit::{Bench, Fault, quick};
 

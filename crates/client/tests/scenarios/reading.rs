@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use streamkeeper_client::{
     AppendError, CreateError, Live, ReadError, RetentionLimits, StreamError,
 };
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 
 use crate::kit::{Bench, Fault, quick};
 

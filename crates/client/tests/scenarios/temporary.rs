@@ -6,7 +6,7 @@ use std::time::Duration;
 use streamkeeper_client::{Client, Stream};
 use streamkeeper_protocol::ProducerId;
 use streamkeeper_testkit::eventually;
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::sync::Notify;
 
 use crate::kit::{Fault, Proxy, quick};

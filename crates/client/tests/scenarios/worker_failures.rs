@@ -13,7 +13,7 @@ use streamkeeper_client::transport::{ServiceTransport, TransportBody, TransportE
 use streamkeeper_client::{Client, StreamOffset, SubscriptionSpec, Transport, Worker};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::spawn;
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use streamkeeper_client::{AppendError, WriterError};
-use streamkeeper_testkit_embedded::Setup;
+use streamkeeper_testkit_http::Setup;
 use tokio::sync::Notify;
 
 use crate::kit::{Bench, Fault, quick};

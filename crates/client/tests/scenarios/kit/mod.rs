@@ -5,7 +5,7 @@ mod proxy;
 use std::time::Duration;
 
 use streamkeeper_client::{Client, RetryPolicy, Stream};
-use streamkeeper_testkit_embedded::{InProcess, Setup};
+use streamkeeper_testkit_http::{InProcess, Setup};
 
 pub(crate) use proxy::{Fault, Proxy};
 

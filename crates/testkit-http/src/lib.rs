@@ -1,4 +1,6 @@
 //! An in-process server on a real socket, with a storage and a clock controlled by the test.
+//!
+//! This is a crate of its own, so that a change to the HTTP crate does not rebuild the core's tests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,11 +11,9 @@ use streamkeeper::{Streamkeeper, SystemConfig};
 use streamkeeper_http::HttpConfig;
 use streamkeeper_testkit::DEADLINE;
 use streamkeeper_testkit::stream::MOUNT;
+use streamkeeper_testkit_embedded::{FaultyStorage, TestClock};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-
-use crate::FaultyStorage;
-use crate::clock::TestClock;
 
 /// A second path at which the same streams are served.
 pub const OTHER_MOUNT: &str = "/elsewhere/deep";
