@@ -21,6 +21,9 @@ const SHARD_BYTES: u64 = 32 << 20;
 /// Maximum number of shards. More are useless, because locks are held only briefly.
 const MOST_SHARDS: usize = 64;
 
+/// Memory in bytes that an entry needs besides its messages. For a short answer, that is most of it.
+const ENTRY_BYTES: u64 = 192;
+
 /// A file that no longer changes in the cached ranges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Source {
@@ -45,7 +48,7 @@ struct Bytes;
 
 impl Weighter<(Source, u64), Chunk> for Bytes {
     fn weight(&self, _: &(Source, u64), block: &Chunk) -> u64 {
-        block.batch.memory()
+        block.batch.memory() + ENTRY_BYTES
     }
 }
 
@@ -161,6 +164,16 @@ mod tests {
         assert!((0..100).all(|offset| is_read(&cache, SEGMENT, offset)));
         let held = cache.stats().bytes;
         assert!(held > SIZE && held <= 10 * SIZE, "{held}");
+    }
+
+    #[test]
+    fn tiny_blocks_count_with_their_entries() {
+        let cache = BlockCache::new(SIZE);
+        let block = Chunk { position: 0, batch: Batch::one("x".into()).unwrap() };
+        (0..SIZE).for_each(|offset| cache.keep(SEGMENT, offset, &block));
+        let kept = (0..SIZE).filter(|offset| cache.get(SEGMENT, *offset).is_some()).count();
+        let least = kept * size_of::<((Source, u64), Chunk)>();
+        assert!(kept > 0 && least <= SIZE as usize, "{kept} blocks");
     }
 
     #[test]
