@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// Longest wait for writers, as a share of the sync. With a share of 1, it would gain nothing.
 const WAIT_SHARE: f32 = 0.75;
-/// Longest wait for writers, also after a sync that has stalled.
+/// Longest wait for writers, even if syncs stall.
 const MAX_WAIT: Duration = Duration::from_millis(10);
 /// Time in which a slow disk writes a byte. Batches can share the rest of a sync, but not this time.
 const NANOS_PER_BYTE: u64 = 10;
@@ -54,18 +54,17 @@ impl Synced {
         self.spent.saturating_sub(transfer).mul_f32(WAIT_SHARE).min(MAX_WAIT)
     }
 
-    /// The gain of a wait for this batch's writers, from -1 to 1. A wait saves its own writers a
-    /// sync, but delays all writers.
+    /// The gain of a wait for this batch's writers, from -1 to 1. It saves them a sync, but delays
+    /// all writers. `returned_in` is `None` if they have not returned within the longest wait.
     fn gain(&self, returned_in: Option<Duration>) -> f32 {
         let writers = self.commits + self.waiting;
-        let longest = self.longest_wait();
         match returned_in {
             // A lone writer misses no sync.
             _ if writers < 2 => 0.0,
-            Some(wait) if wait < longest => {
-                self.commits as f32 / writers as f32 - wait.div_duration_f32(longest)
+            Some(wait) => {
+                self.commits as f32 / writers as f32 - wait.div_duration_f32(self.longest_wait())
             }
-            _ => -1.0,
+            None => -1.0,
         }
     }
 }
@@ -85,6 +84,8 @@ pub(super) struct Spacing {
     previous: Option<Synced>,
     /// The sum of what recent waits for writers have gained, or would have gained.
     credit: f32,
+    /// The last time in which writers returned early enough for a wait.
+    usual_return: Duration,
     /// Whether commits still arrived in the second half of the last fixed pause.
     is_steady: bool,
     /// Number of batches without a fixed pause after the last one that brought nothing.
@@ -97,11 +98,14 @@ impl Spacing {
     /// Returns the pause after a batch.
     pub(super) fn pause(&mut self, batch: Synced) -> Option<Pause> {
         if let Some(previous) = self.previous.replace(batch) {
-            let credit = self.credit + previous.gain(batch.returned_in);
+            let in_time = batch.returned_in.filter(|time| *time < previous.longest_wait());
+            let credit = self.credit + previous.gain(in_time);
             self.credit = credit.clamp(0.0, 2.0 * ENOUGH_CREDIT);
+            self.usual_return = in_time.unwrap_or(self.usual_return);
         }
         if self.credit > ENOUGH_CREDIT && batch.commits + batch.waiting > 1 {
-            return Some(Pause::ForWriters(batch.longest_wait()));
+            // A writer that takes twice the usual time has probably left, or keeps its own pace.
+            return Some(Pause::ForWriters(batch.longest_wait().min(2 * self.usual_return)));
         }
         self.left = self.left.saturating_sub(1);
         let is_due = self.left == 0 && (self.is_steady || batch.waiting > 0);

@@ -40,7 +40,7 @@ struct Simulation {
     /// The end of the last sync, and the arrival of its last writer.
     returning: (Duration, Duration),
     /// The time from each commit to its outcome.
-    delays: Vec<Duration>,
+    delays: Vec<(Duration, Writer)>,
     pauses: Vec<Duration>,
 }
 
@@ -91,7 +91,7 @@ impl Simulation {
         let (synced_at, returned_at) = self.returning;
         let returned_in = (returned_at <= self.now).then(|| returned_at - synced_at);
         for (time, writer) in batch {
-            self.delays.push(self.now - time);
+            self.delays.push((self.now - time, writer));
             if let Writer::Waiting(distance) = writer {
                 self.busy_until = self.busy_until.max(self.now) + COST;
                 self.arrivals.push(Reverse((self.busy_until + distance, writer)));
@@ -138,9 +138,13 @@ impl Simulation {
         time
     }
 
-    fn delay(&mut self, percentile: usize) -> Duration {
-        self.delays.sort_unstable();
-        self.delays[self.delays.len() * percentile / 100]
+    /// A percentile of the delays of the paced writers, or else of all writers.
+    fn delay(&self, percentile: usize) -> Duration {
+        let kind = self.delays.iter().map(|(_, writer)| writer).max();
+        let of_kind = self.delays.iter().filter(|(_, writer)| Some(writer) == kind);
+        let mut delays: Vec<Duration> = of_kind.map(|(delay, _)| *delay).collect();
+        delays.sort_unstable();
+        delays[delays.len() * percentile / 100]
     }
 }
 
@@ -199,15 +203,18 @@ fn on_a_slow_disk_paced_and_distant_writers_are_not_delayed() {
 }
 
 #[test]
-fn a_mix_of_paced_and_waiting_writers_loses_no_commits_per_second() {
+fn in_a_mix_waiting_writers_lose_nothing_and_paced_ones_little() {
     for sync in SLOW {
         for writers in [1, 4, 16] {
             for paced in [10, 50, 200, 1000] {
-                let [rate, ..] = ratios(sync, |simulation| {
+                let [rate, p50, p99] = ratios(sync, |simulation| {
                     simulation.add_waiting(writers, NEAR);
                     simulation.add_paced(paced, true);
                 });
-                assert!(rate > 0.95, "{writers} writers, {paced} a second, {sync:?}: {rate}");
+                let case = format!("{writers} writers, {paced} a second, {sync:?}");
+                assert!(rate > 0.95, "{case}: {rate}");
+                // A paced commit that just misses a sync also waits for the pause after it.
+                assert!(p50.max(p99) < 1.3, "{case}: {p50}, {p99}");
             }
         }
     }
@@ -242,7 +249,12 @@ fn a_stalled_sync_causes_no_long_pause() {
     simulation.run(SLOW[0]);
     simulation.arrivals.push(Reverse((simulation.now, Writer::Paced)));
     simulation.write_batch(Duration::from_secs(5));
-    assert_eq!(simulation.pauses.last(), Some(&MAX_WAIT));
+    assert!(simulation.pauses.last().is_some_and(|pause| *pause < SLOW[0] / 2));
+
+    let mut stalling = Simulation::new(0);
+    stalling.add_waiting(4, Duration::from_secs(1));
+    (0..100).for_each(|_| stalling.write_batch(Duration::from_secs(5)));
+    assert!(stalling.pauses.iter().all(|pause| *pause <= MAX_WAIT), "{:?}", stalling.pauses);
 }
 
 #[test]
