@@ -33,12 +33,13 @@ jobs:
       fail-fast: false
       matrix:
         part:
-          - quick
+          - quick examples
           - server
           - cluster
           - packages
           - delivery
           - tools crates platforms
+          - tools arm
           - tools newest
           - tools client
           - tools build released

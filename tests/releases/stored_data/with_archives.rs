@@ -7,9 +7,10 @@
 use std::process::Command;
 
 use serde_json::Value;
-use streamkeeper_testkit::{Connection, Server, binary};
+use streamkeeper_storage_log::{Repair, check};
+use streamkeeper_testkit::{Connection, DEADLINE, Request, Server, binary};
 
-use super::{Stored, answers};
+use super::{Stored, answers, server, written_at};
 
 const RELEASES: [&str; 8] =
     ["ccd8d3b", "5781d37", "420b0f1", "5c7900d", "f53fb4e", "0797714", "d958152", "2e4da37"];
@@ -26,12 +27,16 @@ impl Stored {
         format!("file://{}", self.dir.join(folder).display())
     }
 
-    /// Starts a server on a directory, and repeats the recorded reads and writes.
-    async fn serves(&self, directory: &str, recorded: &Value, flags: &[&str]) {
+    fn start(&self, directory: &str, flags: &[&str]) -> Server {
         let mut command = Command::new(binary::path().unwrap());
         command.args(["--listen", "127.0.0.1:0", "--data-dir", directory, "--page-size", "64KiB"]);
         command.args(["--journal-segment-size", "1MiB"]).args(flags).current_dir(&self.dir);
-        let server = Server::spawn(command).unwrap();
+        Server::spawn(command).unwrap()
+    }
+
+    /// Starts a server on a directory, and repeats the recorded reads and writes.
+    async fn serves(&self, directory: &str, recorded: &Value, flags: &[&str]) {
+        let server = self.start(directory, flags);
         let mut connection = Connection::open(server.address()).await;
         let wrong = answers::compare(&mut connection, recorded).await;
         assert!(
@@ -71,6 +76,35 @@ async fn an_export_of_each_release_is_imported_completely() {
         forget_revisions(&mut recorded);
         stored.serves("imported", &recorded, &[]).await;
     }
+}
+
+/// In `.ci/long arm`, the binary is built for another processor than this test.
+#[tokio::test]
+async fn the_library_opens_what_the_binary_wrote() {
+    let stored = Stored::unpack(RELEASES[RELEASES.len() - 1]);
+    stored.tool(&["log", "import", "ordered.jsonl", "imported"]);
+    let writer = stored.start("imported", &[]);
+    let mut connection = Connection::open(writer.address()).await;
+    let mut written = String::new();
+    // Checksums use different instructions for different lengths. Together, these fill 3 segments.
+    for number in 0..64 {
+        let text = format!("{number};").repeat(1 + 12 * number * number);
+        let request = Request::new(if number == 0 { "PUT" } else { "POST" }, "/v1/stream/added");
+        let request = request.header("Content-Type", "text/plain").body(text.as_str());
+        connection.send(&request).await.expect(if number == 0 { 201 } else { 204 });
+        written += &text;
+    }
+    drop(connection);
+    assert!(writer.terminate(DEADLINE).unwrap().success());
+
+    let dir = stored.dir.join("imported");
+    let checked = check(&dir, Repair::Nothing, &mut |_, _| {}).unwrap();
+    assert!(checked.is_clean(), "{:#?}", checked.findings);
+    let mut recorded = stored.answers("ordered");
+    forget_revisions(&mut recorded);
+    let mut reader = server::Server::open(&dir, written_at(&recorded)).await;
+    assert!(reader.read("added", "-1").await == written);
+    assert_eq!(answers::compare(&mut reader.connection, &recorded).await, Vec::<String>::new());
 }
 
 #[test]
