@@ -96,7 +96,7 @@ fn show(
             values.iter().map(|value| toml_string(&without_secret(value))).collect();
         let value = match (is_switch(flag), quoted.as_slice()) {
             (true, _) => matches.get_flag(id).to_string(),
-            // An empty list that replaces a default is a setting.
+            // An empty list that overrides a default must be printed as `[]`, not as unset.
             (false, []) if !is_given || flag.get_default_values().is_empty() => {
                 writeln!(out, "# {name} is not set")?;
                 continue;
@@ -117,7 +117,8 @@ fn toml_string(text: &str) -> String {
 
 /// A value without the names, passwords and tokens that its URLs hold.
 fn without_secret(value: &str) -> String {
-    // In the URLs of NATS, an `@` after a slash may end a token. In these, it belongs to the path.
+    // A token in a NATS URL may contain a slash, so any `@` may follow a secret. With the schemes
+    // below, an `@` after a slash belongs to the path, and nothing needs to be hidden.
     let has_path = |url: &Url| ["file", "https", "http", "s3", "gs", "az"].contains(&url.scheme());
     let is_public = |url: Url| has_path(&url) && !url.authority().contains('@');
     let url = |url: &str| {

@@ -124,7 +124,8 @@ impl Restore {
             }
         })?;
         let mut target = Target::of(dir)?;
-        // Before the first request, so that servers refuse a volume even if that request fails.
+        // Mark an existing directory as unfinished before the first request to the store. If that
+        // request fails, servers then refuse the directory instead of starting empty.
         let stage = if self.dry_run { None } else { Some(target.begin()?) };
         let bar = progress::bytes();
         let restored = terminal::block_on(async {
@@ -152,7 +153,7 @@ impl Restore {
 /// Refuses a source that is known to lack files, because its copy would seem intact.
 fn expect_all_files(source: &Path) -> Result<(), Failure> {
     let files = hold(source).map_err(Failure::general)?;
-    // `hold` has compared the lengths of the files with such an inventory.
+    // If the source has an inventory, `hold` has already compared the files' lengths with it.
     if has_inventory(source) && holds_whole_journal(source, &files) {
         return Ok(());
     }
@@ -167,8 +168,9 @@ fn expect_all_files(source: &Path) -> Result<(), Failure> {
     )))
 }
 
-/// Whether a copy would contain every byte of the journal. It omits zeros at the end as unwritten
-/// space, but an interrupted transfer that preallocates its files leaves such zeros too.
+/// Whether a copy would contain every byte of the journal. A copy omits trailing zeros as unwritten
+/// space. But they may also be missing data, if a transfer preallocated the file and was then
+/// interrupted.
 fn holds_whole_journal(source: &Path, files: &HeldLog) -> bool {
     let held: u64 = files.journal.iter().map(|segment| segment.file.length()).sum();
     let stored = fs::read_dir(source.join("journal")).and_then(|entries| {
@@ -177,7 +179,8 @@ fn holds_whole_journal(source: &Path, files: &HeldLog) -> bool {
     stored.is_ok_and(|stored| stored == held)
 }
 
-/// Checks a staged log, and moves it into place. A damaged one moves too, to be repaired there.
+/// Checks a staged log, and moves it into place. A damaged log is moved too, so that the operator
+/// can repair it there.
 fn finish(target: &Target<'_>, log: &Path, summary: &str) -> Result<(), Failure> {
     let is_clean = checked(log)?;
     target.finish(log)?;

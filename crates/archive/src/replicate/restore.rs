@@ -179,7 +179,7 @@ fn remove(path: &Path) -> io::Result<()> {
 ///
 /// The disk fails.
 pub fn move_log(stage: &Path, dir: &Path) -> io::Result<()> {
-    // These are of a log without streams, or of an interrupted move.
+    // Any existing files belong to a log without streams, or remain from an interrupted move.
     remove(&dir.join("MANIFEST"))?;
     for entry in fs::read_dir(stage)? {
         let name = entry?.file_name();

@@ -27,7 +27,8 @@ pub(super) async fn copy(nats: &NatsConfig, target: &Path) -> Result<Option<Fail
     let history = History::of_snapshot(export.cluster_id, &RealEnv);
     history.write(&RealEnv, draft.path()).map_err(|error| in_target(target, &error))?;
     write_keys(&draft.path().join("keys"), export.webhook_keys.take()).map_err(failed)?;
-    // The import has left it, and a transfer may omit it.
+    // The import has left this lock file. It must not enter the inventory, because a transfer of
+    // the backup may omit it.
     fs::remove_file(draft.path().join("LOCK")).map_err(failed)?;
     write_inventory(draft.path()).map_err(failed)?;
     draft.finish().map_err(failed)?;

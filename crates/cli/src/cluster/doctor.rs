@@ -18,7 +18,7 @@ use crate::terminal::exit::Failure;
 const REMEDY: &str = "see \"A damaged replica\" in docs/operations/cluster.md";
 const FULL_REMEDY: &str = "see \"A full JetStream\" in docs/operations/cluster.md";
 const REPLACE_REMEDY: &str = "see \"Replace a NATS server\" in docs/operations/cluster.md";
-/// The share of a limit from which its use is a warning, as in `deploy/alerts.yaml`.
+/// Usage of a limit, in percent, at which a warning is reported, as in `deploy/alerts.yaml`.
 const NEARLY_FULL_PERCENT: u64 = 75;
 
 pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<(), Failure> {
@@ -28,7 +28,7 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
         findings.report(Severity::Error, reason);
     }
     let nodes = bucket.sightings(LOOK).await.map_err(unanswered)?;
-    // Only a new heartbeat proves that JetStream stores them.
+    // If no node sends heartbeats, the cause may be JetStream, so do not advise `forget`.
     let advice = if nodes.values().any(|sighting| sighting.lives) {
         "`forget` it if it does not come back"
     } else {
@@ -119,8 +119,8 @@ async fn report_replicas(
     Ok(())
 }
 
-/// The failure of a check that needs the bucket. After a restart of a full JetStream, that has no
-/// leader either.
+/// The failure of a check that needs the bucket. It names a full JetStream as a possible cause,
+/// because after a restart in that state, even the bucket has no leader.
 fn unanswered(error: impl Display) -> Failure {
     Failure::general(format!(
         "{error}. Most NATS servers may be down, or JetStream is full; {FULL_REMEDY}"

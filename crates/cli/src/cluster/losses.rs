@@ -33,7 +33,7 @@ impl Losses {
         self.confirmed.iter().map(|(name, reason)| format!("stream `{name}` is corrupt ({reason})"))
     }
 
-    /// A sentence about the other streams, if there are any.
+    /// A sentence about the unreadable streams whose corruption is not confirmed, if there are any.
     pub(super) fn doubt(&self) -> Option<String> {
         if self.unconfirmed.is_empty() {
             return None;

@@ -31,8 +31,8 @@ impl<'a> Target<'a> {
         Ok(target)
     }
 
-    /// Locks an existing directory, and marks it as unfinished. Returns the staging directory,
-    /// which the caller creates for a new one.
+    /// Locks an existing directory, and marks it as unfinished. Returns the path of the staging
+    /// directory. If the target does not exist yet, the caller must create the staging directory.
     pub(super) fn begin(&mut self) -> Result<PathBuf, Failure> {
         if self.exists {
             let lock = RealEnv.lock(&self.dir.join(LOCK));
@@ -44,7 +44,7 @@ impl<'a> Target<'a> {
         Ok(self.stage())
     }
 
-    /// Moves a complete log into place. It is the staging directory, or inside it.
+    /// Moves a complete log into place. `log` is the staging directory, or a folder inside it.
     pub(super) fn finish(&self, log: &Path) -> Result<(), Failure> {
         let moved =
             if self.exists { move_log(log, self.dir) } else { durable::rename(log, self.dir) };

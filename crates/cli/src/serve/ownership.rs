@@ -1,5 +1,5 @@
-//! Finds the command that corrects a start which has failed because of a file's owner. That usually
-//! follows a command that root has run for a service.
+//! Suggests a `chown` or `chgrp` command when the server cannot start because a file belongs to
+//! another user. This usually happens after root has run a command on the service's files.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -12,8 +12,8 @@ use streamkeeper_storage_log::LOST_AND_FOUND;
 /// Levels of a data directory that contain the server's files.
 const DEPTH: usize = 2;
 
-/// The next step after an error; `None` if no owner explains it. It reads the text, because
-/// several errors of a start keep nothing else of their cause.
+/// Returns advice for a startup error, or `None` if file ownership does not explain it. It searches
+/// the error's text, because several startup errors keep their cause only as text.
 pub(super) fn remedy(error: &str, config: &ServerConfig) -> Option<String> {
     if !error.contains("Permission denied") {
         return None;
@@ -41,11 +41,11 @@ fn share(file: &Path) -> Option<String> {
 fn take_over(dir: &Path) -> Option<String> {
     let dir = std::path::absolute(dir).ok()?;
     let owner = match dir.parent().filter(|parent| !is_foreign(parent)) {
-        // A unit with `DynamicUser` may have another number at each start.
+        // A unit with `DynamicUser` may have another user id at each start.
         Some(parent) => format!("--reference={}", quoted(parent)?),
         None => format!("{}:{}", geteuid().as_raw(), getegid().as_raw()),
     };
-    // A directory without a log may contain the files of other programs.
+    // A directory without a log may contain the files of other programs, which `-R` would change.
     let may_have_log = dir.join("FORMAT").try_exists().unwrap_or(true);
     let chown = if may_have_log || !is_foreign(&dir) { "chown -R" } else { "chown" };
     Some(format!(

@@ -145,7 +145,8 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
         manifest.journals.insert(number, Some(file.length()));
         report.copied_bytes += write(&file, &journal::path(&journal, number))?;
     }
-    // With it, servers and older releases also notice a missing segment.
+    // The manifest reveals a missing segment to servers and older releases, which do not check the
+    // inventory.
     manifest.write(&RealEnv, target)?;
     for (name, key) in held.keys {
         RealEnv.create_dir_all(&keys)?;

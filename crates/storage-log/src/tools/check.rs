@@ -70,7 +70,7 @@ pub fn check(
         }
     }
     if repair != Repair::Nothing {
-        // A repair accepts the files that are there.
+        // After a repair, the remaining files are the whole log, so the inventory is outdated.
         inventory::remove(&RealEnv, dir)?;
         if !report.is_clean() {
             report.repaired.get_or_insert_default();
