@@ -34,7 +34,8 @@ impl Node {
         }
     }
 
-    /// The other nodes that have shards. One that is about to stop may have closed its port.
+    /// The other nodes that own shards. Leaving nodes are omitted, because they may have closed
+    /// their ports.
     fn other_owners(&self) -> Vec<Probed> {
         self.state(|state, now| {
             let others = state.roster.live(now).filter(|(node, _)| *node != self.name);
@@ -66,7 +67,8 @@ impl Node {
         }
     }
 
-    /// Sends a search for no forks. Every release answers it without any work, and lists its shards.
+    /// Asks a node about an empty list of forks. Nodes of every release answer this request without
+    /// any work, and the answer lists their shards.
     async fn ask_for_shards(&self, url: &str) -> Result<UnknownForks, String> {
         let question = Question::Fork(ForkQuestion::Unknown(Vec::new()));
         let envelope = Envelope { shard: None, terms: None, question };

@@ -195,7 +195,8 @@ async fn agree_on_shards(
         if purpose != Purpose::Read
             && bucket.create(SHARDS, wanted_value.clone().into()).await.is_ok()
         {
-            // With another account or name, an operator may have expected existing streams.
+            // Logged because an operator who has used the wrong account or cluster name expects
+            // existing streams.
             tracing::info!(
                 cluster = bucket.name,
                 "created a new, empty cluster in this NATS account"

@@ -159,7 +159,7 @@ impl NatsOptions {
 }
 
 /// Sends the errors of a connection to `refusals`, and logs those that differ from the previous
-/// one. NATS reports a missing permission only there: the request itself times out.
+/// one. NATS reports a missing permission only by such an error: the request itself times out.
 fn report_refusals(refusals: broadcast::Sender<String>) -> impl Fn(Event) -> Ready<()> {
     let previous = Mutex::new(String::new());
     move |event| {

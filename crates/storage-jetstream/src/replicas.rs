@@ -119,8 +119,8 @@ impl Servers {
         2.min(self.current.len() + self.behind.len())
     }
 
-    /// The servers that may have a message which all of `asked` lack. Data counts as lost only if
-    /// there is none, whether the caller reports the loss or acts on it.
+    /// The servers that may still have a message which the servers in `asked` lack. Callers must
+    /// not report a loss, or act on one, unless this list is empty.
     pub(crate) fn may_have(&self, asked: &[String]) -> Vec<String> {
         let unasked = self.current.iter().filter(|server| !asked.contains(server));
         unasked.chain(&self.behind).cloned().collect()

@@ -35,7 +35,7 @@ impl Node {
         }
     }
 
-    /// The start of each live node, with its shards.
+    /// The shards of each live node, keyed by `Member::start`, so that a restart is a change too.
     fn live_starts(&self) -> BTreeMap<u64, Terms> {
         self.state(|state, now| {
             let live = state.roster.live(now);

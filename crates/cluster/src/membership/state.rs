@@ -348,7 +348,7 @@ mod tests {
         let mut state = alive(now);
         state.record_heartbeat("b", other(&[]), now);
         (0..2).for_each(|shard| set_owned(&mut state, shard, 1, now));
-        // It dies during the first two pauses. JetStream stalls during the others.
+        // The lease of `b` ends during the first two pauses. JetStream stalls during the others.
         for pause in [LEASE / 2, LEASE / 2, LEASE, 10 * LEASE] {
             now += pause;
             let beat = state.next_heartbeat(now);

@@ -1,8 +1,9 @@
 //! The nodes through which the live requests of this node have come.
 //!
-//! A stopping node cannot end a forwarded live request itself. Only the owner knows the offset for
-//! a long-poll, the end of an event, and the stored part of a live append. So each node adds its
-//! name to such a request, and asks the others at its shutdown to end the requests with that name.
+//! A stopping node cannot end a forwarded live request itself. Only the owner knows which offset a
+//! long-poll must return, where an event ends, and how much of a live append is stored. So each
+//! node adds its name to such a request, and asks the others at its shutdown to end the requests
+//! with that name.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -17,13 +18,13 @@ use crate::peers::arrival::Arrival;
 /// Header with the names of the nodes that have forwarded a live request, separated by commas.
 const VIA: HeaderName = HeaderName::from_static("streamkeeper-via");
 
-/// The signals of the running requests, by the values of their header.
+/// The signals that end the running forwarded requests, keyed by the value of their `VIA` header.
 #[derive(Default)]
 pub(crate) struct Forwarders(Mutex<HashMap<String, Weak<LiveEnd>>>);
 
 impl Forwarders {
-    /// Prepares a live request to be answered or forwarded by the node `here`. The header of a
-    /// client is ignored.
+    /// Prepares a live request to be answered or forwarded by the node `here`. A `VIA` header that
+    /// comes from a client is ignored.
     pub(crate) fn register(&self, request: &mut Parts, arrival: &Arrival, here: &str) {
         let header = request.headers.remove(VIA).filter(|_| arrival.hops > 0);
         let mut names = here.to_owned();

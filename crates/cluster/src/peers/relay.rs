@@ -100,7 +100,8 @@ impl Relay {
     }
 
     /// Sends an internal request to the node at `url`, or returns the reason why there is no
-    /// response. An open connection would hide a new firewall rule or an expired certificate.
+    /// response. It uses a new connection, because a pooled one would hide a new firewall rule or
+    /// an expired certificate.
     pub(crate) async fn ask_on_new_connection(
         &self,
         url: &str,

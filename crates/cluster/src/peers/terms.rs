@@ -61,7 +61,8 @@ impl TermEnded {
 impl IntoResponse for TermEnded {
     fn into_response(self) -> Response {
         let response = match self {
-            // A problem would be logged as a failure, but the sender just tries the next owner.
+            // A `Problem` would be logged as a failure, although the sender only has to try the
+            // next owner.
             Self::BeforeWrite => StatusCode::SERVICE_UNAVAILABLE.into_response(),
             Self::DuringWrite => Problem::node_lost().into_response(),
         };

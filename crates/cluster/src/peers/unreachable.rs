@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-/// Number of consecutive failed probes that raise a warning. A single one also fails when a node
-/// crashes, or when this one is paused.
+/// Number of consecutive failed probes that raise a warning. One failure is not enough: a probe
+/// also fails when the other node crashes, or when this node is paused.
 const FAILURES: u32 = 2;
 
-/// One start of a node.
+/// A probed node. After a restart, it has another `start` and counts as a new node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Probed {
     pub(crate) node: String,

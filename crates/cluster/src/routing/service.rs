@@ -249,8 +249,8 @@ fn guarded(body: Body, guard: Option<OwnedRwLockReadGuard<()>>) -> Body {
     Body::new(body.map_err(move |error| (error, &guard).0))
 }
 
-/// Restores what forwarding has removed from the response to a live append: after an error, the
-/// rest of the body is not read.
+/// Restores the `Connection` header and the extension that the response to a live append loses when
+/// it is forwarded. After an error, they signal that the rest of the request body is unread.
 fn live_appended(mut response: Response, version: Version) -> Response {
     let is_unread = !response.status().is_success();
     if is_unread && version != Version::HTTP_2 {

@@ -85,7 +85,7 @@ impl Source {
     }
 
     /// Whether the shard has `deny_delete`, or the user lacks the permission to delete messages.
-    /// Only NATS's own word counts: a timeout is an error.
+    /// Only an explicit denial by NATS counts. A timeout is returned as an error.
     pub(crate) async fn denies_deletions(&self, shard: u32) -> Result<bool, StorageError> {
         if self.info(shard).await?.config.deny_delete {
             return Ok(true);

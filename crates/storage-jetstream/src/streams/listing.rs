@@ -46,7 +46,7 @@ pub(crate) struct Listing {
     pub(crate) checkpoint: StoredCheckpoint,
     /// Whether it begins with a checkpoint that is known to list no purged stream as existing.
     pub(crate) is_verified: bool,
-    /// The streams that have an outline in the checkpoint, which a later group has outdated.
+    /// The streams whose outline in the checkpoint is outdated, because a later group follows it.
     outdated_outlines: HashSet<StreamId>,
     /// The streams that have ended although their last groups do not say so, each with the reason.
     pub(crate) inferred_ends: Vec<(StreamName, &'static str)>,

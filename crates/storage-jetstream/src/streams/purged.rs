@@ -38,7 +38,7 @@ fn looks_purged(incarnation: &Incarnation, messages: u64) -> bool {
         || (messages == 1 && held.base < held.last && incarnation.replacements.get().is_none())
 }
 
-/// The messages of a suspect on the scanned servers.
+/// The messages that the scanned servers still have of a stream that may be purged.
 #[derive(Default)]
 struct Remains {
     messages: u64,

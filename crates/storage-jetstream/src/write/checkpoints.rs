@@ -133,7 +133,8 @@ impl Checkpoints {
         self.stored.last()
     }
 
-    /// The name for the labels of their messages.
+    /// The name in the label of each checkpoint message. It says whether the checkpoint is
+    /// verified.
     pub(crate) fn label_name(&self) -> &'static str {
         if self.has_doubtful { UNVERIFIED } else { VERIFIED }
     }
