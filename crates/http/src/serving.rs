@@ -14,7 +14,8 @@ use axum::middleware::from_fn_with_state;
 use axum::serve::IncomingStream;
 use axum::{Extension, Router};
 use futures::FutureExt;
-// Only for its minimum version. In older ones, a malformed chunked body swallows the next request.
+// This dependency only enforces a minimum version of hyper. In older versions, a malformed chunked
+// body swallows the next request.
 use hyper as _;
 use streamkeeper::{RunningServer, Streamkeeper};
 use tokio::net::TcpListener;

@@ -29,7 +29,8 @@ pub(super) struct Renderer {
 /// The result of rendering a chunk.
 struct Rendered {
     change: Change,
-    /// `false` if the result was cached, so that other tasks need no turn.
+    /// Whether the chunk was parsed. Only that work counts towards yielding to other tasks; a
+    /// cached result does not.
     was_parsed: bool,
 }
 
@@ -122,8 +123,8 @@ impl Renderer {
         sent
     }
 
-    /// Renders a chunk of JSON messages. It is searched for blanks only if its stream
-    /// `may_be_folded`.
+    /// Renders a chunk of JSON messages. It searches the chunk for the blanks of folded messages
+    /// only if `may_be_folded` is set.
     fn chunk(&self, page: &Page, shared: &mut Arc<SharedChunk>, may_be_folded: bool) -> Rendered {
         let stored = &shared.chunk;
         let rendered = |stored: &Chunk| {

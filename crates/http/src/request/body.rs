@@ -230,7 +230,8 @@ where
 /// Never completes if the body that has just ended was reset by its client.
 ///
 /// An application may use a hyper before 1.13.1, which reports an HTTP/2 reset with `NO_ERROR` as
-/// the end of the body. But it drops a reset request as soon as that waits.
+/// the end of the body. But hyper drops the future of a reset request as soon as that future is
+/// pending, so yielding once is enough.
 pub(crate) async fn confirm_end() {
     streamkeeper_scheduling::yield_once().await;
 }

@@ -25,10 +25,10 @@ impl LiveEnd {
         *self.0.borrow()
     }
 
-    /// Waits for the end of a request, which may have none. Cancel safe.
+    /// Waits for the signal that ends a request. Without a signal, it never completes. Cancel safe.
     pub(crate) async fn wait(end: Option<&Self>) {
         match end {
-            // Boxed, because most requests have none, and their futures stay in memory.
+            // Boxed, so that this future does not enlarge the many requests without a signal.
             Some(end) => Box::pin(end.begun()).await,
             None => pending().await,
         }

@@ -138,8 +138,8 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
     hidden
 }
 
-/// Warns about a directory in the file that is not used. The systemd unit and the image set the
-/// variable, so the operator may not know of it.
+/// Returns a warning if a flag or a variable overrides the data directory in the configuration
+/// file. The systemd unit and the image set that variable, so the operator may not know of it.
 fn hidden_data_dir(
     config: &ServerConfig,
     flag: &Arg,

@@ -1,4 +1,4 @@
-//! HTTP/2 connections: their settings, and the report of one that h2 has taken for a flood.
+//! HTTP/2 connections: their settings, and the warning when h2 closes a connection as a flood.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -28,7 +28,8 @@ pub(super) fn builder(limits: &ConnectionLimits) -> Builder<TokioExecutor> {
     builder
         .timer(TokioTimer::new())
         .max_concurrent_streams(u32::try_from(limits.http2_max_streams).unwrap_or(u32::MAX))
-        // After a pause of the network, all requests of a page may arrive with their resets.
+        // After a network stall, all requests of a page may arrive together with their
+        // cancellations. That must not count as a flood.
         .max_pending_accept_reset_streams(limits.http2_max_streams.max(MIN_EARLY_RESETS))
         .max_header_list_size(u32::try_from(limits.max_head).unwrap_or(u32::MAX))
         .max_send_buf_size(SEND_BUFFER)
@@ -48,8 +49,8 @@ where
     async move { watch(connection.as_mut(), &activity).await.unwrap_or_else(report_end) }
 }
 
-/// Warns if a guard has ended the connection, because ordinary traffic can meet one. The log limits
-/// the rate of these lines.
+/// Warns if one of h2's flood guards has ended the connection, because ordinary traffic can trigger
+/// them too. The log limits the rate of these lines.
 fn report_end(error: hyper::Error) {
     let source = error.source().and_then(|source| source.downcast_ref::<h2::Error>());
     let Some(source) = source else { return report(error) };

@@ -113,7 +113,8 @@ async fn read_until(
     most: u64,
     timeout: Duration,
 ) -> Result<Page, ReadError> {
-    // Resolving `now` only at the end could skip a message.
+    // Resolve `now` before the wait. If the final read resolved it, that read could skip a message
+    // that has arrived meanwhile.
     let start = match from {
         ReadFrom::Now => ReadFrom::At(keeper.read(name, from, most).await?.next_offset),
         from => from,

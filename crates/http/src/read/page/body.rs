@@ -65,7 +65,7 @@ pub(super) fn compressed(page: Box<PagePieces>, gzip: Gzip) -> Body {
     Body::from_stream(stream::try_unfold(Some((page, gzip, Pacer::default())), |rest| async move {
         let Some((mut page, mut gzip, mut pacer)) = rest else { return Ok(None) };
         while let Some(piece) = page.next_to_compress().await? {
-            // The last piece of a frame exceeds the preferred size.
+            // Reserve twice the frame size, because the last piece takes a frame beyond that size.
             gzip.output.reserve(2 * FRAME_BYTES - gzip.output.len());
             let mut data = piece.data();
             while !data.is_empty() {

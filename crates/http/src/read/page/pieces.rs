@@ -160,7 +160,7 @@ impl PagePieces {
         self.next_share(Work::Move).await.map_err(Problem::abort)
     }
 
-    /// `work` is the cost of a piece in memory.
+    /// `work` is the kind of work that the pacer charges for a piece in memory.
     async fn next_share(&mut self, work: Work) -> Result<Option<PagePiece>, Problem> {
         while self.must_read() {
             if !self.sends_files || !self.find_files() {
@@ -225,7 +225,8 @@ impl PagePieces {
         self.rest.take_if(|reader| reader.left() == 0);
         if let Some(last) = pieces.last_mut().filter(|_| is_json) {
             self.ready.extend(self.separator.take().map(text));
-            // A comma that is held back can cost a write of its own.
+            // Hold the last comma back, unless another message is certain to follow. In that case
+            // send it now, because sending it later can cost a separate write.
             if !self.rest.as_ref().is_some_and(|rest| self.renderer.sends_all(rest)) {
                 match last {
                     PagePiece::Memory(bytes) => bytes.truncate(bytes.len() - 1),
