@@ -268,7 +268,7 @@ impl Streamkeeper {
         self.system.runtime.closing.begun().await;
     }
 
-    /// Waits until writes may no longer wait for room, and returns their error.
+    /// Completes when writes must stop waiting for room. Returns the error that they then receive.
     async fn writes_stop_waiting(&self) -> Unavailable {
         let runtime = &self.system.runtime;
         tokio::select! {
@@ -279,8 +279,9 @@ impl Streamkeeper {
         self.closing_error()
     }
 
-    /// Yields now and then during a shutdown or a restart. Calls that usually wait then return at
-    /// once, so a caller's loop would block its thread, and with it the shutdown.
+    /// Yields now and then during a shutdown or a restart. At those times, calls that usually wait
+    /// return at once. Without this yield, a caller's loop would block its thread, and so block the
+    /// shutdown.
     async fn yield_if_closing(&self) {
         if self.is_closing() {
             tokio::task::coop::consume_budget().await;

@@ -125,8 +125,8 @@ impl ChildSpec {
         })
     }
 
-    /// Sets how the child is ended. A nested supervisor has the default time of any child, so give
-    /// it more than its own children need.
+    /// Sets how the child is ended. The default timeout of 5 s also applies to a nested supervisor,
+    /// so give such a supervisor a longer timeout than its own children need.
     pub fn shutdown(self, shutdown: Shutdown) -> Self {
         Self { shutdown, ..self }
     }

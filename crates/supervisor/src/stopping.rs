@@ -13,7 +13,7 @@ use crate::{ChildRef, ExitReason, Shutdown, ShutdownReport};
 /// The time that a child has to stop after a missed deadline, before it is killed.
 pub(crate) const STOP_GRACE: Duration = Duration::from_secs(1);
 
-/// The number of late children that one warning names.
+/// Maximum number of late children that one warning names.
 const MAX_LOGGED_NAMES: usize = 1000;
 
 /// The time a child has to end before it counts as late.

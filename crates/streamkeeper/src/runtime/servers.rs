@@ -1,4 +1,5 @@
-//! Counts the HTTP servers of a system, so that only the last one ends what requests need.
+//! Counts the HTTP servers of a system. Running requests may need projections and the readers of
+//! answers, so these end only when the last server does.
 
 /// The running calls of `serve_until`.
 #[derive(Debug, Default)]

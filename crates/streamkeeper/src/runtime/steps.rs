@@ -32,8 +32,8 @@ const LEASE: i64 = 60_000;
 const MIN_LEAD: i64 = 10_000;
 const MAX_LEAD: i64 = 60 * 60 * 1000;
 
-/// Time for which a server may run after it has last recorded its clock for its successor. It does
-/// so every ten minutes.
+/// Maximum time between a server's last record of its clock and its end. A server records its clock
+/// for its successor every ten minutes.
 const UNRECORDED: i64 = 11 * 60 * 1000;
 
 /// Maximum number of steps. Beyond it, the smallest step in the older half is merged into the next

@@ -10,8 +10,9 @@ impl Streamkeeper {
         self.system.runtime.clock_status()
     }
 
-    /// Returns the time of the machine's clock, which differs from [`now`](Self::now) after a step.
-    /// Compare it with times that others have set, such as the expiry of a credential.
+    /// Returns the time of the machine's clock, for comparison with times that others have set,
+    /// such as the expiry of a credential. It differs from [`now`](Self::now) after the machine's
+    /// clock has jumped.
     #[doc(hidden)]
     pub fn machine_time(&self) -> Timestamp {
         let clock = &self.system.runtime.clock;

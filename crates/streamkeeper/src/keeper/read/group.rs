@@ -93,7 +93,7 @@ enum Purpose {
     /// A restart ends the group too.
     Connection,
     /// The group continues during a drain. It reports the deletion of a watched stream even if that
-    /// has not joined.
+    /// stream is not in the group.
     Projection,
 }
 

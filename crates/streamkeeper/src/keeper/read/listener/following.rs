@@ -151,7 +151,8 @@ impl Following {
         }
     }
 
-    /// Whether a missing stream is yet to be created. With an offset, it counts as deleted.
+    /// Whether the listener waits for a missing stream to be created. If the listener has an
+    /// offset, the stream has existed, so it counts as deleted.
     fn waits_for_creation(&self) -> bool {
         let has_offset = matches!(self.from, ReadFrom::At(_) | ReadFrom::Before(..));
         self.options.waits_for_stream && !has_offset
