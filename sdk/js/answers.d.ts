@@ -139,7 +139,8 @@ export interface AnswersOptions {
  *
  * Return each message as an object, with the `id`, `role`, `parts` and `metadata` that you
  * received. An altered question counts as edited, so its answer is dropped, and `onError` is told.
- * Without the marks of `markEnding` in `metadata`, one refused question blocks the chat.
+ * If you drop the marks of `markEnding` from `metadata`, a refused question remains in every later
+ * prompt, and the provider refuses those too.
  */
 export interface HistoryStore {
   /** Returns the chat's messages in their order, or an empty array. */
@@ -174,7 +175,8 @@ export interface Run {
 export interface FullRun extends Run {
   /**
    * Replaces the history with the result of `change`, and returns that. If another request writes
-   * first, `change` is called again, so neither write is lost. `save` would overwrite both.
+   * first, `change` is called again, so neither write is lost. `save` would overwrite the other
+   * request's write.
    *
    * Stores nothing and returns `null` if `change` does, or once a newer answer has replaced this one.
    */
@@ -208,8 +210,8 @@ export interface LastMessageBody<Message> extends Omit<QuestionBody<Message>, "m
 }
 
 /**
- * Returns the history with a page's request, or `null` if the page is too outdated for it. The
- * messages of `removed` are changed first. Then the page's last message decides:
+ * Merges a page's request into the history. Returns `null` if the page is too outdated for that.
+ * The messages of `removed` are changed first. Then the page's last message decides:
  *
  * - A new question follows the stored messages. If the last of those has no answer, the page's copy
  *   of that answer is added first.

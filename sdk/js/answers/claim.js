@@ -68,7 +68,8 @@ class Claim {
   #queue = Promise.resolve()
   /**
    * Whether another question may have written to the history while this one waited for the name.
-   * That question had the marker, or its answer was not known to have ended.
+   * This is the case if the other question held the name's marker, or if its answer may still have
+   * been running.
    */
   isContested = false
 

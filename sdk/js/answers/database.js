@@ -19,8 +19,9 @@ function checked(stored) {
 }
 
 /**
- * Finds a store that alters questions, which `mergeAnswer` would take for an edit. A chat that was
- * cleared has no question in that place.
+ * Returns an error if the store has altered the question that was written last. `mergeAnswer` would
+ * take that for an edit. If the store has no question at that index, the chat may have been
+ * cleared, which is no error.
  *
  * @param {readonly any[]} stored
  * @param {readonly any[]} written the result of the same answer's previous `update`
@@ -48,7 +49,7 @@ async function loadFrom(store, name) {
 /**
  * Changes the history by a function. Returns the messages as the store receives them, or `null`.
  *
- * The answer is checked while the application holds its lock. So a late save of a replaced answer
+ * `isCurrent` is checked while the application holds its lock. So a late save of a replaced answer
  * either comes before those of the next answer, or is dropped.
  *
  * @param {HistoryStore} store

@@ -1,6 +1,7 @@
 // @ts-check
-// A checksum of a chat. The response to a question carries that of the history, so the page knows
-// without loading it whether it lacks anything. Python's fingerprint.py has the same rule. No I/O.
+// A checksum of a chat. The response to a question contains the checksum of the history. The page
+// compares it with that of its own messages, and need not load the history if they match. Python's
+// fingerprint.py has the same rule. No I/O.
 "use strict"
 
 const { partsOf } = require("./unsaved.js")

@@ -8,7 +8,8 @@ const { contentOf, partsOf, withUnsaved } = require("./unsaved.js")
 /** @typedef {import("./unsaved.js").Message} Message */
 
 /**
- * What an edit changes. An approval or a tool's result is no edit, so only the call's id counts.
+ * The outline of a message: the content that is compared to detect an edit. An approval or a tool's
+ * result is not an edit, so the outline contains only the id of each tool call.
  * @param {Message} message
  */
 const outlineOf = (message) =>
@@ -21,7 +22,7 @@ const outlineOf = (message) =>
 const outlinesOf = (messages) => new Map(messages.map((it) => [it.id, outlineOf(it)]))
 
 class KnownMessages {
-  /** By id. An answer has no outline while a stream may still change it. */
+  /** The outline of each message, by id. An answer has none while a stream may still change it. */
   #outlines
   /** The ids of the questions that the history may lack. */
   #unconfirmed = new Set()
@@ -76,8 +77,9 @@ class KnownMessages {
   }
 
   /**
-   * Returns the list to show for a loaded history. Questions that were not stored remain. So do the
-   * application's changes, unless another device has changed the chat: the route would refuse them.
+   * Returns the list to show for a loaded history. Questions that were not stored remain in it. The
+   * application's edits and removals remain too, unless another device has changed the chat. In
+   * that case, the route would refuse them.
    *
    * @param {readonly Message[]} history
    * @param {readonly Message[]} shown
@@ -98,7 +100,8 @@ class KnownMessages {
   }
 
   /**
-   * Answers count only by their ids, because a route may store other parts than the page has built.
+   * Whether a stored message is new to the page, or was edited elsewhere. Answers are compared only
+   * by id, because a route may store other parts than the page has built.
    * @param {Message} message
    */
   #isNews(message) {

@@ -1,7 +1,7 @@
 // @ts-check
 // Adds a page's request, and later its answer, to the stored history. The page may be outdated, so
-// its list only says what is new, and it names what it has removed. Python's merge.py has the same
-// rules. No I/O.
+// its list can add messages, but a message that the list lacks does not count as removed. The page
+// names its removals in `removed`. Python's merge.py has the same rules. No I/O.
 "use strict"
 
 const { AnswerError } = require("../client/error.js")
@@ -17,7 +17,7 @@ const isAnswer = (message) => message?.role === "assistant"
 const invalid = (message) => new AnswerError("invalid_option", message)
 
 /**
- * An application may use a member of this name for something else, so only an array counts.
+ * An application may use `removed` for something else, so only an array counts.
  * @param {Body} body
  */
 const removedIn = ({ removed }) => (Array.isArray(removed) ? removed : [])
@@ -61,8 +61,9 @@ function withRemovals(stored, sent, body) {
 }
 
 /**
- * A new question, with the new messages directly before it. An answer that the history lacks was
- * removed by another device, unless the page has put it in the place of removed messages.
+ * Appends a new question, and the new messages directly before it. If the page has an answer that
+ * the history lacks, another device has usually removed it. So that answer counts as new only if
+ * the page has put it in place of removed messages.
  *
  * @param {readonly Message[]} stored
  * @param {readonly Message[]} sent
@@ -141,7 +142,7 @@ function mergeAnswer(stored, messages) {
 
 /**
  * Whether the stored message with the answer's id belongs to another question. A list that lacks
- * the answer's question cannot show that, so only an empty id is then distrusted.
+ * the answer's question cannot show that, so it is checked only if the answer's id is empty.
  *
  * @param {readonly Message[]} stored
  * @param {readonly Message[]} messages

@@ -34,7 +34,8 @@ function chatOf({ setMessages, resumeStream, clearError }) {
  */
 function actionsOf(transport, { sendMessage, regenerate, stop: leave }) {
   /**
-   * The SDK would read both answers into the list, so the page leaves the old one first.
+   * Stops reading a running answer before `send` starts a new one. Otherwise the SDK would write
+   * both answers into the list.
    * @param {UseChatResult["sendMessage"]} send
    * @returns {UseChatResult["sendMessage"]}
    */

@@ -349,8 +349,9 @@ class Recording {
   }
 
   /**
-   * The application may respond as soon as its writes have finished, and save when that response
-   * ends. A page loads the history when the stream is closed, so that save must come first.
+   * Closes a response that the application returns after its answer has ended. The application may
+   * respond as soon as its writes have finished, and save when that response ends. This save must
+   * precede the close of the stream, because pages then load the history.
    */
   async #closeLateSource() {
     await this.#chores
@@ -374,7 +375,7 @@ class Recording {
     await within(GRACE_MS, copied)
     // It rejects for a body that has failed, which is reported already.
     await within(GRACE_MS, reader.cancel(this.signal.reason)).catch(() => {})
-    // Behind a pipe, the cancellation arrives after it has resolved.
+    // If the body is piped, the cancellation reaches its source only after `cancel` has resolved.
     await sleep(0)
   }
 

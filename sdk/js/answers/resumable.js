@@ -18,8 +18,8 @@ const TIMES = { silenceTimeout: MISSED_HEARTBEATS * 5, retryTimeout: 60 }
 const LONGEST_TIMER = 2_000_000
 
 /**
- * A silent connection that cannot be replaced may still be healthy. It is given up after this
- * multiple of both times, which is ten minutes by default.
+ * A silent connection that cannot be replaced may still be healthy. The page gives it up after this
+ * multiple of `silenceTimeout + retryTimeout`, which is ten minutes by default.
  */
 const PATIENCE = 8
 
@@ -43,7 +43,8 @@ function milliseconds(options, name) {
 function inTime(responded, { silenceMs, patienceMs }) {
   return new Promise((resolve, reject) => {
     let leftMs = patienceMs
-    // Counted in periods, the time of a suspended page adds at most one of them.
+    // Count timer ticks instead of elapsed time, so that a suspension of the page uses up at most
+    // one tick.
     const timer = setInterval(() => {
       leftMs -= silenceMs
       if (leftMs > 0) return
@@ -86,7 +87,7 @@ function createResumable(resumeUrl, options) {
   const retryMs = milliseconds(options, "retryTimeout")
   const limits = { silenceMs, retryMs, patienceMs: PATIENCE * (silenceMs + retryMs) }
   let calls = 0
-  /** A check has the login of the newest call. */
+  /** The watcher's checks use the headers and credentials of the newest call. */
   let connectAsNewest = connector(new Headers())
   const watcher = new Watcher((signal) => connectAsNewest(WHICH, signal))
 

@@ -22,7 +22,7 @@ export interface AnswerState {
   readonly isLoaded: boolean
   /** Whether an answer is being written, even one that this page cannot follow. */
   readonly isRunning: boolean
-  /** The reason why the answer that the page has read was ended early. */
+  /** Why the answer that the page has read ended early. */
   readonly ending: "stopped" | "replaced" | undefined
   /**
    * A failed question or stop, a failed first load, or a refused check. A refused question's error
@@ -53,18 +53,24 @@ export interface AnswerTransport {
     body?: object
     abortSignal?: AbortSignal
   }): Promise<ReadableStream<any>>
-  /** Returns `null` unless the transport has called `resumeStream`, so omit `resume: true`. */
+  /**
+   * Returns `null` unless the transport itself has called `resumeStream`. So do not pass
+   * `resume: true` to `useChat`.
+   */
   reconnectToStream(options?: { abortSignal?: AbortSignal }): Promise<ReadableStream<any> | null>
   /**
-   * Loads the history into `chat`, and follows other devices until you call the result. Throws if a
-   * chat is already attached.
+   * Loads the history into `chat`, and follows other devices until you call the returned function.
+   * Throws if a chat is already attached.
    */
   attach(chat: AttachedChat): () => void
   /** Stops the answer for the model and all devices. Resolves to whether that worked. */
   stop: () => Promise<boolean>
   clearError: () => void
   getState: () => AnswerState
-  /** Calls `listener` after each load and each change of the state, until you call the result. */
+  /**
+   * Calls `listener` after each load and each change of the state, until you call the returned
+   * function.
+   */
   subscribe: (listener: () => void) => () => void
 }
 

@@ -2,14 +2,14 @@
 // A transport for the AI SDK that keeps a page equal to the history of its chat. It needs neither
 // React nor the SDK.
 //
-// The page is either *reading* or *watching*. It reads from its request until the end of the
-// answer. Otherwise it watches: after each report, it loads the history, and follows an answer that
-// the history lacks. A request aborts all that a report has begun.
+// The page is either *reading* or *watching*. It reads from the moment it sends a request until the
+// answer ends. Otherwise it watches: whenever the `Watcher` reports a change, the page loads the
+// history, and follows an answer that the history lacks. A new request aborts both of these.
 //
 // After the page's own answer, the history is loaded only if it may differ from the page.
 //
-// Requests carry no order. If a page edits a question before the route has received it, the edit
-// can arrive first, and the original question then replaces it.
+// Requests may arrive out of order. If a page edits a question before the route has received it,
+// the edit can arrive first, and the original question then replaces it.
 "use strict"
 
 const { fingerprint } = require("./fingerprint.js")
@@ -49,9 +49,12 @@ class Transport {
   #followed
   /** The id of the running answer in the last report. */
   #running = ""
-  /** Whether an answer may still be saved that the page has not read to its end. */
+  /** Whether the route may still save an answer that the page has not read to its end. */
   #isUnsettled = false
-  /** The id of the page's own answer, if the history cannot differ from the page after it. */
+  /**
+   * The id of the page's own answer, if the page is known to equal the history after that answer.
+   * The report of its end then needs no load.
+   */
   #current = ""
   /** @type {Record<"request" | "stop" | "watch", Error | undefined>} */
   #errors = { request: undefined, stop: undefined, watch: undefined }
@@ -82,7 +85,8 @@ class Transport {
 
   /** @param {Chat} chat */
   attach(chat) {
-    // Compared with the messages of another list, a list would seem to have removed what it lacks.
+    // `#known` describes one chat's list. In a second list, each missing message would count as
+    // removed.
     if (this.#isAttached)
       throw new ResumeError("invalid_option", "Each `useChat` needs its own `answerTransport`.")
     const isOther = this.#chat ? chat !== this.#chat : !this.#reading
@@ -216,7 +220,8 @@ class Transport {
       }
       request.abort()
     }
-    // A chunk that was read ahead could make an answer known that the page never shows.
+    // No read-ahead: it could add an answer to `#known` that the page never shows, and the next
+    // request would then name that answer as removed.
     return new ReadableStream({ pull, cancel: () => request.abort() }, { highWaterMark: 0 })
   }
 
@@ -257,7 +262,8 @@ class Transport {
     if (this.#known.hasUnsent) this.#errors.request ??= new Error("The question was not sent.")
     this.#update({ isLoaded: true, isRunning, ...(isNew && { ending: undefined }) })
 
-    // An ended answer is new only once, so it is not replayed after a refused question.
+    // Mark an ended answer as read. Otherwise it would be reported as new again after a refused
+    // question, and be replayed.
     if (id && !isRunning) this.#routes.watcher.onAnswer(id)
     // The SDK adds an answer at the end of the list, so its question must be the last message.
     const question = history[history.length - 1]
@@ -271,7 +277,7 @@ class Transport {
    */
   #onNewAnswer(chat) {
     const wasRefused = Object(this.#errors.request).statusCode
-    // The request has arrived, and only its response was lost.
+    // If the history contains the question, the request has arrived and only its response was lost.
     if (!wasRefused && !this.#known.hasUnsent) this.#errors.request = undefined
     chat.clearError()
   }
@@ -301,13 +307,15 @@ class Transport {
     } finally {
       signal.removeEventListener("abort", giveUp)
     }
-    // Each tab runs a browser tool, and all but one are refused. Their users have done nothing.
+    // Every open tab runs a browser tool and sends its result, and the route accepts only one. The
+    // other tabs show no error, because their users have not caused the request.
     if (this.#hasContinued) this.#errors.request = undefined
     chat.resumeStream()
   }
 
   /**
-   * Reports a failed check or load. Once the page has a history, it waits out temporary failures.
+   * Reports a failed check or load. Once the history is loaded, temporary failures are not
+   * reported.
    * @param {Chat} chat
    * @param {unknown} error
    * @param {AbortSignal} signal

@@ -1,9 +1,11 @@
 // @ts-check
 // Lets an idle page notice the answers of other devices. It polls the resume route, because an open
-// connection would delay deploys, and a browser has only six.
+// connection would delay deploys, and a browser opens only six HTTP/1 connections to a host. A poll
+// is a *check*, and a call of `onChange` is a *report*.
 //
-// The end of an answer is reported too, even that of the page's own. Only then does the history
-// contain the answer, and the route may have put the question after turns that the page lacks.
+// The end of an answer is reported too, because only then does the history contain the answer. This
+// includes the page's own answer: the route may have put its question after turns that the page
+// lacks.
 "use strict"
 
 const { isHidden, onPresence } = require("../client/reconnect.js")
@@ -19,7 +21,8 @@ const { ResumeError, isTemporary } = require("./resume-error.js")
  */
 
 /**
- * Receives the error of each check with its report, or `undefined`. It must not throw.
+ * Called after each check and its report, with the error of either, or `undefined`. It must not
+ * throw.
  * @typedef {(error: unknown, signal: AbortSignal) => unknown} OnResult
  */
 
@@ -37,8 +40,9 @@ class Watcher {
   /** The time of the last successful check. */
   #checkedAt = 0
   /**
-   * Whether to repeat that report once, unless the page resumes. Under a free name, an answer runs
-   * before its question is saved, so the page may have loaded the history too early.
+   * Whether to repeat the last report once, unless the page resumes. If no earlier answer occupies
+   * the name, a new answer is already running before its question is saved. So the page may have
+   * loaded the history too early.
    */
   #repeats = false
   /** The number of the page's questions that wait for their response. */
@@ -59,7 +63,7 @@ class Watcher {
   async onRequest(method, responded) {
     this.#repeats = false
     const isQuestion = method.toUpperCase() !== "GET"
-    // A history that is loading would remove the question from the page.
+    // A history that is still loading lacks this question, and would remove it from the page.
     if (isQuestion) this.#round.abort()
     this.#asking += Number(isQuestion)
     const response = await responded.catch(() => {})

@@ -1,4 +1,4 @@
-// The step from a chat's history to the prompt of a model, for `keep` and for chats.
+// Converts a chat's history to the prompt of a model, for `keep` and for chats.
 
 /** A UI message of the AI SDK, or a message with text as its `content`. */
 export interface PromptMessage {

@@ -1,5 +1,5 @@
 // @ts-check
-// The step from a chat's history to the prompt of a model, for `keep` and for chats. No I/O.
+// Converts a chat's history to the prompt of a model, for `keep` and for chats. No I/O.
 "use strict"
 
 const { isRefusal, markEnding } = require("./ending.js")

@@ -112,7 +112,8 @@ const joinAnswers = (earlier, later) =>
   withParts(later, joinSteps([...partsIn(earlier), STEP_START, ...partsIn(later)]))
 
 /**
- * Mistral's chat template accepts a question only after a step with text, not after a tool result.
+ * Appends a note to an answer that does not end with text. Mistral's chat template accepts a
+ * question only after a step with text, not after a tool result.
  * @param {Message} answer
  */
 function concluded(answer) {
@@ -123,7 +124,8 @@ function concluded(answer) {
 }
 
 /**
- * Each step becomes a message of the model, so only a tool result may separate two of them.
+ * Merges steps that no tool result separates. Each step becomes an assistant message, and strict
+ * providers refuse two of those in a row.
  * @param {Part[]} parts
  */
 function joinSteps(parts) {

@@ -52,7 +52,8 @@ function turnsOf(messages) {
 }
 
 /**
- * The provider has received these questions as one message, so any of them may be the cause.
+ * Drops the unanswered questions before a refusal. The provider has received them as one message,
+ * so any of them may have caused it.
  * @param {Turn[]} turns
  */
 function dropUnanswered(turns) {

@@ -249,7 +249,7 @@ class Answers:
 
     async def load(self, name: Name) -> list[Any]:
         """Returns the messages that were saved last under this name, or an empty list."""
-        # This also keeps an invalid name from the application's database.
+        # This also validates the name, so that no invalid name reaches the application's database.
         stream = Stream(self._options, self.url(name))
         if self._options.history is not None:
             return await database.load(self._options.history, name)

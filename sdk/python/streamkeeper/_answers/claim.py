@@ -60,7 +60,8 @@ class Claim:
         self._is_released = False
         self.is_contested = False
         """Whether another question may have written to the history while this one waited for the
-        name. That question had the marker, or its answer was not known to have ended.
+        name. This is the case if the other question held the name's marker, or if its answer may
+        still have been running.
         """
         # A save may look at the name while the question does, so calls run one after the other.
         self._lock = asyncio.Lock()

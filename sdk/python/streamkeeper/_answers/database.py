@@ -23,7 +23,8 @@ class HistoryStore(Protocol):
 
     Return each message as a dictionary, with the `id`, `role`, `parts` and `metadata` that you
     received. An altered question counts as edited, so its answer is dropped, and `on_error` is
-    told. Without the marks of `mark_ending` in `metadata`, one refused question blocks the chat.
+    told. If you drop the marks of `mark_ending` from `metadata`, a refused question remains in
+    every later prompt, and the provider refuses those too.
     """
 
     def load(self, name: Any, /) -> Any:
@@ -33,7 +34,7 @@ class HistoryStore(Protocol):
         """In one transaction: locks the chat, reads its messages, calls `change(stored)`, and
         stores the list that it returns. If it returns `None`, nothing must change.
 
-        If this function is `async`, so is `change`. It asks the server whether the answer was
+        If this function is `async`, so is `change`. `change` asks the server whether the answer was
         replaced, so the lock is held for one request.
         """
 
@@ -56,8 +57,8 @@ async def update(
     """Changes the history by a function. Returns the messages as the store receives them, or
     `None`. `on_stored` is called before `change`.
 
-    The answer is checked while the application holds its lock. So a late save of a replaced answer
-    either comes before those of the next answer, or is dropped.
+    `is_current` is checked while the application holds its lock. So a late save of a replaced
+    answer either comes before those of the next answer, or is dropped.
     """
     # This check waits out an outage of the server, so that no transaction has to.
     if not await is_current():
@@ -93,8 +94,9 @@ async def clear(store: HistoryStore, name: Name) -> None:
 
 
 def alteration_in(stored: list[Any], written: list[Any]) -> AnswerError | None:
-    """Finds a store that alters questions, which `merge_answer` would take for an edit. A chat that
-    was cleared has no question in that place.
+    """Returns an error if the store has altered the question that was written last. `merge_answer`
+    would take that for an edit. If the store has no question at that index, the chat may have been
+    cleared, which is no error.
 
     `written` is the result of the same answer's previous `update`.
     """

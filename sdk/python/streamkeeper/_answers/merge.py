@@ -1,7 +1,8 @@
 """Adds a page's request, and later its answer, to the stored history.
 
-The page may be outdated, so its list only says what is new, and it names what it has removed. The
-npm package's merge.js and unsaved.js have the same rules. No I/O.
+The page may be outdated, so its list can add messages, but a message that the list lacks does not
+count as removed. The page names its removals in `removed`. The npm package's merge.js and
+unsaved.js have the same rules. No I/O.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _PENDING = ("input-streaming", "input-available", "approval-requested", "approva
 
 
 def merge_question(stored: Sequence[Message], body: Mapping[str, Any]) -> list[Message] | None:
-    """Returns the history with a page's request, or `None` if the page is too outdated for it.
+    """Merges a page's request into the history. Returns `None` if the page is too outdated.
 
     `body` is a request of `useChat`. Its `messages` each have an `id`, a `role`, and `parts` or
     `content`. A page that sends only its last message may call it `message`.
@@ -88,7 +89,7 @@ def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list
 
 
 def _removed_in(body: Mapping[str, Any]) -> list[Any]:
-    """An application may use a member of this name for something else, so only a list counts."""
+    """An application may use `removed` for something else, so only a list counts."""
     removed = body.get("removed")
     return removed if isinstance(removed, list) else []
 
@@ -116,10 +117,11 @@ def _with_removals(
 def _appended(
     stored: Sequence[Message], sent: Sequence[Message], seen: Sequence[str] | None
 ) -> list[Message]:
-    """A new question, with the new messages directly before it.
+    """Appends a new question, and the new messages directly before it.
 
-    An answer that the history lacks was removed by another device, unless the page has put it in
-    the place of removed messages. `seen` is given only if the page has removed messages.
+    If the page has an answer that the history lacks, another device has usually removed it. So that
+    answer counts as new only if the page has put it in place of removed messages. `seen` is given
+    only if the page has removed messages.
     """
     merged = _with_unsaved(stored, sent) if stored else []
     ids = _ids(merged)
@@ -180,8 +182,8 @@ def _further(part: Any, copy: Message) -> Any:
 def _is_id_taken(stored: Sequence[Message], messages: Sequence[Message]) -> bool:
     """Whether the stored message with the answer's id belongs to another question.
 
-    A list that lacks the answer's question cannot show that, so only an empty id is then
-    distrusted.
+    A list that lacks the answer's question cannot show that, so it is checked only if the answer's
+    id is empty.
     """
     id = messages[-1]["id"]
     question = _last_question(messages[:-1])

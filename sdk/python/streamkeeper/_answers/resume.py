@@ -28,7 +28,7 @@ class Place(NamedTuple):
 
     @property
     def is_check(self) -> bool:
-        """Whether an idle page only asks which answer the name has."""
+        """Whether this is an idle page's check, which asks only for the answer's id and state."""
         return self.answer == "which"
 
 

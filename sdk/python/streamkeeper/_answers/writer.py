@@ -33,7 +33,8 @@ class Run:
 
     async def update(self, change: Change) -> list[Any] | None:
         """Replaces the history with `change(stored)`, and returns that. If another request writes
-        first, `change` is called again, so neither write is lost. `save` would overwrite both.
+        first, `change` is called again, so neither write is lost. `save` would overwrite the other
+        request's write.
 
         Stores nothing and returns `None` if `change` does, or once the answer is replaced.
         """

@@ -71,13 +71,15 @@ async def mark_ending(answer: AsyncGenerator[Chunk, None]) -> AsyncGenerator[Chu
 
 
 def continued_answer(turn: Turn) -> Message | None:
-    """The answer that a turn extends. `turn.messages` lacks it if it is empty."""
+    """The answer that a turn extends. `None` for an empty answer, which `turn.messages` omits."""
     is_continued = turn.kind == "continue" and turn.messages[-1]["role"] == "assistant"
     return turn.messages[-1] if is_continued else None
 
 
 def finish_chunk(provider_reason: object, continued: Message | None) -> Chunk:
-    """The last chunk of a converter. It marks a cut answer even without `mark_ending`."""
+    """The last chunk of a converter. If the token limit or a content filter has ended the answer,
+    the chunk marks it as partial, even without `mark_ending`.
+    """
     name = str(provider_reason).lower()
     reason = next((reason for reason, names in _REASONS.items() if name in names), "other")
     chunk = {"type": "finish", "finishReason": reason}

@@ -60,7 +60,9 @@ def join_answers(earlier: Message, later: Message) -> Message:
 
 
 def concluded(answer: Message) -> Message:
-    """Mistral's template accepts a question only after a step with text, not after a result."""
+    """Appends a note to an answer that does not end with text. Mistral's chat template accepts a
+    question only after a step with text, not after a tool result.
+    """
     parts = _parts_in(answer)
     step = last_step(parts)
     if any(map(_has_text, step)) and not any(map(_is_own_call, step)):
@@ -75,7 +77,9 @@ def _close_unless_due(part: Part) -> Part:
 
 
 def _join_steps(parts: list[Part]) -> list[Part]:
-    """Each step becomes a message of the model, so only a tool result may separate two of them."""
+    """Merges steps that no tool result separates. Each step becomes an assistant message, and
+    strict providers refuse two of those in a row.
+    """
     joined: list[Part] = []
     for part in parts:
         is_boundary = part.get("type") == "step-start" and bool(joined)

@@ -42,7 +42,7 @@ async def _run(
     failure: Exception | None = None
 
     async def observed_events() -> AsyncGenerator[object, None]:
-        """The adapter turns an exception into a chunk that has its text, but not its status."""
+        """Keeps the run's exception, because the adapter's error chunk lacks its HTTP status."""
         nonlocal failure
         try:
             async with aclosing(adapter.run_stream_native(**options)) as events:

@@ -53,8 +53,8 @@ def to_prompt(
       one, so the model still sees it after a stop or a failure. Adjacent answers are joined too.
     * Empty answers and blank text are left out. An open tool call becomes an error or a denial,
       except for an approval that the last message has just received.
-    * A short note stands in for an empty or missing question, and for the last text of an answer
-      that has ended with a tool result.
+    * A short note replaces an empty or missing question. Another note is appended to an answer that
+      has ended with a tool result.
     * An earlier answer that `mark_ending` has marked as refused is left out, with the questions
       that it answers. The newest question always remains, so a regeneration sends it again.
     * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and
@@ -96,7 +96,9 @@ def _exchanges_of(messages: list[Message]) -> list[_Exchange]:
 
 
 def _drop_unanswered(exchanges: list[_Exchange]) -> None:
-    """The provider has received these questions as one message, so any of them may be the cause."""
+    """Drops the unanswered questions before a refusal. The provider has received them as one
+    message, so any of them may have caused it.
+    """
     while exchanges and not exchanges[-1].answer:
         exchanges.pop()
 
