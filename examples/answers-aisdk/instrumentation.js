@@ -5,7 +5,7 @@ export async function register() {
     process.once("SIGTERM", async () => {
       // The deadline must exceed your longest answer.
       await shutdown({ timeout: Number(process.env.SHUTDOWN_SECONDS ?? 600) })
-      // The checks of a visible tab can keep a connection open for ever. Other requests have 10 s more.
+      // A visible tab polls, so its connection may never close. Exit anyway, after 10 s for other requests.
       setTimeout(() => process.exit(), 10_000)
     })
   }

@@ -1,4 +1,4 @@
-//! The step from a chat's history to the prompt of a model. No I/O.
+//! Converts a chat's history to the prompt of a model. No I/O.
 //!
 //! The rules are those of `toPrompt` in the npm package. An answer here is plain text, so a notice
 //! at its end takes the place of metadata.

@@ -129,7 +129,7 @@ for (const moment of ["during its answer", "before it has the name", "during its
       load: () => stored,
       async update(_, change) {
         if (moment === "during its first update" && !stopped) await (stop(), aborted)
-        // A slow database gives an early close the time to overtake.
+        // The database is slow, so that a stream which closes too early does so before the save.
         await sleep(300)
         stored = (await change(stored)) ?? stored
       },

@@ -35,7 +35,7 @@ async function open(context, reply) {
     page.signal = signal
     return page.load()
   })
-  /** Returns the seconds at which it has sent a request. */
+  /** Advances the clock, and returns the seconds at which the page has sent a request. */
   page.wait = async (seconds, next = page.reply) => {
     page.reply = next
     const times = []

@@ -217,7 +217,7 @@ def test_a_handler_that_responds_just_as_its_stop_takes_effect_ends_as_stopped(s
         async def respond(run):
             await asyncio.to_thread(site.stop)
             await asyncio.to_thread(until, lambda: run.stopped, "stop")
-            # While the event loop is blocked, the handler's time after the stop ends.
+            # Block the event loop until the handler's grace period after the stop has passed.
             time.sleep(0.6)  # noqa: ASYNC251
             return events(["data: late\n\n"])
 

@@ -21,7 +21,7 @@ const HASTY: &[&str] = &["--header-timeout=5s", "--keep-alive=10m", "--http2-pin
 /// Short timeout for idle connections, long timeout for heads.
 const FORGETFUL: &[&str] = &["--header-timeout=10m", "--keep-alive=5s"];
 
-/// A pause in which these short timeouts pass, and the server notices that.
+/// A pause long enough for these short timeouts to expire, and for the server to notice.
 const LONG_PAUSE: Duration = Duration::from_secs(8);
 
 /// Short timeout for writes to clients.

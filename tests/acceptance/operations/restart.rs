@@ -207,7 +207,7 @@ async fn serve_until_answers_one_more_request_on_each_connection() {
     for connection in [used, reader] {
         is_answered_last(connection, &stream.post("b")).await;
     }
-    // A process that another test is starting has a copy of the listener for a moment.
+    // Retry, because a child process that another test is starting briefly inherits the listener.
     let mut seconds = 0..DEADLINE.as_secs();
     while TcpStream::connect(address).await.is_ok() {
         assert!(seconds.next().is_some(), "it still accepts connections");

@@ -11,8 +11,8 @@ const TIERED: &str = "--local-bytes=1MiB";
 
 /// Leaves the data directory `data` with a stream of three times the limit. Returns its content.
 ///
-/// That directory may have the oldest message again, in its cache or after a merge. A test that
-/// needs a read from the store restores a new one.
+/// That directory may contain the oldest message again, in its cache or after a merge. A test that
+/// must read from the store therefore restores into a new directory.
 async fn write_history(store: &S3Server, place: &Place) -> Vec<u8> {
     let server = place.start("data", store, &[TIERED]).expect("a server");
     let messages: Vec<_> = (0..48).map(|number| vec![number; 64 << 10]).collect();

@@ -92,7 +92,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 async fn flood(address: SocketAddr, frames: Frames) {
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(PREFACE).await.unwrap();
-    // More than a client may have open, and so cancel at once.
+    // Each batch has more requests than a client may have open, and so more than it may cancel at
+    // once.
     for first in (0..).step_by(500) {
         let some: Vec<u8> = (first..first + 500).flat_map(frames).collect();
         if socket.write_all(&some).await.is_err() {

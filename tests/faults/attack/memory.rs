@@ -93,7 +93,8 @@ async fn readers_who_wait_take_little_memory() {
     .await;
 }
 
-/// Parking relies on behaviour that hyper does not promise, and no response shows when it stops.
+/// Parking relies on behaviour that hyper does not promise, and no response would show that parking
+/// has stopped working.
 #[tokio::test]
 async fn idle_connections_are_parked() {
     assert_buffers_are_freed("offset=-1", async |reader| {

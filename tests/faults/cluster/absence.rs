@@ -1,4 +1,5 @@
-//! A missing message proves no loss while a server may have it, or a node may have freed it.
+//! A missing message does not count as lost if another NATS server may have it, or if a node may
+//! have freed it.
 
 use std::io::Read;
 use std::process::{Command, Stdio};
@@ -96,7 +97,7 @@ async fn a_stream_that_is_trimmed_while_an_export_is_paused_is_not_called_corrup
     let mut export = Command::new(binary::path().unwrap());
     export.args(["log", "export", &cluster.nats.urls().join(",")]);
     let mut export = export.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    // It has its snapshot now, and the pipe keeps it from reading on.
+    // The export has taken its snapshot now. Nobody empties its pipe, so it cannot continue.
     block_in_place(|| export.stdout.as_mut().unwrap().read_exact(&mut [0])).unwrap();
     rig::signal(export.id(), Signal::STOP).unwrap();
 

@@ -1,5 +1,5 @@
-//! When a node stops, a forwarded live request ends as a local one does. No client retries, and no
-//! timeout can end a request.
+//! When a node stops, a forwarded live request ends as a local one does. In these tests, no client
+//! retries, and no timeout can end a request.
 
 use std::net::SocketAddr;
 

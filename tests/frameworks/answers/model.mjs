@@ -32,7 +32,9 @@ export const model = {
   }),
 }
 
-/** Also refuses what providers refuse. The released examples send such prompts, so they use `model`. */
+/**
+ * Like `model`, but refuses the prompts that providers refuse. The released examples send those, so they use `model`.
+ */
 export const strictModel = {
   ...model,
   async doStream(call) {

@@ -1,8 +1,8 @@
 // Two or three devices use one chat of an example of `keep` at random. The seed chooses their actions, and the
 // interleaving depends on the machine. The versions of the history are checked without the code under test.
 //
-// STREAMKEEPER_DEVICE_HISTORIES sets the number of histories for each example. A quarter as many combine each example
-// with the pages and routes of 0.1.8.
+// STREAMKEEPER_DEVICE_HISTORIES sets the number of histories for each example. Each combination of an example with the
+// pages or routes of 0.1.8 runs a quarter of that number.
 
 import assert from "node:assert/strict"
 import { once } from "node:events"

@@ -23,7 +23,7 @@ function scriptOf(path, list) {
   return `${script}\nconst shownMessages = () => ${list}\nexport { shownMessages as messages }`
 }
 
-/** A tab gives up sooner than after its minute. */
+/** A tab gives up after 40 ms, instead of the default minute. */
 const TIMES = { retryTimeout: 0.04, silenceTimeout: 60 }
 const CHECK_MS = 4000
 

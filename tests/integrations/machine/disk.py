@@ -40,7 +40,7 @@ class VolatileDisk:
         self._thread.start()
 
     def stall(self, flushes: int, after_writing: bytes = b"") -> None:
-        """Lets some more flushes complete, and never answers again from the next one on.
+        """Completes `flushes` more flushes. From the next flush on, the disk answers no request.
 
         The count begins once a block that starts with `after_writing` is written.
         """

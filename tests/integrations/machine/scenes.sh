@@ -102,7 +102,7 @@ mistakes() {
     if systemctl restart streamkeeper; then return 1; fi
     eventually has_logged err 'mount a data disk there'
     has_logged warning '"/srv/large", but has no effect'
-    # The guest is too slow to reach the default limit on starts.
+    # The guest restarts too slowly to reach systemd's default start limit, so check that the limit is disabled.
     [ "$(systemctl show --value -p StartLimitIntervalUSec streamkeeper)" = 0 ]
     rm streamkeeper.env
     eventually expect_state active service

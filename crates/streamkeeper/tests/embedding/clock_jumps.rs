@@ -97,7 +97,7 @@ async fn data_that_has_aged_during_a_suspension_is_removed_without_a_request() {
 #[tokio::test(start_paused = true)]
 async fn a_read_or_a_trim_from_a_time_is_exact_while_the_clock_catches_up_and_afterwards() {
     const PAUSE: Duration = Duration::from_secs(600);
-    // The clock makes up five minutes in ten pauses.
+    // The clock needs ten pauses to catch up by five minutes.
     for (lag, pauses) in [(0, 9), (HOUR / 12, 0), (HOUR / 12, 9), (5 * HOUR, 9)] {
         let wall = TestClock::following_tokio(BEGIN - lag);
         let keeper =

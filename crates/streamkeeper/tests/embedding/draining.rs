@@ -85,7 +85,8 @@ async fn a_waiting_long_poll_ends_at_once_and_a_new_one_pauses_only_without_data
 
 #[tokio::test(start_paused = true)]
 async fn only_a_late_child_of_a_nested_supervisor_is_named_in_a_warning() {
-    // With the same time as its children, the pool is killed before it has a report.
+    // If the pool has the same shutdown timeout as its children, it is killed before it can report
+    // them.
     for pool_time in [Shutdown::default(), Shutdown::Drain { timeout: 20 * SECOND }] {
         let log = Log::of_this_thread();
         let pool = ChildSpec::new("pool", StandardPolicy::permanent(), |parent| async {

@@ -93,7 +93,8 @@ async fn a_source_without_its_data_does_not_lead_to_an_empty_server() {
     let [data, monday, copy] = ["data", "monday", "copy"].map(|name| home.path().join(name));
     let original = serve(&data);
     write_all_kinds(original.address()).await;
-    // After a kill, the manifest may list no journal segment that is still needed.
+    // Stop the server cleanly. After a kill, the manifest may list no journal segment that is still
+    // needed, so the removal of the journal would go unnoticed.
     assert!(original.terminate(DEADLINE).unwrap().success());
     succeeds(&store, &["backup", text(&data), text(&monday)]);
     succeeds(&store, &["restore", text(&data), text(&copy)]);

@@ -21,7 +21,7 @@ const FAILING: usize = 1;
 /// Number of messages between the beginning and the end of the streams that an older owner purges.
 /// A takeover needs eight requests for them.
 const DISTANCE: usize = 16_000;
-/// The lease on a day that waits for the death of a node.
+/// The lease in scenarios that wait until a killed node counts as dead.
 pub(super) const DEATH_LEASE: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ install_version() { # old|new
     docker volume create data
 }
 
-# The copy of the folder has kept their owner.
+# Nothing to do: the copied key files have kept their owner.
 share_keys() { :; }
 
 set_up() {

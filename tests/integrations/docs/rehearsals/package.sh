@@ -4,14 +4,14 @@ etc=/etc/streamkeeper disk=/var/lib/streamkeeper data=/var/lib/streamkeeper/stre
 url=http://127.0.0.1:4437 client_options=
 
 install_version() { # old|new
-    # The real machine may have an installation of its own. Without the last file, dpkg indexes no man pages.
+    # The real machine may have an installation of its own. Removing `auto-update` keeps dpkg from indexing man pages.
     dpkg --purge streamkeeper
     rm -rf $etc /etc/systemd/system/streamkeeper.* /var/lib/{,private/}streamkeeper /var/lib/man-db/auto-update
     if [ "$1" = old ]; then
         dpkg-deb --raw-extract /downloads/new/*.deb /tmp/old
         cp /downloads/old/streamkeeper /tmp/old/usr/bin
         sed -i 's/^Version: .*/Version: 0.0.1/' /tmp/old/DEBIAN/control
-        # So the upgrade has to choose between two changed files.
+        # Change the sample, so that the upgrade finds both the package's and the operator's configuration changed.
         echo '# An older sample.' >>/tmp/old$etc/streamkeeper.toml
         dpkg-deb -Znone --build /tmp/old /downloads/old/streamkeeper.deb
     fi
@@ -43,7 +43,7 @@ upgrade() { (cd /downloads/new && follow upgrading dpkg); }
 use_credentials() { eval "$(block object-storage streamkeeper.env)"; }
 restore() { follow operations 'streamkeeper restore' "s|/backups/monday|$1|"; }
 
-# The restore does that itself.
+# Nothing to do: the manual's restore procedure moves the old data aside.
 set_data_aside() { :; }
 
 back_up() {

@@ -201,7 +201,7 @@ fn run(seed: u64) -> Result<bool, String> {
     }
 
     log.wait(RECOVERY);
-    // Rarely, too little remains for a rewrite. The manual then says to remove other files.
+    // Rarely, too little space remains for a rewrite. The manual then says to remove other files.
     let remains_full = plan.needs_rewrites
         && log.append(&mut small, LARGE_MESSAGE_BYTES) == Err(StorageError::Full);
     if remains_full {

@@ -61,8 +61,9 @@ struct Moment {
     excused: i64,
     /// The real time of the next start.
     first_start: Option<i64>,
-    /// The time that no server has measured, around the reboots since then that revealed a step
-    /// back. `None` after a restart at which the server knew nothing about the previous clock.
+    /// The total time that no server has measured, around each later reboot that revealed a
+    /// backward step of the clock. `None` after a restart at which the server knew nothing about
+    /// the previous clock.
     unmeasured: Option<i64>,
     /// Whether each restart after the first one was measured.
     is_measured_later: bool,

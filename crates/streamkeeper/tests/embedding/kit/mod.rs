@@ -19,8 +19,9 @@ pub(crate) const AGES: [Duration; 4] = [
     Duration::from_secs(3653 * 86_400),
 ];
 
-/// Polls until the condition is true. Fails before the next check of retention, or dormancy, could
-/// make it true, which takes no real time with a paused clock.
+/// Polls until the condition is true. It fails after 25 s, before the next retention check or
+/// dormancy could make the condition true. With a paused clock, a longer wait would reach those at
+/// once, and hide a fault.
 pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     until(Duration::from_secs(25), what, async || condition().await.then_some(())).await;
 }
