@@ -69,7 +69,7 @@ fn respond(answer: Result<Option<AnswerEvents>, AnswerError>) -> Response {
         Ok(Some(answer)) => (events, unbuffered, Body::from_stream(answer)).into_response(),
         Ok(None) => StatusCode::NO_CONTENT.into_response(),
         Err(error) => {
-            // The error may quote the storage, so it is not for clients.
+            // The error may contain paths or stored data, so it is not for clients.
             eprintln!("{error}");
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }

@@ -215,7 +215,7 @@ fn events(update: Update) -> Vec<Event> {
             vec![Event::default().event("status").data(format!("{status:?}"))]
         }
         Update::Complete => vec![Event::default().event("complete").data("")],
-        // Unlike the error, a `Problem` does not quote the storage.
+        // Unlike the error, a `Problem` contains no paths or stored data.
         Update::Error(error) => {
             vec![Event::default().event("error").data(Problem::from(error).to_string())]
         }

@@ -83,7 +83,7 @@ fn events(updates: impl Stream<Item = Update>) -> impl Stream<Item = String> {
         Update::Data(messages) => messages.iter().map(event).collect(),
         Update::Status(status) => format!("event: status\ndata: {status:?}\n\n"),
         Update::Complete => "event: status\ndata: Complete\n\n".into(),
-        // Unlike the error, a `Problem` does not quote the storage.
+        // Unlike the error, a `Problem` contains no paths or stored data.
         Update::Error(error) => format!("event: status\ndata: {}\n\n", Problem::from(error)),
     })
 }

@@ -205,7 +205,7 @@ impl From<Failure> for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        // The error may quote the storage, so it is not for pages.
+        // The error may contain paths or stored data, so it is not for pages.
         eprintln!("{}", self.0);
         let text = "The request failed. The terminal of the chat shows why.";
         (StatusCode::SERVICE_UNAVAILABLE, text).into_response()

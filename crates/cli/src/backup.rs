@@ -34,7 +34,8 @@ use crate::terminal::notes::{counted, note};
 /// verifies the copy, as `log check` does.
 ///
 /// TARGET is a normal data directory. To restore it, run `restore TARGET DIR`. Never start a
-/// server on TARGET itself: after later restores, readers could skip messages unnoticed.
+/// server on TARGET itself. Readers that have seen newer messages could then skip messages without
+/// an error.
 ///
 /// If the source is a directory on the same file system, immutable files are shared by hard links.
 /// To protect against disk failures, copy TARGET to another disk, or run the backup from the URL on

@@ -40,7 +40,8 @@ impl Losses {
         }
         let names: Vec<String> = self.unconfirmed.keys().map(|name| format!("`{name}`")).collect();
         Some(format!(
-            "nodes that lost contact with this command may have freed old data of {}: try again",
+            "could not read all of {}. Nodes that lost contact with this command may have freed old \
+             data meanwhile: try again",
             names.join(", ")
         ))
     }

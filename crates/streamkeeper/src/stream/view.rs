@@ -132,7 +132,7 @@ impl View {
         debug_assert_eq!(old.tail..new.tail, positions, "the tail moves by the new messages");
         debug_assert_eq!(new.written, old.written + messages, "each message is counted once");
         debug_assert!(new.earliest >= old.earliest, "removed messages do not return");
-        debug_assert!(new.earliest <= new.tail, "a removal ends at the tail");
+        debug_assert!(new.earliest <= new.tail, "a removal does not pass the tail");
         debug_assert!(!old.closed || (new.closed && added.is_none()), "closing is final");
     }
 
