@@ -271,5 +271,5 @@ fn only_a_steady_flow_of_small_batches_on_a_fast_disk_is_spaced_out() {
     assert_eq!(batches(SLOW[0], 8000), 0, "a slow disk");
     let mut lone = Simulation::new(1);
     lone.run(FAST);
-    assert_eq!(lone.pauses, []);
+    assert_eq!(lone.pauses.len(), 0, "a lone writer");
 }
