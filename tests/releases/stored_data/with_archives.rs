@@ -102,6 +102,11 @@ async fn the_library_opens_what_the_binary_wrote() {
     assert!(checked.is_clean(), "{:#?}", checked.findings);
     let mut recorded = stored.answers("ordered");
     forget_revisions(&mut recorded);
+    // The recorded listing lacks the added stream.
+    recorded["answers"]
+        .as_array_mut()
+        .unwrap()
+        .retain(|it| it["target"] != "/v1/stream/?limit=1000");
     let mut reader = server::Server::open(&dir, written_at(&recorded)).await;
     assert!(reader.read("added", "-1").await == written);
     assert_eq!(answers::compare(&mut reader.connection, &recorded).await, Vec::<String>::new());
