@@ -190,6 +190,11 @@ impl Machine {
         self.real += downtime;
         self.mark_reached();
         let step = self.step(change);
+        // Processes are told apart by their start. If the clock steps back to the very millisecond
+        // of an earlier start, data is kept longer, by the time between the two starts.
+        while self.steps.0.iter().any(|step| step.process == self.real + self.machine_error) {
+            self.real += 1;
+        }
         let now = self.real + self.machine_error;
         let previous = match how {
             Restart::Measured => Some(self.now()),
