@@ -65,6 +65,6 @@ mod tests {
         let second = [("lost", "1"), ("trimmed-twice", "4")].map(stream);
         let losses = Losses::new(first.into(), &second.into());
         assert_eq!(Vec::from_iter(losses.corruptions()), ["stream `lost` is corrupt (1)"]);
-        assert!(losses.doubt().is_some_and(|it| it.contains("of `trimmed`, `trimmed-twice`:")));
+        assert!(losses.doubt().is_some_and(|it| it.contains("of `trimmed`, `trimmed-twice`.")));
     }
 }
