@@ -46,6 +46,14 @@ fn a_projection_is_exact_in_every_history() {
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_caller_learns_of_a_stream_that_is_replaced_before_it_is_projected() {
+    // In the first history, the new stream has events. In the second, none of them is applied.
+    for seed in [976_351_064, 976_351_596] {
+        assert_eq!(run(seed).await, None, "seed {seed}");
+    }
+}
+
 /// Runs a history, and returns its first fault.
 async fn run(seed: u64) -> Option<String> {
     let mut history = History::start(seed).await;

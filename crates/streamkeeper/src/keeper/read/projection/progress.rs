@@ -17,6 +17,10 @@ use crate::{IntoStreamName, ReadError, Streamkeeper};
 /// The pause before a waiting caller looks at an unavailable stream again.
 const UNAVAILABLE_PAUSE: Duration = Duration::from_millis(100);
 
+/// The interval at which a waiting caller checks that its stream still exists. If the stream is
+/// replaced before the projection has read any of it, the projection notices nothing.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Default)]
 struct Shared {
     offsets: Mutex<Offsets>,
@@ -113,6 +117,7 @@ impl ProjectionProgress {
                 () = waiter.wake_up.notified() => {}
                 _ = task.changed() => return Err(ProgressError::Ended),
                 () = end.begun() => return Err(ProgressError::Ended),
+                () = timers::sleep(CHECK_INTERVAL) => {}
             }
         }
     }
