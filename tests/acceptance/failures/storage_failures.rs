@@ -8,7 +8,7 @@ use streamkeeper_storage::StorageError;
 use streamkeeper_testkit::reader::{Mode, follow};
 use streamkeeper_testkit::stream::{answer, in_background};
 use streamkeeper_testkit::{Response, Stream, eventually, spawn};
-use streamkeeper_testkit_embedded::faulty::Pace;
+use streamkeeper_testkit_embedded::faulty::{Fault, Pace};
 use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::time::sleep;
 
@@ -102,6 +102,24 @@ async fn when_one_append_fails_those_in_flight_behind_it_fail_too() {
     assert_eq!(stream.text().await, "0\n1\n2\n3\n");
     let (data, last) = reader.to_end().await;
     assert_eq!((data.concat().as_str(), last.unwrap().closed), ("0\n1\n2\n3\n", true));
+}
+
+#[tokio::test]
+async fn appends_in_flight_behind_one_that_does_not_fit_report_the_full_disk_too() {
+    let (server, stream) = start().await;
+    let mut faults = [Fault::Hold, Fault::Lose(StorageError::Full), Fault::Hold].into_iter();
+    server.storage.script(move |_| faults.next().unwrap_or(Fault::None));
+    let mut waiting = Vec::new();
+    for text in ["a", "b", "c"] {
+        waiting.push(in_background(stream.address, stream.post(text)).await);
+        server.storage.until_held(&stream.path, waiting.len()).await;
+    }
+    server.storage.release_all();
+    answer(waiting.remove(0)).await.expect(204);
+    for append in waiting {
+        answer(append).await.expect_problem(507, "storage_full");
+    }
+    assert_eq!(stream.text().await, "a");
 }
 
 #[tokio::test]

@@ -36,6 +36,10 @@ pub(super) fn outcome_after(
     failure: Option<StorageError>,
     outcome: Result<(), StorageError>,
 ) -> Result<(), StorageError> {
+    // The commit follows one that did not fit. No other server has changed the stream.
+    if failure == Some(StorageError::Full) && outcome == Err(StorageError::Conflict) {
+        return Err(StorageError::Full);
+    }
     outcome?;
     match failure {
         None => Ok(()),
