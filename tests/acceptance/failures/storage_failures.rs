@@ -109,6 +109,7 @@ async fn appends_in_flight_behind_one_that_does_not_fit_report_the_full_disk_too
     let (server, stream) = start().await;
     let mut faults = [Fault::Hold, Fault::Lose(StorageError::Full), Fault::Hold].into_iter();
     server.storage.script(move |_| faults.next().unwrap_or(Fault::None));
+    server.storage.script_delays(|_| Some(Duration::from_secs(3600)));
     let mut waiting = Vec::new();
     for text in ["a", "b", "c"] {
         waiting.push(in_background(stream.address, stream.post(text)).await);
