@@ -62,7 +62,7 @@ impl Pending {
 /// The return of the writers that the last sync has answered. Any request counts as one of them.
 #[derive(Default)]
 struct Writers {
-    /// The end of that sync. The thread waits in real time, even if tokio's clock is paused.
+    /// The end of that sync. A task's time from tokio could be paused, and so is not comparable.
     synced_at: Option<Instant>,
     /// Number of writers that have not returned.
     missing: usize,
@@ -157,8 +157,9 @@ impl QueueReceiver {
     /// Starts to time the return of the writers of a batch, at the end of its sync. Returns the
     /// number of waiting requests, and the time in which the writers of the previous batch returned.
     pub(super) fn expect_writers(&self, count: usize) -> (usize, Option<Duration>) {
-        let writers =
-            Writers { synced_at: Some(Instant::now()), missing: count, returned_in: None };
+        #[expect(clippy::disallowed_methods, reason = "the thread waits in real time")]
+        let synced_at = Some(Instant::now());
+        let writers = Writers { synced_at, missing: count, returned_in: None };
         let mut pending = self.0.pending.lock();
         let previous = mem::replace(&mut pending.writers, writers);
         (pending.requests.len(), previous.returned_in)
