@@ -62,7 +62,7 @@ impl Pending {
 /// The return of the writers that the last sync has answered. Any request counts as one of them.
 #[derive(Default)]
 struct Writers {
-    /// The end of that sync. A task's time from tokio could be paused, and so is not comparable.
+    /// The end of that sync, in real time: a task that commits may have paused tokio's clock.
     synced_at: Option<Instant>,
     /// Number of writers that have not returned.
     missing: usize,
