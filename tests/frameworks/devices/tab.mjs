@@ -15,6 +15,8 @@ export class Tab {
   anonymous = []
   /** A function for each open request, which makes it fail. */
   #open = new Set()
+  /** The response to the tab's last question. */
+  #answered = Promise.resolve()
   #backend
 
   constructor(backend, id, makePage) {
@@ -63,7 +65,7 @@ export class Tab {
     const forget = () => this.#open.delete(fail)
     this.#open.add(fail)
     signal?.addEventListener("abort", () => fail(signal.reason))
-    const responded = this.#backend.fetch(path, init).then((response) => ({ response, reader: response.body?.getReader() }))
+    const responded = this.#send(path, init).then((response) => ({ response, reader: response.body?.getReader() }))
     failed.catch(() => (forget(), responded.then(({ reader }) => reader?.cancel()))).catch(() => {})
 
     const { response, reader } = await Promise.race([failed, responded])
@@ -75,5 +77,13 @@ export class Tab {
       controller.close()
     }
     return new Response(new ReadableStream({ pull, cancel: fail }), response)
+  }
+
+  /** A tab's questions arrive in order. An edit that overtakes its question is a known limit of `answerTransport`. */
+  #send(path, init) {
+    const send = () => this.#backend.fetch(path, init)
+    if (path !== "/api/chat") return send()
+    this.#answered = this.#answered.then(send, send)
+    return this.#answered
   }
 }
