@@ -195,8 +195,8 @@ impl Checkpoints {
         });
     }
 
-    /// Prepares the next step. After it, call [`written`](Self::written) for a message of the body,
-    /// or [`abandon`](Self::abandon).
+    /// Prepares the next step. After it, call [`page_written`](Self::page_written) for each index
+    /// page, [`written`](Self::written) for a message of the body, or [`abandon`](Self::abandon).
     pub(crate) fn next_step(
         &mut self,
         context: StepContext<impl FnOnce() -> (Vec<u64>, Vec<u64>)>,
@@ -231,6 +231,17 @@ impl Checkpoints {
         draft.written.bytes += body.len() as u64;
         let is_last = draft.has_summary && draft.body.is_empty();
         Step::Write { body, previous: draft.written.last(), is_last }
+    }
+
+    /// Records a stored index page, which replaces a run of places.
+    ///
+    /// If the sweeper has changed the run meanwhile, nothing refers to the page. This checkpoint
+    /// must then list it as garbage, because a new owner ignores the pages before a checkpoint.
+    pub(crate) fn page_written(&mut self, incarnation: &Incarnation, run: &Run, sequence: u64) {
+        let is_used = run.fold(&mut incarnation.layout().places, sequence);
+        if !is_used && let Some(draft) = &mut self.draft {
+            draft.garbage.push(sequence);
+        }
     }
 
     /// Records a stored message of the body. Returns the checkpoint after its last one.
@@ -292,3 +303,6 @@ impl Draft {
         true
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -82,9 +82,7 @@ impl Writer {
         let pages: Vec<_> = runs.iter().map(page).collect();
         let first = self.write_own(|_, _| pages.clone(), writing).await?;
         for (stored_at, (incarnation, run)) in (first..).zip(runs) {
-            if !run.fold(&mut incarnation.layout().places, stored_at) {
-                self.checkpoints.add_garbage([stored_at]);
-            }
+            self.checkpoints.page_written(&incarnation, &run, stored_at);
         }
         Ok(())
     }
