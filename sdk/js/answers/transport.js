@@ -8,8 +8,13 @@
 //
 // After the page's own answer, the history is loaded only if it may differ from the page.
 //
-// Requests may arrive out of order. If a page edits a question before the route has received it,
-// the edit can arrive first, and the original question then replaces it.
+// Two races are known limits:
+//
+// * If a page edits a question before the route has received it, the edit can arrive first. The
+//   original question then replaces it.
+// * If one device regenerates an answer just as another one asks, the new question can be stored
+//   last while the regeneration replaces its answer. An answer does not name its question, so pages
+//   show the regenerated answer after the new question, and their next request stores it there.
 "use strict"
 
 const { fingerprint } = require("./fingerprint.js")

@@ -25,6 +25,7 @@ const outline = (messages) => messages.map((message) => `${message.role}: ${mess
 
 const idsOf = (messages) => messages.map(({ id }) => id)
 const isQuestion = ({ role }) => role === "user"
+const isRewrite = ({ trigger, removed }) => trigger === "regenerate-message" || removed?.length > 0
 const withText = (message, text) => ({ ...message, parts: [{ type: "text", text }] })
 
 class History {
@@ -37,10 +38,14 @@ class History {
   /** The text that users of 0.1.8 have found in their input, before they typed over it. */
   #returned = ""
   #pending = 0
+  /** The bodies of the questions that wait for their responses. */
+  #asking = new Set()
+  /** Whether a regeneration or an edit has overlapped with another device's question. */
+  #hasRaced = false
 
   constructor(example, pages, choices) {
     Object.assign(this, choices, { example })
-    const backend = { fetch: (...request) => (this.#pending++, example.fetch(...request).finally(() => this.#pending--)) }
+    const backend = { fetch: (path, init) => this.#fetch(path, init) }
     this.open = (index) => new Tab(backend, this.name, pages[index % pages.length])
     this.tabs = Array.from({ length: 2 + this.random(2) }, (_, index) => this.open(index))
     this.stream = `${process.env.STREAM_URL}/users/${example.user}/${this.name}`
@@ -66,6 +71,19 @@ class History {
     }
     this.#checkVersions(versions)
     assert.deepEqual(await (await this.example.fetch(`/api/chat/${this.name}`, {})).json(), versions.at(-1))
+  }
+
+  async #fetch(path, init) {
+    const question = path === "/api/chat" && JSON.parse(init.body)
+    if (question) this.#asking.add(question)
+    this.#hasRaced ||= this.#asking.size > 1 && [...this.#asking].some(isRewrite)
+    this.#pending++
+    try {
+      return await this.example.fetch(path, init)
+    } finally {
+      this.#pending--
+      this.#asking.delete(question)
+    }
   }
 
   async #step(step) {
@@ -249,12 +267,15 @@ class History {
       await turn()
       await eventually("the checks", () => this.#isQuiet())
       const stored = outline(await this.#stored())
+      // A known limit: see the second race in sdk/js/answers/transport.js.
+      const mayHaveOtherAnswer = this.#hasRaced && stored.at(-1)?.startsWith("user:")
       for (const [index, { page }] of this.tabs.entries()) {
         const difference = page.isReleased ? "nothing" : allowed(page)
         if (difference === "anything") continue
         const { messages, canRetry, error } = page.view()
         const mayHaveUnsent = difference === "unsent" && canRetry && error
         const shown = messages.filter((message, at) => !(mayHaveUnsent && at >= stored.length && isQuestion(message)))
+        if (mayHaveOtherAnswer && shown[stored.length]?.role === "assistant") shown.splice(stored.length, 1)
         assert.deepEqual({ index, messages: outline(shown) }, { index, messages: stored })
       }
       assert.ok(this.#isQuiet())
