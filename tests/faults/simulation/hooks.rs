@@ -43,13 +43,17 @@ struct Received {
     are_failing_removed: bool,
     /// Whether a fault may have made the server forget an acknowledgement.
     may_repeat: bool,
+    /// The same for the flaky receiver, which receives its repetitions only when it works again.
+    may_repeat_to_flaky: bool,
     repeats: Vec<String>,
 }
 
 impl Receivers {
-    /// Accepts repeated deliveries until the next audit.
+    /// Accepts repeated deliveries until the next audit in which their receiver works.
     pub(super) fn allow_repeats(&self) {
-        self.0.lock().may_repeat = true;
+        let mut received = self.0.lock();
+        received.may_repeat = true;
+        received.may_repeat_to_flaky = true;
     }
 
     pub(super) fn forget(&self, stream: &str) {
@@ -77,12 +81,13 @@ impl Webhooks for Receivers {
         if id != HEALTHY && (id != FLAKY || received.is_flaky_down) {
             return WebhookOutcome::Failed("404 Not Found".into());
         }
+        let may_repeat = received.may_repeat || (id == FLAKY && received.may_repeat_to_flaky);
         let streams = wake["streams"].as_array().into_iter().flatten();
         for stream in streams.filter(|stream| stream["has_pending"] == true) {
             let path = stream["path"].as_str().expect("a stream has a path");
             let tail = stream["tail_offset"].as_str().and_then(position).expect("and a tail");
             let before = received.done.entry(path.into()).or_default().insert(id.into(), tail);
-            if before == Some(tail) && !received.may_repeat {
+            if before == Some(tail) && !may_repeat {
                 received.repeats.push(format!("{path} to {id}"));
             }
         }
@@ -187,4 +192,5 @@ pub(super) fn expect_all_deliveries(sim: &Simulation) {
     let received = &mut *sim.receivers.0.lock();
     assert!(received.repeats.is_empty(), "delivered again: {:?}", received.repeats);
     received.may_repeat = false;
+    received.may_repeat_to_flaky &= is_flaky_down;
 }

@@ -201,7 +201,12 @@ impl Calendar {
     /// Causes a fault that the process survives.
     async fn disturb(&mut self, fault: Option<Feature>) {
         let trouble = match fault {
-            Some(Feature::Kills) => return faults::kill_nodes(&self.sim).await,
+            Some(Feature::Kills) => {
+                if self.outage.is_some_and(|outage| outage.trouble == Trouble::BrokenDisk) {
+                    self.sim.begin(Trouble::StalledRestarts);
+                }
+                return faults::kill_nodes(&self.sim).await;
+            }
             Some(Feature::Crashes) => return crashes::run(&self.sim).await,
             Some(Feature::FullDisk) => Trouble::FullDisk,
             Some(Feature::BrokenDisk) => Trouble::BrokenDisk,
@@ -230,6 +235,7 @@ impl Calendar {
                 // After a failed write or sync, the manual asks for a restart.
                 let ending = faults::shut_down(&sim).await;
                 sim.end(trouble);
+                sim.end(Trouble::StalledRestarts);
                 return Some(ending);
             }
             sleep(RECOVERY).await;

@@ -46,6 +46,8 @@ const LAST_OPERATIONS: usize = 25;
 pub(super) enum Trouble {
     FullDisk,
     BrokenDisk,
+    /// Actors are killed while the disk is broken, so their successors may be unable to load.
+    StalledRestarts,
     Shutdown,
     /// The owner of the log closes it after the shutdown, while reads may still be running.
     ClosingLog,
@@ -68,6 +70,7 @@ impl Trouble {
             (Self::Crashes, Access::Write) if is_quarantined => &["quarantined"],
             (Self::FullDisk | Self::Crashes, _) => &[],
             (Self::BrokenDisk, _) => &["storage_unavailable", "storage_not_ready"],
+            (Self::StalledRestarts, _) => &["restarting"],
             (Self::Shutdown, _) => &["shutting_down"],
             (Self::ClosingLog, _) => &["storage_not_ready"],
         }
