@@ -102,6 +102,10 @@ const RULES = {
     // An exact body cannot show its end. If it cannot be checked either, it counts as with fetch.
     const isGone = fate === "replace" && (events.length > 1 || proxy.idleMs || (kind === "text" && !plain.error))
     if ((options.exact || omitsRequest) && (hasFailedCheck({ events }, ours) || isGone)) return true
+    // The check takes text that was never stored for the application's last event: see sdk/FORMAT.md.
+    const mayHaveUnstored = options.runAhead && fate !== "done" && fate !== "throw"
+    const isCutLikePlain = !plain.error && !plain.network.links[0]?.hasEndedWell && ours.text === plain.text
+    if (options.exact && options.lastEvent && mayHaveUnstored && isCutLikePlain && ours.network.requests.length === 2) return true
     return isToldOfFailure(ours) || (fate !== "throw" && tokensOf(ours).length === tokens.length)
   },
 
