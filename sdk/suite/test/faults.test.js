@@ -118,6 +118,7 @@ function defineTests(setup, runAhead) {
     if (!other) return false
 
     const stored = await chat.resume(reader).ended()
+    assert.equal(stored.status, 200, `${stored}\n${reader.log}`)
     assertHonest(stored, model)
     if (stored.ending !== "done") await reports(writer, chat, stored)
     for (const tab of runAhead ? [other] : [own, other])

@@ -83,7 +83,9 @@ class Campaign {
     if (model.calls) await model.say(1)
     await eventually("the answer begins", () => own.tokens.length || own.ending)
     if (!own.tokens.length) {
-      assert.equal(own.ending, "broken", `${own}\n${writer.log}`)
+      // The browser function resumes, and so can learn that the worker died before the first token.
+      const endings = isCut && writer.pid !== pid ? ["broken", "interrupted"] : ["broken"]
+      assert.ok(endings.includes(own.ending), `${own}\n${writer.log}`)
       return sleep(500)
     }
 
