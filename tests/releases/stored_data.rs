@@ -1,13 +1,13 @@
 //! Data directories of earlier releases can be opened completely: the server gives every response
 //! that the release has recorded.
 //!
-//! `data/` has an archive for each release and each format: log directories, and JSON files with
-//! the recorded requests and responses. The clock of the test servers shows the time at which the
-//! archive was written, so that nothing expires.
+//! `data/` has an archive for each version of the stored data: log directories, and JSON files
+//! with the recorded requests and responses. The clock of the test servers shows the time at which
+//! the archive was written, so that nothing expires.
 //!
 //! `STREAMKEEPER_RECORD=NAME cargo test --workspace --test releases
-//! present_build_records` writes the archive `data/data-NAME.tar.gz`. Do so whenever the
-//! format changes, and for each release.
+//! present_build_records` writes the archive `data/data-NAME.tar.gz`. Do so whenever
+//! stored data changes.
 
 mod answers;
 mod notes;
