@@ -26,7 +26,8 @@ const CASES = {
 
 after(Program.killAll)
 
-describe(`a faulty proxy, seed ${SEED}`, { concurrency: true }, () => {
+// All proxies share this thread. If it is overloaded, the packages' TLS handshakes time out.
+describe(`a faulty proxy, seed ${SEED}`, { concurrency: IS_LONG ? 2 : true }, () => {
   for (const setup of LANGUAGES) {
     describe(setup, { concurrency: false }, () => defineTests(setup, false))
     const title = `${setup}, with runAhead and clients that are cut at each event`
