@@ -74,6 +74,23 @@ async fn a_fork_gets_no_older_change_that_its_source_has_trimmed() {
 }
 
 #[tokio::test]
+async fn a_row_is_erased_across_the_gap_that_a_trim_leaves_after_a_fork() {
+    // This storage drops a long gap at once. The cache would fill it.
+    let server = Server::start(&["--storage", "memory", "--tail-cache", "0"]).unwrap();
+    let table = folded(server.address()).await;
+    let fork = Stream::fresh(server.address(), JSON);
+    let other_row = change("bob", json!({ "n": 1000 }));
+    table.append(other_row.to_string()).await;
+    set(&table, 0..2).await;
+    fork.send(&fork.put_fork(&table)).await.expect(201);
+    set(&table, 2..200).await;
+    let trim = Request::new("PATCH", &table.path).header("Stream-Earliest-Offset", "now-2");
+    table.send(&trim).await.expect(200);
+    erase(&table, "now-1", "").await.expect(200);
+    assert_eq!([messages(&table).await, messages(&fork).await], [vec![], vec![other_row]]);
+}
+
+#[tokio::test]
 async fn a_table_with_its_history_returns_to_the_previous_change() {
     let server = Shared::with(super::ERASING);
     let table = Stream::create(server.address(), JSON).await;

@@ -1,16 +1,33 @@
-//! Reads that a trim has overtaken.
+//! Reads of trimmed messages, and reads that a trim has overtaken.
 //!
 //! The storage drops messages before the actor publishes the view that says so. A caller who has
 //! learnt of a trim from the storage must answer like that view, and only after it is published.
+
+use std::ops::Range;
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Cut, Trimmed};
 use streamkeeper_storage::StorageError;
 
-use crate::stream::{Live, Message, Removal};
-use crate::{ReadError, Streamkeeper};
+use super::page_of;
+use crate::stream::{Live, Message, Removal, read_through};
+use crate::{Page, ReadError, SharedChunk, Streamkeeper};
 
 impl Streamkeeper {
+    /// Reads the first page of trimmed messages that the storage still has between two positions.
+    /// It may have dropped those that no fork needs, so the page may begin later, or be empty.
+    pub(in crate::keeper) async fn trimmed_page(
+        &self,
+        live: &Live,
+        positions: Range<u64>,
+        max_bytes: u64,
+    ) -> Result<Page, ReadError> {
+        let end = positions.end;
+        let stored =
+            read_through(&*self.system.runtime.storage, live, positions, max_bytes).await?;
+        Ok(page_of(live, end, stored.into_iter().map(SharedChunk::new).collect()))
+    }
+
     /// Returns the current view of the same incarnation, once it begins at `earliest` or later. The
     /// storage must have dropped the messages before that position.
     pub(in crate::keeper) async fn view_after_trim(

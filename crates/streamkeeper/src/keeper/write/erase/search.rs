@@ -195,15 +195,18 @@ impl<'a> Search<'a> {
         all: bool,
         visit: &mut Visitor<'_>,
     ) -> Result<u64, ReadError> {
-        let mut live = self.live.clone();
-        live.earliest = live.earliest.min(at);
+        let live = self.live;
         loop {
             at = if all { at } else { self.first_from(at) };
             if at >= end {
                 return Ok(end);
             }
-            let from = ReadFrom::At(live.offset(at));
-            let page = self.keeper.page(&live, from, PAGE_BYTES.min(end - at)).await?;
+            let max_bytes = PAGE_BYTES.min(end - at);
+            let page = if at < live.earliest {
+                self.keeper.trimmed_page(live, at..live.earliest.min(end), max_bytes).await?
+            } else {
+                self.keeper.page(live, ReadFrom::At(live.offset(at)), max_bytes).await?
+            };
             for message in page.messages() {
                 let start = message.start.position();
                 let next = message.offset.position();
