@@ -15,7 +15,7 @@ use streamkeeper_testkit_embedded::TestClock;
 use tokio::time::{advance, sleep};
 
 use super::hooks::Receivers;
-use super::model::{Change, StreamModel};
+use super::model::{Change, Doubt, StreamModel};
 use super::plan::Plan;
 use super::rules::{Operator, Rules};
 use super::server::Server;
@@ -207,9 +207,13 @@ impl Simulation {
 
     /// Returns a copy of a stream's model; `None` once the stream is known to be gone.
     pub(super) fn stream(&self, name: &str) -> Option<StreamModel> {
-        let rules = self.rules.borrow().iter().map(|rules| rules.of(name)).collect();
+        Some(self.with_rules(self.streams.borrow().get(name)?))
+    }
+
+    fn with_rules(&self, stream: &StreamModel) -> StreamModel {
+        let rules = self.rules.borrow().iter().map(|rules| rules.of(&stream.name)).collect();
         let may_drift = !self.steps.borrow().is_empty();
-        Some(StreamModel { rules, may_drift, ..self.streams.borrow().get(name)?.clone() })
+        StreamModel { rules, may_drift, ..stream.clone() }
     }
 
     pub(super) fn rules(&self) -> Rules {
@@ -224,7 +228,11 @@ impl Simulation {
     /// Notes what the earlier rules may have removed, and forgets those rules. No request may be
     /// on its way.
     fn retire_rules(&self) {
-        for stream in self.names().iter().filter_map(|name| self.stream(name)) {
+        for mut stream in self.names().iter().filter_map(|name| self.stream(name)) {
+            // A fork whose response was lost may exist already, under the rules for its own name.
+            if let Some(Doubt { change: Change::Fork(fork), .. }) = &mut stream.doubt {
+                fork.released = self.with_rules(fork).droppable(self.now());
+            }
             self.store(stream.with_released(self.now()));
         }
         self.rules.replace(vec![self.rules()]);

@@ -111,7 +111,7 @@ impl Client {
         if is_success(&change, &answer, &settled, is_repeat) {
             if let Change::Fork(mut fork) = change {
                 // Retention may have dropped messages of the source before the fork began.
-                fork.released = settled.droppable(now);
+                fork.released = fork.released.max(settled.droppable(now));
                 fork.requested = now;
                 sim.store(*fork);
             }
