@@ -13,6 +13,7 @@ from fastapi.sse import EventSourceResponse
 import streamkeeper
 from kit import fetch, until
 from site_kit import RawTab, Site, events, silent_after, wait_for
+from streamkeeper._answers.events import CONTENT_TYPE, last_event
 
 WORD = "data: word\n\n"
 
@@ -49,6 +50,20 @@ def test_the_hook_runs_once_with_the_reason_before_readers_see_the_end(site, rea
     assert (b"note" in tab.raw, b"ending" in tab.raw) == (False, False)
     assert seen == [(site.name, reason, WORD, None)]
     assert site.answers.sync_load(site.name) == ([] if reason == "replaced" else [reason])
+
+
+@pytest.mark.parametrize("ending", ["interrupted", "stopped"])
+def test_an_interruption_during_the_hook_is_reported_but_a_stop_is_not(site, ending):
+    def on_end(end):
+        headers = {"content-type": CONTENT_TYPE, "stream-closed": "true"}
+        fetch(site.answers.url(end.name), "POST", headers, last_event(ending, None))
+
+    tab = site.ask(events([WORD]), on_end=on_end).end()
+    assert f": streamkeeper {ending}".encode() in tab.raw
+    assert streamkeeper.sync_shutdown(30) == 0
+    if ending == "interrupted":
+        assert "a reader has ended the answer" in str(site.errors.pop())
+    assert site.errors == []
 
 
 def test_each_hook_sees_the_context_of_its_own_answer(answers, name):

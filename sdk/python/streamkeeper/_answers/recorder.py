@@ -262,11 +262,16 @@ class Recorder:
             reason = await self._true_reason(producer, reason)
         reported = self._reported if reason == "done" else None
         self.reason = "failed" if reported else reason
+        was_open = producer and producer.state == "open"
         await self._run_hook(self.reason, self._cause or self.error or reported)
         if not producer:
             return
         await producer.close(self._last(reason))
-        if producer.state == "fenced":
+        if was_open and producer.state == "overtaken":
+            # It is too late to change the reason, but an interruption must be reported.
+            producer.release()
+            await self._true_reason(producer, reason)
+        elif producer.state == "fenced":
             await producer.incarnation.close(self._last(reason))
         elif producer.state == "failed":
             # A restore during the hook may have removed events. The cause is in `error` already.
