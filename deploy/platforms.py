@@ -44,7 +44,8 @@ def needed_glibc(binary: bytes) -> tuple[int, int] | None:
 
 def python_version(version: str) -> str:
     """A version of Cargo as Python writes it: `0.2.0-rc.1` is `0.2.0rc1`."""
-    found = re.fullmatch(r"(\d+\.\d+\.\d+)(?:-(alpha|beta|rc)\.(\d+))?", version)
+    digits = "(?:0|[1-9][0-9]*)"
+    found = re.fullmatch(rf"({digits}\.{digits}\.{digits})(?:-(alpha|beta|rc)\.({digits}))?", version)
     if not found:
         raise SystemExit(f"{version}: expected a version such as 0.2.0, 0.2.0-alpha.1, 0.2.0-beta.1 or 0.2.0-rc.1")
     release, stage, number = found.groups()

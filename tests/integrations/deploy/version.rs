@@ -34,7 +34,10 @@ fn one_command_sets_the_version_everywhere() {
     let changelog = |text: &str| fs::write(copy.join("CHANGELOG.md"), text).unwrap();
 
     let manifest = read("Cargo.toml");
-    assert!(set_version(copy, "9.8").unwrap_err().contains("expected a version"));
+    for mistyped in ["9.8", "9.08.7", "9.8.7-rc.01"] {
+        assert!(set_version(copy, mistyped).unwrap_err().contains("expected a version"));
+    }
+    assert!(set_version(copy, "0.1.8").unwrap_err().contains("0.1.8 is an earlier release"));
     assert_eq!(read("Cargo.toml"), manifest);
 
     changelog(&format!("# Changelog\n\n## {PRESENT}\n\nNot released yet.\n"));
