@@ -75,7 +75,7 @@ async fn a_fork_gets_no_older_change_that_its_source_has_trimmed() {
 
 #[tokio::test]
 async fn a_row_is_erased_across_the_gap_that_a_trim_leaves_after_a_fork() {
-    // This storage drops a long gap at once. The cache would fill it.
+    // This storage drops trimmed messages at once. The tail cache would still return them.
     let server = Server::start(&["--storage", "memory", "--tail-cache", "0"]).unwrap();
     let table = folded(server.address()).await;
     let fork = Stream::fresh(server.address(), JSON);

@@ -67,8 +67,8 @@ async def refuse_connection(*_):
 
 stream.send = request_store
 connections.Connection.start = refuse_connection
-# This process plays hundreds of workers. If they shared the limit of one, some would wait, and a
-# fault could hit the two pages of a history at different tokens.
+# This process simulates hundreds of workers. If they shared one worker's limit of appends, some
+# would wait, and a fault could hit the two pages of a history at different tokens.
 connections._MAX_APPENDS = sys.maxsize
 
 app = FastAPI()

@@ -236,7 +236,8 @@ impl Checkpoints {
     /// Records a stored index page, which replaces a run of places.
     ///
     /// If the sweeper has changed the run meanwhile, nothing refers to the page. This checkpoint
-    /// must then list it as garbage, because a new owner ignores the pages before a checkpoint.
+    /// must then list it as garbage, because a new owner does not look for unused pages that
+    /// precede a checkpoint.
     pub(crate) fn page_written(&mut self, incarnation: &Incarnation, run: &Run, sequence: u64) {
         let is_used = run.fold(&mut incarnation.layout().places, sequence);
         if !is_used && let Some(draft) = &mut self.draft {

@@ -36,7 +36,8 @@ pub(super) fn outcome_after(
     failure: Option<StorageError>,
     outcome: Result<(), StorageError>,
 ) -> Result<(), StorageError> {
-    // The commit follows one that did not fit. No other server has changed the stream.
+    // An earlier commit failed on a full disk, which caused this conflict. No other server has
+    // changed the stream.
     if failure == Some(StorageError::Full) && outcome == Err(StorageError::Conflict) {
         return Err(StorageError::Full);
     }

@@ -15,7 +15,8 @@ use crate::{Page, ReadError, SharedChunk, Streamkeeper};
 
 impl Streamkeeper {
     /// Reads the first page of trimmed messages that the storage still has between two positions.
-    /// It may have dropped those that no fork needs, so the page may begin later, or be empty.
+    /// The storage may have dropped messages that no fork needs, so the page may begin later, or
+    /// be empty.
     pub(in crate::keeper) async fn trimmed_page(
         &self,
         live: &Live,

@@ -190,8 +190,8 @@ impl Machine {
         self.real += downtime;
         self.mark_reached();
         let step = self.step(change);
-        // Processes are told apart by their start. If the clock steps back to the very millisecond
-        // of an earlier start, data is kept longer, by the time between the two starts.
+        // A process is identified by its start time. Avoid two equal start times, with which the
+        // server keeps data longer.
         while self.steps.0.iter().any(|step| step.process == self.real + self.machine_error) {
             self.real += 1;
         }
