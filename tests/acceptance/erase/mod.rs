@@ -13,7 +13,7 @@ use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use streamkeeper_testkit::shared::Shared;
 use streamkeeper_testkit::stream::{answer, offset};
-use streamkeeper_testkit::{Request, Response, Server, Stream, rig};
+use streamkeeper_testkit::{Request, Response, Server, Stream, eventually, rig};
 
 /// Flags that no other tests have: an erasure changes the entity tags of all streams of a server.
 const ERASING: &[&str] = &["--long-poll-timeout", "11m"];
@@ -147,7 +147,8 @@ async fn an_erasure_closes_the_files_of_the_page_cache() {
         || rig::open_files(server.pid()).iter().any(|file| file.contains("streamkeeper-page"));
     assert!(has_page());
     erase(&stream, "message:0", "").await.expect(200);
-    assert!(!has_page());
+    // The thread that sent the last page holds the file until its `sendfile` has returned.
+    eventually("the page's file is closed", async || !has_page()).await;
 }
 
 /// The bodies of all kinds of reads, each of which has its own cache.
