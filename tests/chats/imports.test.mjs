@@ -153,3 +153,11 @@ test("the stored sample with dropped ids and a run's metadata opens", async () =
   await chat.call("stop")
   await becomes(() => chat.model.ends.map(({ metadata }) => metadata), [sample.metadata])
 })
+
+test("the stored sample with an answer without parts opens", async () => {
+  const file = new URL("../../sdk/cases/chats/sample-refused.json", import.meta.url)
+  const sample = JSON.parse(readFileSync(file))
+  const chat = app.chat()
+  await put(`${chat.stream}/history`, sample.history)
+  assert.deepEqual(await chat.load(), sample.messages)
+})

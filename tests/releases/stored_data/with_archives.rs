@@ -12,8 +12,10 @@ use streamkeeper_testkit::{Connection, DEADLINE, Request, Server, binary};
 
 use super::{Stored, answers, server, written_at};
 
-const RELEASES: [&str; 8] =
-    ["ccd8d3b", "5781d37", "420b0f1", "5c7900d", "f53fb4e", "0797714", "d958152", "2e4da37"];
+const RELEASES: [&str; 9] = [
+    "ccd8d3b", "5781d37", "420b0f1", "5c7900d", "f53fb4e", "0797714", "d958152", "2e4da37",
+    "420bf33",
+];
 
 impl Stored {
     /// Runs a command of the binary in the folder of the sample.
@@ -64,6 +66,24 @@ async fn a_directory_of_each_release_opens_completely() {
             stored.serves(directory, &stored.answers("ordered"), &[]).await;
         }
     }
+}
+
+#[tokio::test]
+async fn a_backup_with_a_list_of_files_is_restored_only_if_it_is_complete() {
+    let stored = Stored::unpack("420bf33");
+    stored.tool(&["log", "check", "listed-backup"]);
+    stored.tool(&["restore", "listed-backup", "from-backup"]);
+    let mut recorded = stored.answers("ordered");
+    forget_revisions(&mut recorded);
+    stored.serves("from-backup", &recorded, &[]).await;
+
+    // Only the list shows that the backup had this file.
+    let backup = stored.dir.join("listed-backup");
+    std::fs::remove_file(backup.join("keys/webhook-keys.json")).unwrap();
+    let mut restore = Command::new(binary::path().unwrap());
+    let output = restore.arg("restore").arg(backup).arg(stored.dir.join("other")).output().unwrap();
+    let message = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && message.contains("webhook-keys.json"), "{output:?}");
 }
 
 /// That of ccd8d3b9 says version 1, although it has folded tables.
