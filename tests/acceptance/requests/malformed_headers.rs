@@ -248,7 +248,7 @@ async fn producer_headers_come_together_and_whole() {
             response.expect_problem(400, "invalid_producer");
         }
     }
-    let bytes = stream.post("x").header("Producer-Id", b"\xff").headers(&[epoch, seq]);
+    let bytes = stream.post("x").header("Producer-Id", b"\x80").headers(&[epoch, seq]);
     stream.send(&bytes).await.expect_problem(400, "invalid_producer");
     assert_eq!(stream.text().await, "");
     assert!(!stream.head().await.closed());
@@ -352,4 +352,26 @@ async fn browsers_are_told_what_they_may_send_and_see() {
     for response in [stream.head().await, stream.read("").await, stream.sse("-1").await.head] {
         response.expect(200).expect_browser_headers();
     }
+}
+
+#[tokio::test]
+async fn a_producer_id_in_latin_1_names_the_same_producer_as_in_utf_8() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    let numbers = [("Producer-Epoch", "0"), ("Producer-Seq", "0")];
+    for (id, status) in [(&b"jos\xe9"[..], 200), ("josé".as_bytes(), 204), (b"jos\xe8", 200)] {
+        let request = stream.post("x").header("Producer-Id", id).headers(&numbers);
+        stream.send(&request).await.expect(status);
+    }
+    assert_eq!(stream.text().await, "xx");
+}
+
+#[tokio::test]
+async fn two_joined_content_types_are_accepted_only_if_they_are_equal() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let equal = Stream::create(server.address(), "application/json, application/json").await;
+    equal.append("1").await;
+    assert_eq!(equal.text().await, "[1]");
+    let different = Stream::fresh(server.address(), "application/json, text/plain");
+    different.send(&different.put()).await.expect_problem(400, "invalid_content_type");
 }

@@ -93,7 +93,7 @@ pub(crate) fn producer(parts: &Parts) -> Option<ProducerId> {
         return None;
     }
     let id = parts.headers.get(PRODUCER_ID)?;
-    ProducerId::parse(id.as_bytes()).ok()
+    ProducerId::from_header(id.as_bytes()).ok()
 }
 
 /// Reads and decompresses a request body. If it is refused, the ticket is released before the rest

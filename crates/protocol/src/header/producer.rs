@@ -51,7 +51,7 @@ pub enum InvalidProducer {
 }
 
 impl ProducerId {
-    /// Parses a header value.
+    /// Parses an id in UTF-8.
     pub fn parse(value: &[u8]) -> Result<Self, InvalidProducer> {
         if value.is_empty() {
             return Err(InvalidProducer::EmptyId);
@@ -64,6 +64,19 @@ impl ProducerId {
             return Err(InvalidProducer::IdNotText);
         }
         Ok(Self(text.into()))
+    }
+
+    /// Parses a header value. If it is not UTF-8, it is read as Latin-1, in which `fetch` sends an id
+    /// such as `josé`.
+    #[doc(hidden)]
+    pub fn from_header(value: &[u8]) -> Result<Self, InvalidProducer> {
+        match Self::parse(value) {
+            Err(InvalidProducer::IdNotText) if str::from_utf8(value).is_err() => {
+                let text: String = value.iter().copied().map(char::from).collect();
+                Self::parse(text.as_bytes())
+            }
+            parsed => parsed,
+        }
     }
 
     /// An id that this crate has formatted, and that is valid.
@@ -99,7 +112,7 @@ impl Producer {
         match (id, epoch, seq) {
             (None, None, None) => Ok(None),
             (Some(id), Some(epoch), Some(seq)) => Ok(Some(Self {
-                id: ProducerId::parse(id)?,
+                id: ProducerId::from_header(id)?,
                 epoch: number(epoch).ok_or(InvalidProducer::Epoch)?,
                 seq: number(seq).ok_or(InvalidProducer::Seq)?,
             })),
