@@ -1,5 +1,5 @@
 //! Request bodies in JSON mode: the scanner accepts what `serde_json` reads, and changes nothing
-//! but white space.
+//! but white space and halves of surrogate pairs.
 
 use serde_json::Value;
 use streamkeeper_protocol::json::{self, Framer, MAX_DEPTH};
@@ -7,7 +7,7 @@ use streamkeeper_protocol::json::{self, Framer, MAX_DEPTH};
 pub(crate) fn frame(body: &[u8]) {
     let framed = json::frame(body);
     assert_eq!(in_steps(body), framed, "in steps");
-    let parsed = serde_json::from_slice::<Value>(body);
+    let parsed = serde_json::from_slice::<Value>(&json::replace_lone_halves(body));
     match (&framed, parsed) {
         (Ok(None), Ok(parsed)) => assert_eq!(parsed, Value::Array(Vec::new())),
         (Ok(Some(batch)), Ok(parsed)) => {

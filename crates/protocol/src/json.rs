@@ -2,13 +2,14 @@
 //!
 //! Messages are stored without insignificant white space, each followed by a comma. Any run of them
 //! becomes an array by adding a bracket on each side. Numbers, keys and escapes stay byte for byte
-//! as they were written.
+//! as they were written, except that half of a surrogate pair becomes `\ufffd`.
 
 mod erased_rows;
 mod fold;
 mod members;
 mod scanner;
 mod state_message;
+mod surrogates;
 mod table_erasure;
 
 use bytes::Bytes;
@@ -24,6 +25,8 @@ pub use erased_rows::ErasedRows;
 pub use fold::Fold;
 pub use scanner::MAX_DEPTH;
 pub use state_message::{has_transaction, may_have_offsets, offset_place};
+#[doc(hidden)]
+pub use surrogates::replace_lone_halves;
 #[doc(hidden)]
 pub use table_erasure::{Blank, TableErasure, TableView};
 
@@ -314,6 +317,8 @@ mod tests {
 
     fn check(body: &str) -> Result<(), TestCaseError> {
         let framed = messages(body);
+        let body = replace_lone_halves(body.as_bytes());
+        let body = str::from_utf8(&body).unwrap();
         if let Some(reference) = reference(body) {
             let values = framed.clone().map_err(|_| ()).map(|messages| {
                 messages

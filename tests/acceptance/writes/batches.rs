@@ -107,7 +107,7 @@ async fn a_malformed_or_oversized_batch_stores_nothing() {
         with(json!({ "text": 1 })),
         with(json!({ "head": true, "close": true })),
         with(json!({ "close": true, "producer": { "id": "p" } })),
-        post(r#"{"entries":[{"stream":"a","text":"\ud800"}]}"#),
+        post(r#"{"entries":[{"stream":"a","text":"\ud80"}]}"#),
         post(""),
         post(json!([[text(&a, "x")]]).to_string()),
         batch(&[json!(["a", "text/plain", "x", null, null, null, null, null])]),

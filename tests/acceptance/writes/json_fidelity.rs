@@ -120,7 +120,7 @@ async fn invalid_json_is_rejected_completely() {
         b"{}{}",
         b"[1]\n[2]",
         b"\"\\x\"",
-        b"\"\\ud800\"",
+        b"\"\\ud80\"",
         b"\"\n\"",
         b"\"\t\"",
         b"\"unfinished",

@@ -5,6 +5,7 @@ mod batches;
 mod content_encoding;
 mod json_fidelity;
 mod live_appends;
+mod lone_halves;
 mod producers;
 mod request_order;
 mod size_limit;

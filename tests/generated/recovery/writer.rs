@@ -65,7 +65,7 @@ fn builder(case: &Case, env: &Environment) -> WriterBuilder {
 fn bad_items() -> [Vec<u8>; 7] {
     [
         b"\"caf\xe9\"".to_vec(),
-        b"\"\\ud800\"".to_vec(),
+        b"\"\\ud80\"".to_vec(),
         "\u{feff}1".into(),
         b" ".to_vec(),
         b"1,2".to_vec(),

@@ -142,7 +142,7 @@ impl Shared {
             // append.
             None => Box::pin(self.learn_encoding()).await?,
         };
-        item::check(&item, encoding, self.options.max_item_bytes)?;
+        let item = item::prepare(item, encoding, self.options.max_item_bytes)?;
         if self.completed.load(Ordering::Relaxed) && self.completed.swap(false, Ordering::Relaxed) {
             // A loop of appends can run without ever waiting. Yielding once a batch lets other
             // tasks run, including the one that sends.

@@ -1,11 +1,19 @@
 //! Rejects an invalid item when it is given. Otherwise the server would refuse its whole batch.
 
+use std::borrow::Cow;
+
+use bytes::Bytes;
 use streamkeeper_protocol::json;
 
 use super::WriterError;
 use super::open_batch::Encoding;
 
-pub(super) fn check(item: &[u8], encoding: Encoding, max_bytes: usize) -> Result<(), WriterError> {
+/// Checks an item, and returns it as it is sent.
+pub(super) fn prepare(
+    item: Bytes,
+    encoding: Encoding,
+    max_bytes: usize,
+) -> Result<Bytes, WriterError> {
     if item.is_empty() {
         return Err(WriterError::InvalidItem("it is empty".to_owned()));
     }
@@ -14,8 +22,12 @@ pub(super) fn check(item: &[u8], encoding: Encoding, max_bytes: usize) -> Result
         return Err(WriterError::InvalidItem(reason));
     }
     if encoding == Encoding::Json {
-        let checked = json::check_element(item);
+        let checked = json::check_element(&item);
         checked.map_err(|error| WriterError::InvalidItem(format!("it is not JSON: {error}")))?;
+        // Servers before 0.1.10 would refuse the batch.
+        if let Cow::Owned(replaced) = json::replace_lone_halves(&item) {
+            return Ok(replaced.into());
+        }
     }
-    Ok(())
+    Ok(item)
 }

@@ -1,5 +1,6 @@
 //! The strict JSON form of a batch request.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -10,6 +11,7 @@ use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{BatchEntry, BatchRequest, EntryProducer, MAX_ENTRIES};
+use crate::json::replace_lone_halves;
 
 /// Parses a request. An error names the entry and the member.
 pub(super) fn parse(body: &[u8]) -> Result<BatchRequest, String> {
@@ -22,6 +24,9 @@ pub(super) fn parse(body: &[u8]) -> Result<BatchRequest, String> {
         Ok(Object(request)) => return Ok(request),
         Err(error) => error,
     };
+    if let Cow::Owned(replaced) = replace_lone_halves(body) {
+        return parse(&replaced);
+    }
     // Tracking the path is slow, so only a body that has failed is parsed with it.
     let mut json = serde_json::Deserializer::from_slice(body);
     let tracked = serde_path_to_error::deserialize::<_, Object<BatchRequest>>(&mut json);

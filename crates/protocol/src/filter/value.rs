@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::{InvalidFilter, spelling};
-use crate::json::{string_length, text};
+use crate::json::{replace_lone_halves, string_length, text};
 
 /// A value to compare with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,7 +15,11 @@ pub(super) struct FilterValue {
 
 /// Returns the text of a name or value; `None` if it has quotes and is no JSON string.
 pub(super) fn unquote(text: &str) -> Option<Box<str>> {
-    if text.starts_with('"') { serde_json::from_str(text).ok() } else { Some(text.into()) }
+    if text.starts_with('"') {
+        serde_json::from_slice(&replace_lone_halves(text.as_bytes())).ok()
+    } else {
+        Some(text.into())
+    }
 }
 
 /// Parses values that are separated by `|`. `left` is the path and the operator before them.

@@ -1,5 +1,6 @@
 //! A strict JSON scanner (RFC 8259) that copies everything except insignificant white space.
 
+use super::surrogates::{REPLACEMENT, UnicodeEscape};
 use super::{InvalidJson, without_mark};
 
 /// Maximum nesting depth of arrays and objects in one message.
@@ -38,7 +39,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Checks that a text is one value, without a byte order mark. Copies nothing unless the text
-    /// has white space.
+    /// has white space or half of a surrogate pair.
     pub(super) fn check(text: &'a str) -> Result<(), InvalidJson> {
         let input = text.as_bytes();
         let mut scanner =
@@ -187,17 +188,21 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    /// Surrogates must come in pairs: half a pair is no character, and strict readers refuse it.
     fn unicode_escape(&mut self) -> Result<(), InvalidJson> {
-        let unit = |at: usize| code_unit(self.input.get(at..at + 6)?.strip_prefix(b"\\u")?);
-        let length = match (unit(self.at), unit(self.at + 6)) {
-            (Some(0xD800..=0xDBFF), Some(0xDC00..=0xDFFF)) => 12,
-            (Some(0xD800..=0xDFFF), _) => return Err(self.error("half of a surrogate pair")),
-            (Some(_), _) => 6,
-            (None, _) => return Err(self.error("\\u needs four hexadecimal digits")),
-        };
-        self.at += length;
+        match UnicodeEscape::at_start_of(self.rest()) {
+            Some(UnicodeEscape::Character { bytes }) => self.at += bytes,
+            Some(UnicodeEscape::LoneHalf) => self.replace_lone_half(),
+            None => return Err(self.error("\\u needs four hexadecimal digits")),
+        }
         Ok(())
+    }
+
+    #[cold]
+    fn replace_lone_half(&mut self) {
+        self.copy_run();
+        self.output.extend_from_slice(REPLACEMENT);
+        self.at += REPLACEMENT.len();
+        self.copied = self.at;
     }
 
     fn number(&mut self) -> Result<(), InvalidJson> {
@@ -318,11 +323,6 @@ fn special_bytes(word: u64) -> u64 {
     (below(word, b' ') | equals(b'"') | equals(b'\\')) & (ONES << 7)
 }
 
-/// The value of four hexadecimal digits.
-fn code_unit(digits: &[u8]) -> Option<u32> {
-    digits.iter().try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -383,9 +383,7 @@ mod tests {
             ("\"\\x\"", 1, "this is not an escape sequence"),
             ("\"\\u12\"", 1, "\\u needs four hexadecimal digits"),
             ("\"\\u+123\"", 1, "\\u needs four hexadecimal digits"),
-            ("\"\\ud83d\"", 1, "half of a surrogate pair"),
-            ("\"\\ud83d\\u0041\"", 1, "half of a surrogate pair"),
-            ("\"\\ude00\"", 1, "half of a surrogate pair"),
+            ("\"\\ud83d\\ude0\"", 7, "\\u needs four hexadecimal digits"),
         ] {
             assert_eq!(error(text), (at, reason), "{text:?}");
         }

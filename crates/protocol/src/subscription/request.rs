@@ -8,6 +8,7 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
+use crate::json::replace_lone_halves;
 use crate::{InvalidName, Offset, StreamName};
 
 /// Maximum length of a worker's name in bytes.
@@ -161,7 +162,8 @@ pub fn stream_from_path(path: &str) -> Result<StreamName, InvalidName> {
 }
 
 pub(super) fn object(body: &[u8]) -> Result<Map<String, Value>, InvalidRequest> {
-    let Members(all) = serde_json::from_slice(body).map_err(|_| InvalidRequest::NotAnObject)?;
+    let body = replace_lone_halves(body);
+    let Members(all) = serde_json::from_slice(&body).map_err(|_| InvalidRequest::NotAnObject)?;
     let mut members = Map::new();
     for (name, value) in all {
         if members.contains_key(&name) {
