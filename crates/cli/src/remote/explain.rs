@@ -198,7 +198,7 @@ impl From<ListError> for Failure {
         match error {
             ListError::Request(error) => error.into(),
             ListError::NotOffered { context, detail } => Self::general(format!(
-                "{}: the server does not list its streams: {detail}. Check --url; the server may have listing disabled.",
+                "{}: the server does not list its streams: {detail}. Check the URL. Listing may be disabled, and other servers of the protocol lack it.",
                 context.url
             )),
             error => Self::general(error),
