@@ -20,6 +20,10 @@ def boot_and_play(work: Path, scenes: str, *, has_data_disk: bool = True) -> Non
         guest.shut_down()
 
 
+def package(work: Path) -> None:
+    boot_and_play(work, "default_settings privileged_port restart_behind_socket removal")
+
+
 def guide(work: Path) -> None:
     boot_and_play(work, "installation certificate_from_certbot revoked_key mistakes")
     boot_and_play(work, "absent_disk", has_data_disk=False)
@@ -35,7 +39,7 @@ def upgrade(work: Path) -> None:
 def main(work: Path, part: str) -> None:
     create_disk(work / "backups.img")
     create_disk(work / "data.img", is_formatted=False)
-    {"guide": guide, "upgrade": upgrade, "power": power_cuts.run}[part](work)
+    {"package": package, "guide": guide, "upgrade": upgrade, "power": power_cuts.run}[part](work)
 
 
 if __name__ == "__main__":

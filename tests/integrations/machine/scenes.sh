@@ -46,6 +46,51 @@ change_version() { # old|new
     [ "$(streamkeeper --version)" = "$(cat "/downloads/$1/version")" ]
 }
 
+# The part `package`.
+default_settings() {
+    dpkg --install /downloads/new/*.deb
+    systemctl enable --now streamkeeper
+    streamkeeper create users/orders --data one
+    streamkeeper append users/orders two
+    streamkeeper doctor $data
+}
+
+expect_orders_at_port_80() {
+    url=http://127.0.0.1
+    [ "$(request orders)" = $'one\ntwo' ]
+    key='' has_status 401 orders
+}
+
+# Without the socket unit, the server opens the port itself. It can read keys that root has created in its folder.
+privileged_port() {
+    streamkeeper key create --keys $disk/keys.json --grant read:users/ >$etc/app.key
+    printf 'keys = "%s"\nlisten = "127.0.0.1:80"\n' $disk/keys.json >$etc/streamkeeper.toml
+    systemctl restart streamkeeper
+    expect_state inactive socket
+    expect_orders_at_port_80
+    stop
+    [ "$(systemctl show --value -p Result streamkeeper)" = success ]
+}
+
+restart_behind_socket() {
+    follow production 'systemctl enable --now' 's|127.0.0.1:4437|127.0.0.1:80|; /doctor/d'
+    systemctl restart streamkeeper &
+    for _ in {1..1000}; do : </dev/tcp/127.0.0.1/80; done
+    wait $!
+    expect_orders_at_port_80
+}
+
+# Installing the package again leaves the server running. Removing it stops the server, and disables both units.
+removal() {
+    dpkg --install /downloads/new/*.deb
+    expect_state active service
+    dpkg --remove streamkeeper
+    url=http://127.0.0.1 expect_no_server
+    expect_state inactive socket
+    [ -z "$(find /etc/systemd/system -name 'streamkeeper.*' -type l)" ]
+    [ ! -e /usr/bin/streamkeeper ]
+}
+
 # The part `guide`, first boot.
 installation() {
     dpkg --install /downloads/new/*.deb
