@@ -124,6 +124,7 @@ jobs:
         with:
           environment-name: site
           create-args: --channel conda-forge lychee=0.23.0 mdbook=0.5.2
+      - run: deploy/site/install
       - run: deploy/build-site
         shell: bash -el {0}
         env:

@@ -1,0 +1,31 @@
+// The settings of TypeDoc. It documents the declarations that the npm package names in `exports`.
+import { readFileSync } from "node:fs"
+import { Converter } from "typedoc"
+
+const folder = "../../sdk/js"
+const manifest = JSON.parse(readFileSync(new URL(`${folder}/package.json`, import.meta.url), "utf8"))
+const declarations = new Set(Object.values(manifest.exports).flatMap((entry) => entry.types ?? []))
+
+/** Names each module by its import path, instead of its file. */
+function useImportPaths(app) {
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
+    for (const module of project.children) {
+      module.name = `${manifest.name}/${module.name}`.replace(/\/index$/, "")
+    }
+  })
+}
+
+export default {
+  name: "Streamkeeper's npm package",
+  entryPoints: [...declarations].map((file) => `${folder}/${file}`),
+  tsconfig: "tsconfig.json",
+  plugin: [useImportPaths],
+  readme: "none",
+  disableSources: true,
+  // Omits what our errors inherit from `Error`.
+  excludeExternals: true,
+  // The package's own check covers the types.
+  skipErrorChecking: true,
+  treatWarningsAsErrors: true,
+  logLevel: "Warn",
+}
