@@ -5,7 +5,6 @@ It documents the names in `__all__` of the package and of its public subpackages
 
 import sys
 from pathlib import Path
-from typing import Protocol
 
 import pdoc
 from pdoc.doc import Class, Module, Variable
@@ -21,7 +20,7 @@ def public_modules() -> list[str]:
 
 
 def hide_internal_constructor(cls: Class) -> None:
-    if cls.name in NOT_CONSTRUCTED or Protocol in cls.obj.__bases__:
+    if cls.name in NOT_CONSTRUCTED or any(name == "Protocol" for _, name, _ in cls.bases):
         cls.members["__init__"].docstring = "@private"
 
 
@@ -39,6 +38,8 @@ def main(folder: Path) -> None:
     sys.path.insert(0, str(SOURCE))
     # pdoc caches these objects, so it renders them with our changes.
     for module in map(Module.from_name, public_modules()):
+        others = (f"`{name}`" for name in public_modules() if name != module.fullname)
+        module.docstring += f"\n\nOther modules: {', '.join(others)}."
         for member in module.members.values():
             if isinstance(member, Class):
                 hide_internal_constructor(member)

@@ -21,6 +21,9 @@ export default {
   tsconfig: "tsconfig.json",
   plugin: [useImportPaths],
   readme: "none",
+  groupOrder: ["Functions", "Classes", "Variables", "*"],
+  navigation: { includeFolders: false },
+  useFirstParagraphOfCommentAsSummary: true,
   disableSources: true,
   // Omits what our errors inherit from `Error`.
   excludeExternals: true,
