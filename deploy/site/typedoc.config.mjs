@@ -20,6 +20,7 @@ export default {
   entryPoints: [...declarations].map((file) => `${folder}/${file}`),
   tsconfig: "tsconfig.json",
   plugin: [useImportPaths],
+  customCss: "typedoc.css",
   readme: "none",
   groupOrder: ["Functions", "Classes", "Variables", "*"],
   navigation: { includeFolders: false },
