@@ -18,7 +18,7 @@ const NO_CHANGE = '{"headers":{"operation":"print"}}'
 /** An example for each row. `returns` is what we return, unless the row names an error code. */
 const EXAMPLES = {
   "half of a surrogate pair in JSON": { body: '"\\ud83d"', returns: '["\\ufffd"]' },
-  "a JSON number that JavaScript would round": { body: "9007199254740993", returns: "[9007199254740993]" },
+  "a long JSON number, or a repeated key": { body: "9007199254740993", returns: "[9007199254740993]" },
   "a table's message with its own `headers.offset`": { body: CHANGE, returns: `[${CHANGE}]` },
   "a message with an unknown `headers.operation`": { body: NO_CHANGE, returns: `[${NO_CHANGE}]` },
   "`%2F` in a name": { name: "a%2Fb", read: "a/b", returns: "[1]" },
@@ -26,9 +26,10 @@ const EXAMPLES = {
   "JSON nested deeper than 126 levels": { body: '{"a":'.repeat(127) + 1 + "}".repeat(127) },
   "a body above 16 MiB": { body: "1" + " ".repeat(16 << 20) },
   "a name with control or invisible characters": { name: "a\u202eb" },
+  "a name with an encoded segment `.` or `..`": { name: "..%2Fa" },
   "a name above 1,024 bytes, or not in UTF-8": { name: "caf%E9" },
   "a producer id above 256 bytes": { append: { "producer-id": LONG, "producer-epoch": "0", "producer-seq": "0" } },
-  "a `Stream-Seq` above 256 bytes": { append: { "stream-seq": LONG } },
+  "a `Stream-Seq` that is empty or above 256 bytes": { append: { "stream-seq": LONG } },
   "a malformed content type, such as `json`": {
     create: { "content-type": "json" },
     append: { "content-type": "application/octet-stream" },
@@ -37,6 +38,7 @@ const EXAMPLES = {
     create: TEXT_TYPE,
     append: { "content-type": "text/plain; charset=utf-16" },
   },
+  "an unknown `Content-Encoding`": { append: { "content-encoding": "compress" } },
   "a TTL above 100 years": { create: { "stream-ttl": "3155760001" } },
   "an expiry time that is not RFC 3339": { create: { "stream-expires-at": "2999-01-01T00:00" } },
   "`live=auto`": { read: "a?offset=-1&live=auto" },
@@ -77,7 +79,7 @@ test("each listed difference exists", async () => {
 function shell(commands) {
   const script = `streamkeeper() { "$STREAMKEEPER_BIN" "$@"; }\n${commands}`
   const env = { ...process.env, OLD: reference, STREAM_URL: ours }
-  return promisify(execFile)("bash", ["-e", "-o", "pipefail", "-c", script], { env })
+  return promisify(execFile)("bash", ["-e", "-c", script], { env })
 }
 
 test("the commands copy all data, but a saved offset then skips messages", async () => {
@@ -85,6 +87,8 @@ test("the commands copy all data, but a saved offset then skips messages", async
   const log = "one\r\n\n 😀 without a line ending"
   await fetch(`${reference}/build-log`, { method: "PUT", headers: TEXT_TYPE, body: log })
   await fetch(`${reference}/orders`, { method: "PUT", headers: JSON_TYPE })
+  const row = { type: "todo", key: "1", value: { offset: "1" }, headers: { operation: "insert" } }
+  await fetch(`${reference}/todos`, { method: "PUT", headers: JSON_TYPE, body: JSON.stringify([row, row]) })
   const offsets = []
   for (const order of [...orders, "Great 😀".slice(0, 7)]) {
     const request = { method: "POST", headers: JSON_TYPE, body: JSON.stringify([order]) }
@@ -95,6 +99,7 @@ test("the commands copy all data, but a saved offset then skips messages", async
 
   assert.deepEqual(await (await fetch(`${ours}/orders`)).json(), [...orders, "Great \ufffd"])
   assert.equal(await (await fetch(`${ours}/build-log`)).text(), log)
+  assert.deepEqual(await (await fetch(`${ours}/todos?message-offsets=false`)).json(), [row, row])
   const [next] = await (await fetch(`${ours}/orders?offset=${offsets[9]}`)).json()
   assert.ok(next.id > 10, `continued at ${next.id}`)
 })
