@@ -4,6 +4,7 @@
 //! ```text
 //! ask_owner(shard, question)          the node that serves a shard, whichever it is; waits for one
 //! ask(node, None, question)           one node; its response may last as long as both nodes live
+//! ask_owners(shards, ask)             the nodes that serve these shards
 //! ask_all(ask)                        every live node, until the answers cover all shards
 //! ```
 //!
@@ -11,7 +12,7 @@
 //! attempt that was abandoned does not write later, because it is [bound](crate::binding) to the
 //! terms of its receiver.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::response::Response;
@@ -25,6 +26,7 @@ use tokio::time::{Instant, sleep};
 use crate::membership::state::Location;
 use crate::node::Node;
 use crate::peers::arrival::Arrival;
+use crate::peers::connector::NoDescriptor;
 use crate::peers::relay::ForwardError;
 use crate::peers::terms::Terms;
 use crate::peers::wire::{
@@ -66,6 +68,34 @@ impl Node {
             }
         };
         repeat(OWNER_TIMEOUT, attempt).await
+    }
+
+    /// Asks each owner of some shards once. Fails unless each of these shards is in exactly one
+    /// report: if a shard moves meanwhile, both owners may answer for it, or neither.
+    pub(crate) async fn ask_owners<T, E, F>(
+        &self,
+        shards: &BTreeSet<u32>,
+        ask: impl Fn(String) -> F,
+    ) -> Result<Vec<ShardReport<T>>, E>
+    where
+        E: From<Unanswered>,
+        F: Future<Output = Result<ShardReport<T>, E>>,
+    {
+        let owners: Option<BTreeSet<String>> = self.state(|state, now| {
+            let owner = |shard: &u32| match state.location(*shard, now)? {
+                Location::Here => Some(self.name.clone()),
+                Location::There(owner) => Some(owner.node),
+            };
+            shards.iter().map(owner).collect()
+        });
+        let owners = owners.ok_or_else(|| Unanswered("a shard has no owner".to_owned()))?;
+        let mut reports = try_join_all(owners.into_iter().map(ask)).await?;
+        keep_latest(&mut reports);
+        let count = |shard| reports.iter().filter(|it| it.terms.contains_key(shard)).count();
+        if shards.iter().any(|shard| count(shard) != 1) {
+            return Err(Unanswered("a shard is moving".to_owned()).into());
+        }
+        Ok(reports)
     }
 
     /// Asks every live node once, this one first. Fails unless the reports cover all shards. A
@@ -138,6 +168,7 @@ impl Node {
         match self.relay.send(&url, &parts, body.into(), &Arrival::default(), silence).await {
             Ok(response) => read(response).await,
             Err(ForwardError::NotSent(_, why) | ForwardError::Unknown(why)) => Err(failed(&why)),
+            Err(ForwardError::NoDescriptor(_)) => Err(failed(&NoDescriptor)),
             Err(ForwardError::TermEnded(_)) => Err(failed(&"its term has ended")),
         }
     }

@@ -92,6 +92,8 @@ pub use membership::upgrade::UpgradeError;
 #[doc(hidden)]
 pub use node::{Answerer, UsageAnswerer};
 pub use peers::arrival::Arrival;
+#[doc(hidden)]
+pub use peers::connector::PeerLimits;
 pub use peers::relay::TrustError;
 pub use storage::{ClusterStorage, InCluster};
 pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOptions};
@@ -220,6 +222,17 @@ impl Cluster {
         storage: ClusterStorage,
         keeper: Streamkeeper,
     ) -> Result<Self, JoinError> {
+        Self::join_with_limits(options, PeerLimits::default(), storage, keeper).await
+    }
+
+    /// Like [`join`](Self::join), with limits for the connections to other nodes.
+    #[doc(hidden)]
+    pub async fn join_with_limits(
+        options: ClusterOptions,
+        limits: PeerLimits,
+        storage: ClusterStorage,
+        keeper: Streamkeeper,
+    ) -> Result<Self, JoinError> {
         let ClusterOptions { node: name, url, ca, lease, redirect } = options;
         let lease = lease.min(LONGEST_WAIT);
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
@@ -231,7 +244,7 @@ impl Cluster {
         if let Some(url) = bucket.namesake(&name, url, lease / 2).await? {
             return Err(JoinError::NameTaken { name, url });
         }
-        let relay = Relay::new(ClusterKey::new(&bucket.secret().await?), ca).await?;
+        let relay = Relay::new(ClusterKey::new(&bucket.secret().await?), ca, limits).await?;
         let node = Node::new(&name, url, lease, storage.shards, keeper, bucket, relay);
         storage.node.set(&node);
         node.storage.jetstream.notify_erasures(Box::new(move |number| {

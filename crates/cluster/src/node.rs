@@ -23,6 +23,7 @@ use crate::membership::fences::Fences;
 use crate::membership::state::{OwnedShard, Route, State, Steps};
 use crate::peers::forwarders::Forwarders;
 use crate::peers::relay::Relay;
+use crate::peers::terms::Terms;
 use crate::peers::unreachable::UnreachableNodes;
 use crate::peers::wire::Unanswered;
 
@@ -60,12 +61,27 @@ impl Shards {
         shard_of(name, self.shard_count())
     }
 
+    pub(crate) fn shards_of<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a StreamName>,
+    ) -> BTreeSet<u32> {
+        names.into_iter().map(|name| self.shard_of(name)).collect()
+    }
+
+    pub(crate) fn all_shards(&self) -> BTreeSet<u32> {
+        (0..self.shard_count()).collect()
+    }
+
     fn set_open(&self, shard: u32, open: bool) {
         self.open[shard as usize].store(open, Ordering::SeqCst);
     }
 
     pub(crate) fn is_open(&self, name: &StreamName) -> bool {
-        self.open[self.shard_of(name) as usize].load(Ordering::SeqCst)
+        self.is_shard_open(self.shard_of(name))
+    }
+
+    pub(crate) fn is_shard_open(&self, shard: u32) -> bool {
+        self.open[shard as usize].load(Ordering::SeqCst)
     }
 }
 
@@ -108,6 +124,8 @@ pub(crate) struct Node {
     clock: LeaseClock,
     /// Counts the changes of the state.
     changes: watch::Sender<u64>,
+    /// The shards that this node holds. Unlike `changes`, it does not change with each heartbeat.
+    held: watch::Sender<Terms>,
     /// Requests a heartbeat now.
     pub(crate) announce: Notify,
     silences: Mutex<BTreeMap<String, CancellationToken>>,
@@ -143,6 +161,7 @@ impl Node {
             state: Mutex::new(State::new(name, url, lease, rand::random())),
             clock: LeaseClock::default(),
             changes: watch::Sender::new(0),
+            held: watch::Sender::default(),
             announce: Notify::new(),
             silences: Mutex::default(),
             tasks: TaskScope::new(|_| ()),
@@ -166,6 +185,11 @@ impl Node {
         // A report for that shard would claim that its streams do not exist.
         terms.retain(|shard, _| self.storage.jetstream.owns(*shard));
         terms
+    }
+
+    /// Watches the shards that this node holds, including those that it may have lost.
+    pub(crate) fn watch_terms(&self) -> watch::Receiver<Terms> {
+        self.held.subscribe()
     }
 
     pub(crate) fn changed(&self) {
@@ -360,7 +384,10 @@ impl Node {
     }
 
     fn set_owned(&self, shard: u32, owned: Option<OwnedShard>) {
-        self.state(|state, now| state.set_owned(shard, owned, now));
+        self.state(|state, now| {
+            state.set_owned(shard, owned, now);
+            self.held.send_replace(state.terms().clone());
+        });
         self.announce.notify_one();
         self.changed();
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod arrival;
 pub(crate) mod body;
+pub(crate) mod connector;
 pub(crate) mod forwarders;
 pub(crate) mod relay;
 pub(crate) mod terms;

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod bound;
+pub(crate) mod gather;
 pub(crate) mod group;
 pub(crate) mod listing;
 pub(crate) mod router;

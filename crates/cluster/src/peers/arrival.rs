@@ -50,7 +50,14 @@ impl ClusterKey {
 
     /// Reads the path of a request. Removes the header of another node, and trusts no other sender.
     pub(crate) fn arrival(&self, request: &mut Parts) -> Option<Arrival> {
-        let header = request.headers.remove(RELAYED)?;
+        let arrival = self.verify(request);
+        request.headers.remove(RELAYED);
+        arrival
+    }
+
+    /// The path of a request, if a node has signed it.
+    pub(crate) fn verify(&self, request: &Parts) -> Option<Arrival> {
+        let header = request.headers.get(RELAYED)?;
         let mut words = header.to_str().ok()?.split(' ');
         let hops = words.next()?;
         let client = words.next()?;

@@ -1,5 +1,6 @@
 //! Forwards requests to other nodes, and returns their responses.
 
+use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -17,7 +18,6 @@ use http::{HeaderMap, Request, Uri};
 use http_body::{Body as _, Frame, SizeHint};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::RwLock;
 use streamkeeper_http::RequestContext;
@@ -27,6 +27,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::peers::arrival::{Arrival, ClusterKey};
 use crate::peers::body::ReclaimableBody;
+use crate::peers::connector::{NoDescriptor, PeerConnector, PeerLimits};
 use crate::peers::terms::{TermEnded, Terms, add_terms};
 use crate::peers::wire::{PATH, SIGNATURE};
 
@@ -35,13 +36,6 @@ pub(crate) const MAX_HOPS: u8 = 4;
 
 /// Pause before a request that no node has begun is forwarded again.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
-
-/// A node of the same network accepts a connection immediately or not at all.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Shorter than the time for which a server keeps idle connections (`--keep-alive`, 75 s), so that
-/// no request is sent on a connection that is being closed.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Headers that belong to one connection and not to the request, whether or not `Connection` lists
 /// them.
@@ -60,23 +54,26 @@ const HOP_BY_HOP: [HeaderName; 8] = [
 pub(crate) struct Relay {
     pub(crate) key: ClusterKey,
     trust: Option<PathBuf>,
+    limits: PeerLimits,
     /// Replaced when the trusted certificates have changed.
     clients: RwLock<Clients>,
 }
 
 struct Clients {
     pooled: PeerClient,
-    /// Opens a connection for each request.
+    /// Opens a connection for each request, even beyond the limit of descriptors.
     unpooled: PeerClient,
 }
 
-type PeerClient = Client<HttpsConnector<HttpConnector>, Body>;
+type PeerClient = Client<HttpsConnector<PeerConnector>, Body>;
 
 /// The reason why there is no response.
 pub(crate) enum ForwardError {
     /// The node was not reached and has done nothing. Contains the body of the request, and the
     /// reason.
     NotSent(Body, String),
+    /// This node may not open another connection. Contains the body of the request.
+    NoDescriptor(Body),
     /// The term of the write has ended, and the node has done nothing. Contains the body of the
     /// request, if it can be sent again.
     TermEnded(Option<Body>),
@@ -87,14 +84,18 @@ pub(crate) enum ForwardError {
 impl Relay {
     /// Trusts nodes whose certificates are signed by those in the file `trust`. Without a file,
     /// trusts those that the system trusts.
-    pub(crate) async fn new(key: ClusterKey, trust: Option<PathBuf>) -> Result<Self, TrustError> {
-        let clients = RwLock::new(clients(trust.clone()).await?);
-        Ok(Self { key, trust, clients })
+    pub(crate) async fn new(
+        key: ClusterKey,
+        trust: Option<PathBuf>,
+        limits: PeerLimits,
+    ) -> Result<Self, TrustError> {
+        let clients = RwLock::new(clients(trust.clone(), limits).await?);
+        Ok(Self { key, trust, limits, clients })
     }
 
     /// Reloads the trusted certificates. Running requests continue.
     pub(crate) async fn read_trust(&self) -> Result<(), TrustError> {
-        let clients = clients(self.trust.clone()).await?;
+        let clients = clients(self.trust.clone(), self.limits).await?;
         *self.clients.write() = clients;
         Ok(())
     }
@@ -180,6 +181,9 @@ impl Relay {
                 }
             },
             Err(error) if error.is_connect() => Err(match body.reclaim() {
+                Some(body) if innermost(&error).is::<NoDescriptor>() => {
+                    ForwardError::NoDescriptor(body)
+                }
                 Some(body) => ForwardError::NotSent(body, cause(&error)),
                 None => ForwardError::Unknown(cause(&error)),
             }),
@@ -202,28 +206,33 @@ fn passed_on(response: Response, silent: CancellationToken) -> Response {
 
 /// Connections to trusted nodes. They use HTTP/1.1, because the number of streams of an HTTP/2
 /// connection is limited, and live reads occupy them for a long time.
-async fn clients(trust: Option<PathBuf>) -> Result<Clients, TrustError> {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    connector.enforce_http(false);
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(trusted(trust).await?)
-        .https_or_http()
-        .enable_http1()
-        .wrap_connector(connector);
+async fn clients(trust: Option<PathBuf>, limits: PeerLimits) -> Result<Clients, TrustError> {
+    let tls = trusted(trust).await?;
+    let connector = |max_descriptors| {
+        HttpsConnectorBuilder::new()
+            .with_tls_config(tls.clone())
+            .https_or_http()
+            .enable_http1()
+            .wrap_connector(PeerConnector::new(max_descriptors))
+    };
     let pooled = Client::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .build(connector.clone());
-    let unpooled = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
+        .pool_idle_timeout(limits.idle_timeout)
+        .build(connector(limits.max_descriptors));
+    let unpooled = Client::builder(TokioExecutor::new())
+        .pool_max_idle_per_host(0)
+        .build(connector(usize::MAX));
     Ok(Clients { pooled, unpooled })
 }
 
-/// The cause of an error: the innermost one is the most specific.
-fn cause(error: &(dyn std::error::Error + 'static)) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    let cause = causes.last().unwrap_or(error);
+/// The most specific cause of an error.
+fn innermost<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    error.source().map_or(error, innermost)
+}
+
+/// Describes the cause of an error.
+fn cause(error: &(dyn Error + 'static)) -> String {
+    let cause = innermost(error);
     match cause.downcast_ref::<io::Error>().map(io::Error::kind) {
         // Its own text is "deadline has elapsed".
         Some(io::ErrorKind::TimedOut) => "the connection timed out".to_owned(),
@@ -363,7 +372,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("ca.pem");
         fs::write(&file, other).unwrap();
-        let relay = Relay::new(ClusterKey::new(b"secret"), Some(file.clone())).await.unwrap();
+        let relay =
+            Relay::new(ClusterKey::new(b"secret"), Some(file.clone()), PeerLimits::default())
+                .await
+                .unwrap();
         let call = async || {
             let (parts, ()) = Request::get("/a").body(()).unwrap().into_parts();
             let silent = CancellationToken::new();

@@ -246,6 +246,7 @@ impl ToOwners {
         let (problem, reason) = match sent.await {
             Ok(response) => return response,
             Err(ForwardError::TermEnded(_)) => return Problem::no_owner().into_response(),
+            Err(ForwardError::NoDescriptor(_)) => return Problem::no_descriptor().into_response(),
             Err(ForwardError::NotSent(_, reason)) => (Problem::no_owner(), reason),
             Err(ForwardError::Unknown(reason)) => (Problem::node_lost(), reason),
         };

@@ -1,28 +1,25 @@
-//! Answers a client's request with the responses of all nodes: each node answers for its shards,
-//! and the responses are merged. A reader of many streams gets the events of all nodes in this way.
+//! Reads of many streams: the owners of the streams follow them, and their events are merged.
+
+use std::collections::BTreeSet;
 
 use axum::body::Body;
 use axum::response::Response;
 use futures::StreamExt;
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, Request};
-use streamkeeper_http::{Problem, StreamService};
-use tokio::time::Instant;
+use http::{HeaderName, HeaderValue};
+use streamkeeper_http::StreamService;
 
 use crate::Cluster;
-use crate::internal::{OWNER_TIMEOUT, repeat};
-use crate::membership::state::State;
 use crate::peers::arrival::Arrival;
-use crate::peers::wire::{ShardReport, Unanswered};
+use crate::peers::terms::Terms;
+use crate::peers::wire::ask_again;
 
-/// Response header with the shards that the response of one node covers.
-const SHARDS: HeaderName = HeaderName::from_static("streamkeeper-shards");
 /// Request header that leaves out the member `deleted` of events. Nodes of version 1 cannot merge
 /// it, and would report the streams of other nodes as deleted.
 const OMIT_DELETED: HeaderName = HeaderName::from_static("streamkeeper-omit-deleted");
 
 impl Cluster {
-    /// Follows streams on all nodes.
+    /// Follows streams at their owners. A prefix needs the owners of all shards.
     pub(crate) async fn follow_streams(
         &self,
         streams: &StreamService,
@@ -32,97 +29,39 @@ impl Cluster {
         if self.node.state(|state, now| state.roster.older_than(2, now).is_some()) {
             parts.headers.insert(OMIT_DELETED, HeaderValue::from_static("true"));
         }
-        let here = || self.follow_here(streams, &parts);
-        let merge = |responses| async { StreamService::merge_followed(responses).await };
-        self.gather(streams, &parts, &arrival, here, merge).await
-    }
-
-    /// Follows the streams of this node until a shard moves. The reader then continues with the
-    /// next owner.
-    async fn follow_here(&self, streams: &StreamService, parts: &Parts) -> Response {
-        let owned = self.node.state(|state, _| state.terms().clone());
-        let response = self.answer_here(streams, parts).await;
-        let node = self.node.clone();
-        let moved = async move {
-            let has_moved = |state: &mut State, _| (*state.terms() != owned).then_some(());
-            while node.until(Instant::now() + OWNER_TIMEOUT, has_moved).await.is_none() {}
+        let shards = match streams.followed_names(&parts) {
+            Some(names) => self.node.storage.shards_of(&names),
+            None => self.node.storage.all_shards(),
         };
-        response.map(|body| Body::from_stream(body.into_data_stream().take_until(Box::pin(moved))))
+        let here = || self.follow_here(streams, &parts, shards.clone());
+        let merge = |responses| async { StreamService::merge_followed(responses).await };
+        self.gather(streams, &parts, &arrival, &shards, here, merge).await
     }
 
-    /// Answers for the shards of this node, and names them in the response.
-    pub(crate) async fn answer_here(&self, streams: &StreamService, parts: &Parts) -> Response {
-        let answer =
-            async { streams.serve(Request::from_parts(parts.clone(), Body::empty())).await };
-        let ShardReport { terms, streams: Ok(mut response) } = self.node.with_terms(answer).await;
-        let shards: Vec<String> = terms.keys().map(u32::to_string).collect();
-        if let Ok(shards) = HeaderValue::try_from(shards.join(",")) {
-            response.headers_mut().insert(SHARDS, shards);
-        }
-        response
-    }
-
-    /// Answers for all nodes, or only with `here` if the request comes from another node. Tries
-    /// again while a shard has no owner, or `merge` fails with a server error.
-    pub(crate) async fn gather<H, M>(
+    /// Follows the streams of this node until it gains or loses one of `shards`. The reader then
+    /// reconnects, and reaches the next owner.
+    async fn follow_here(
         &self,
         streams: &StreamService,
         parts: &Parts,
-        arrival: &Arrival,
-        here: impl Fn() -> H,
-        merge: impl Fn(Vec<Response>) -> M,
-    ) -> Response
-    where
-        H: Future<Output = Response>,
-        M: Future<Output = Result<Response, Problem>>,
-    {
-        if arrival.hops > 0 {
-            return here().await;
+        shards: BTreeSet<u32>,
+    ) -> Response {
+        let mut terms = self.node.watch_terms();
+        let held = among(&terms.borrow(), &shards);
+        let response = self.answer_here(streams, parts).await;
+        // During a handover, the event id would lack the shard's streams, and the reader would
+        // receive them again from their beginning.
+        let mut served = among(&self.node.terms(), &shards);
+        served.retain(|shard, _| self.node.storage.is_shard_open(*shard));
+        if served != held {
+            return ask_again("a shard is moving");
         }
-        let node = &self.node;
-        let here = &here;
-        let ask = |name: String| async move {
-            if name == node.name {
-                return Ok(self.report(Some(here().await)));
-            }
-            let url = node.url_of(&name)?;
-            let silence = node.silence(&name);
-            Ok(self
-                .report(node.relay.send(&url, parts, Body::empty(), arrival, silence).await.ok()))
-        };
-        let attempt = || async {
-            let reports = node.ask_all(ask).await?;
-            match merge(reports.into_iter().filter_map(|report| report.streams).collect()).await {
-                Err(problem) if problem.status().is_server_error() => {
-                    Err(Unanswered("a node has failed".to_owned()))
-                }
-                merged => Ok(merged),
-            }
-        };
-        match repeat(OWNER_TIMEOUT, attempt).await.unwrap_or_else(|_| Err(Problem::no_owner())) {
-            Ok(response) => response,
-            Err(problem) => {
-                let refused = Request::from_parts(parts.clone(), Body::empty());
-                let Ok(response) = streams.refuse(refused, problem).await;
-                response
-            }
-        }
+        let moved = async move { _ = terms.wait_for(|terms| among(terms, &shards) != held).await };
+        response.map(|body| Body::from_stream(body.into_data_stream().take_until(Box::pin(moved))))
     }
+}
 
-    /// Finds the shards that a response covers. A node that has failed covers none, which does no
-    /// harm if it has none. The refusal of a request that reached no stream counts for all shards.
-    fn report(&self, response: Option<Response>) -> ShardReport<Option<Response>> {
-        let Some(mut response) = response.filter(|it| !it.status().is_server_error()) else {
-            return ShardReport::default();
-        };
-        let named = response.headers_mut().remove(SHARDS);
-        let shards: Vec<u32> = match named.as_ref().and_then(|named| named.to_str().ok()) {
-            Some(named) => named.split(',').filter_map(|shard| shard.parse().ok()).collect(),
-            None if response.status().is_success() => Vec::new(),
-            None => (0..self.node.storage.shard_count()).collect(),
-        };
-        // The header has no terms.
-        let terms = shards.into_iter().map(|shard| (shard, 0)).collect();
-        ShardReport { terms, streams: Some(response) }
-    }
+/// The terms of some shards.
+fn among(terms: &Terms, shards: &BTreeSet<u32>) -> Terms {
+    shards.iter().filter_map(|shard| Some((*shard, *terms.get(shard)?))).collect()
 }

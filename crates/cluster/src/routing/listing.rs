@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use axum::response::Response;
-use http::StatusCode;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http_body_util::BodyExt;
@@ -61,10 +60,6 @@ impl Listing {
         let mut pages = Vec::new();
         let mut first = None;
         for response in responses {
-            if response.status() != StatusCode::OK {
-                // The other nodes would refuse the request, too.
-                return Some(response);
-            }
             let (head, body) = response.into_parts();
             pages.push(self.parse(&body.collect().await.ok()?.to_bytes())?);
             first.get_or_insert(head);
@@ -88,7 +83,7 @@ impl Cluster {
         let here = || self.answer_here(streams, &parts);
         let merge =
             |all| async move { listing.merge(all, limit).await.ok_or_else(Problem::no_owner) };
-        self.gather(streams, &parts, &arrival, here, merge).await
+        self.gather(streams, &parts, &arrival, &self.node.storage.all_shards(), here, merge).await
     }
 }
 

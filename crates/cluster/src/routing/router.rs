@@ -5,6 +5,7 @@ use axum::body::{Body, to_bytes};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use http::request::Parts;
 use http::{HeaderMap, Request, StatusCode};
 use streamkeeper_http::StreamService;
 
@@ -50,6 +51,13 @@ impl Cluster {
     #[doc(hidden)]
     pub fn is_from_node(&self, headers: &HeaderMap) -> bool {
         headers.contains_key(RELAYED)
+    }
+
+    /// Whether a node of this cluster has signed a request.
+    #[doc(hidden)]
+    pub fn is_signed(&self, request: &Parts) -> bool {
+        self.is_asked(request.uri.path(), &request.headers)
+            || self.node.relay.key.verify(request).is_some()
     }
 
     fn digest(&self, headers: &HeaderMap) -> Option<Vec<u8>> {

@@ -53,7 +53,11 @@ impl Cluster {
         if operation.is_live_read() || operation.is_live_append() {
             self.node.forwarders.register(&mut parts, &arrival, &self.node.name);
         }
-        let (parts, located) = streams.locate(parts).await;
+        let (parts, located) = streams.try_locate(parts).await;
+        let located = match located {
+            Ok(located) => located,
+            Err(problem) => return refuse(streams, parts, body, problem).await,
+        };
         if let Some(problem) = self.check_versions(&parts, &located) {
             return refuse(streams, parts, body, problem).await;
         }
@@ -200,6 +204,9 @@ impl Cluster {
                 Err(ForwardError::TermEnded(unsent)) => {
                     let unsent = unsent.unwrap_or_default();
                     return refuse(streams, parts, unsent, Problem::no_owner()).await;
+                }
+                Err(ForwardError::NoDescriptor(unsent)) => {
+                    return refuse(streams, parts, unsent, Problem::no_descriptor()).await;
                 }
                 Err(ForwardError::NotSent(unsent, _)) if Instant::now() < deadline => body = unsent,
                 Err(ForwardError::Unknown(_)) if is_read && Instant::now() < deadline => {

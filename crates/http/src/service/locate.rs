@@ -4,6 +4,7 @@
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use http::header::ORIGIN;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use http_body::Body as _;
@@ -13,8 +14,10 @@ use streamkeeper::protocol::subscription::SubscriptionId;
 use super::dispatch::Call;
 use super::route::route;
 use crate::read::live::group;
+use crate::request::authorization::Authorization;
 use crate::request::body::{self, HeldBack, Ticket};
 use crate::request::control_route::{ControlAction, ControlRoute};
+use crate::request::cors::CorsPolicy;
 use crate::request::query::{DEFAULT_LIMIT, Query};
 use crate::request::target::Destination;
 use crate::{Operation, Problem, ResponseFuture, StreamService};
@@ -47,13 +50,24 @@ impl StreamService {
     /// Determines the target of a request. Pass the request to [`serve`](Self::serve) afterwards
     /// with the returned extensions, so that its sender is authenticated only once.
     pub async fn locate(&self, request: Parts) -> (Parts, Located) {
+        let (request, located) = self.try_locate(request).await;
+        // After an error, the sender is authenticated again when the request is served.
+        (request, located.unwrap_or(Located::Nothing))
+    }
+
+    /// Like [`locate`](Self::locate), but returns the refusal of the sender. A rate limit may admit
+    /// the sender a moment later, and the wrong server would then answer the request.
+    #[doc(hidden)]
+    pub async fn try_locate(&self, request: Parts) -> (Parts, Result<Located, Problem>) {
         let mount = self.mount.length(request.uri.path());
         let Some(mount) = mount.filter(|_| request.method != Method::OPTIONS) else {
-            return (request, Located::Nothing);
+            return (request, Ok(Located::Nothing));
         };
-        // After an error, the request is refused for the same reason when it is served.
-        let Ok(authorization) = self.sender(&request).await else {
-            return (request, Located::Nothing);
+        let authorization = match self.sender(&request).await {
+            Ok(authorization) => authorization,
+            // The refusal of the host or origin comes first.
+            Err(_) if !self.accepts(&request) => return (request, Ok(Located::Nothing)),
+            Err(problem) => return (request, Err(problem)),
         };
         let (target, destination) = route(&self.api, request, mount, authorization.clone());
         let located = match destination {
@@ -67,7 +81,30 @@ impl StreamService {
         };
         let mut request = target.request;
         request.extensions.insert(authorization);
-        (request, located)
+        (request, Ok(located))
+    }
+
+    /// Whether the host and the origin of a request are allowed.
+    fn accepts(&self, request: &Parts) -> bool {
+        let origin = request.headers.get(ORIGIN);
+        let allowed = &self.api.options.allowed_origins;
+        CorsPolicy::of(request, origin, allowed, self.api.authorizer().is_some()).is_ok()
+            && self.addressed(request).is_ok()
+    }
+
+    /// The full names of the streams that a [located](Self::locate) request follows. `None` if it
+    /// has a prefix, or is invalid.
+    #[doc(hidden)]
+    pub fn followed_names(&self, request: &Parts) -> Option<Vec<StreamName>> {
+        let mount = self.mount.length(request.uri.path())?;
+        let authorization = request.extensions.get::<Authorization>()?.clone();
+        let (target, destination) = route(&self.api, request.clone(), mount, authorization);
+        let Ok(Destination::Listing(query)) = destination else { return None };
+        if query.prefix.is_some() {
+            return None;
+        }
+        let full_name = |name| StreamName::new(&format!("{}{name}", target.prefix)).ok();
+        query.streams.iter().map(full_name).collect()
     }
 
     /// Whether a request for a [listing](Located::Listing) follows the streams instead. Its
@@ -144,6 +181,14 @@ impl Problem {
     pub fn too_many_hops() -> Self {
         let detail = "the request was forwarded too often: the nodes disagree on which of them serves the stream";
         Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "too_many_hops", detail)
+    }
+
+    /// 503: the node cannot open a connection to the owner of the stream.
+    #[doc(hidden)]
+    pub fn no_descriptor() -> Self {
+        let detail =
+            "this node has too few file descriptors to forward the request; try again later";
+        Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", detail)
     }
 
     /// 503: a node of the cluster is so old that it would ignore a parameter of the request.
