@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use streamkeeper::protocol::PrefixMap;
 use streamkeeper::protocol::header_name;
 use streamkeeper::protocol::subscription::SubscriptionId;
+use streamkeeper::supervisor::TaskScope;
 use streamkeeper::{Producer, Streamkeeper, SubscriptionError};
 use streamkeeper_http::{Access, Action, Denied, Reservation, Resource};
 use streamkeeper_storage::{Storage, StorageError};
@@ -47,6 +48,8 @@ pub(crate) struct Quotas {
     counted: Arc<OnceLock<Counted>>,
     /// This server as a node, if the quotas hold for a cluster.
     node: Arc<OnceLock<Arc<dyn ClusterNode>>>,
+    /// The exchanges with other nodes that run in the background.
+    renewals: OnceLock<TaskScope>,
     /// Notified when a request waits for a count.
     wanted: Notify,
     /// The time at which the last finished count began.
@@ -95,7 +98,7 @@ impl Quotas {
 
     /// Counts a write, or refuses it if it does not fit.
     pub(crate) async fn reserve(
-        &self,
+        self: &Arc<Self>,
         access: Access<'_>,
         bytes: usize,
     ) -> Result<Reservation, Denied> {

@@ -1,7 +1,8 @@
 //! Quotas of a cluster: each node counts its own shards, and asks the others for their usage.
 //!
 //! A write is first added here, and then checked against the answers. So two nodes cannot take the
-//! same room. Far from the limit, a node asks only now and then.
+//! same room. Far from the limit, a node has an *allowance*: a share of the free room that it may
+//! use without asking. Writes renew it in the background, so that a silent node does not block them.
 
 use std::array;
 use std::collections::HashMap;
@@ -9,8 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, from_value, json};
+use streamkeeper::supervisor::TaskScope;
 use streamkeeper_http::Reservation;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::usage::{KINDS, Totals, Usage, limits};
 use super::{COUNT_TIMEOUT, Quota, Quotas};
@@ -19,6 +22,8 @@ use crate::config::StreamQuota;
 
 /// Time for which the answers of the other nodes are used.
 const VALIDITY: Duration = Duration::from_secs(1);
+/// Time in which healthy nodes answer. A renewal begins this long before the allowance expires.
+const RENEWAL_TIME: Duration = Duration::from_millis(250);
 /// Pause between two questions while shards move.
 const PAUSE: Duration = Duration::from_millis(50);
 /// A key in an answer that lacks the usage of some shards of its node.
@@ -32,6 +37,15 @@ pub(super) struct Elsewhere {
     own_shards: Option<Vec<u32>>,
     /// The usage that this node may reach without asking again, and until when.
     allowance: Option<(Totals, Instant)>,
+    /// The latest renewal of the allowance.
+    renewal: Option<Renewal>,
+}
+
+/// An exchange with the other nodes in the background.
+#[derive(Clone)]
+struct Renewal {
+    begun: Instant,
+    has_ended: watch::Receiver<bool>,
 }
 
 impl Elsewhere {
@@ -42,7 +56,11 @@ impl Elsewhere {
     }
 
     fn allows(&self, kind: usize, used: u64) -> bool {
-        self.allowance.is_some_and(|(most, until)| used <= most[kind] && Instant::now() < until)
+        self.allowance.is_some_and(|(most, _)| used <= most[kind])
+    }
+
+    fn is_valid_at(&self, time: Instant) -> bool {
+        self.allowance.is_some_and(|(_, until)| time < until)
     }
 }
 
@@ -107,7 +125,7 @@ impl Quotas {
 
     /// Like [`admit`](Self::admit), for the usage of all nodes.
     pub(super) async fn admit_everywhere(
-        &self,
+        self: &Arc<Self>,
         name: &str,
         more: &Usage,
     ) -> Result<Reservation, (&Quota, &'static str)> {
@@ -115,29 +133,59 @@ impl Quotas {
             return self.admit(name, more);
         };
         // Requests that were added together could refuse each other.
-        let _turn = first.turn.lock().await;
+        let turn = first.turn.lock().await;
         self.follow_shards(name).await;
         let before: Vec<Totals> = self.of(name).map(|it| it.used.lock().totals()).collect();
         let reservation = self.admit(name, more)?;
-        let mut doubtful = Vec::new();
+        let mut grown = Vec::new();
         for (quota, before) in self.of(name).zip(before) {
             let used = quota.used.lock().totals();
             let limits = limits(&quota.limit);
-            let grown =
+            let kinds =
                 (0..KINDS.len()).filter(|at| used[*at] > before[*at] && limits[*at] < u64::MAX);
-            let beyond = grown.filter(|at| !quota.elsewhere.lock().allows(*at, used[*at]));
-            doubtful.extend(beyond.map(|at| (quota, at, used[at])));
+            grown.extend(kinds.map(|at| (quota, at, used[at])));
         }
-        if !doubtful.is_empty() {
+        if grown.iter().any(|(quota, at, used)| !quota.elsewhere.lock().allows(*at, *used)) {
             self.ask_others(name, false).await;
+        } else if !grown.is_empty() {
+            drop(turn);
+            if let Some(Renewal { begun, mut has_ended }) = self.renew(name) {
+                _ = timeout_at(begun + RENEWAL_TIME, has_ended.wait_for(|ended| *ended)).await;
+            }
         }
         let exceeds = |(it, at, used): &&(&Quota, usize, u64)| {
             *used > it.elsewhere.lock().room(&it.limit)[*at]
         };
-        doubtful
+        grown
             .iter()
             .find(exceeds)
             .map_or(Ok(reservation), |(quota, at, _)| Err((quota, KINDS[*at])))
+    }
+
+    /// Renews the allowances of a name if they expire soon. Returns the renewal if a write should
+    /// wait for it: after a pause in the writes, the other nodes may have filled the quota.
+    fn renew(self: &Arc<Self>, name: &str) -> Option<Renewal> {
+        // Each exchange about this quota also covers those with shorter prefixes.
+        let quota = self.of(name).max_by_key(|quota| quota.limit.prefix.len())?;
+        let now = Instant::now();
+        let mut elsewhere = quota.elsewhere.lock();
+        if elsewhere.is_valid_at(now + RENEWAL_TIME) {
+            return None;
+        }
+        elsewhere.renewal.take_if(|renewal| *renewal.has_ended.borrow());
+        let renewal = elsewhere.renewal.get_or_insert_with(|| self.begin_renewal(name)).clone();
+        let may_succeed = self.node.get()?.unreachable_owners().is_empty();
+        (may_succeed && !elsewhere.is_valid_at(now)).then_some(renewal)
+    }
+
+    fn begin_renewal(self: &Arc<Self>, name: &str) -> Renewal {
+        let (end, has_ended) = watch::channel(false);
+        let quotas = self.clone();
+        let name = name.to_owned();
+        let exchange = async move { quotas.ask_others(&name, false).await };
+        let tasks = self.renewals.get_or_init(|| TaskScope::new(|_| ()));
+        tasks.spawn_then("quota_renewal", exchange, move |_| _ = end.send_replace(true));
+        Renewal { begun: Instant::now(), has_ended }
     }
 
     /// Updates the usage of the other nodes. With `recounts` they count it first. Unless all
