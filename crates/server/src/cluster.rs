@@ -106,6 +106,9 @@ pub(crate) trait ClusterNode: Send + Sync {
     /// Whether a request claims to come from another node. The claim is not verified.
     fn is_from_node(&self, headers: &HeaderMap) -> bool;
 
+    /// Whether a node of this cluster has signed a request.
+    fn is_signed(&self, request: &Parts) -> bool;
+
     /// Answers an internal request.
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response>;
 

@@ -255,7 +255,8 @@ impl Server {
         };
         let clients = async {
             let app = routes.app(&streams, health.clone());
-            let connections = listeners.serve(app, streams, needs_peers, each_second, stop).await;
+            let connections =
+                listeners.serve(app, streams, node.clone(), needs_peers, each_second, stop).await;
             let finished = shutdown.finish(connections, &health).await;
             drop(end);
             finished

@@ -16,6 +16,7 @@ use streamkeeper::supervisor::TaskScope;
 use streamkeeper::{Builder, DiskUsage, StreamName, Streamkeeper, Unavailable};
 use streamkeeper_cluster::{
     Agreed, Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
+    PeerLimits,
 };
 pub use streamkeeper_cluster::{BucketError, ClusterBucket, Member, Sighting};
 use streamkeeper_http::{Problem, StreamService};
@@ -34,6 +35,7 @@ use crate::config::file_changes::WatchedFiles;
 use crate::config::{NatsConfig, ServerConfig, StreamQuota};
 use crate::error::TlsError;
 use crate::peer::{ClientCertificate, Peer};
+use crate::platform::descriptors;
 
 /// Time to read the list of nodes.
 const LIST_TIME: Duration = Duration::from_millis(200);
@@ -137,6 +139,16 @@ fn options(config: &NatsConfig) -> JetStreamOptions {
     }
 }
 
+/// The limits of the connections to other nodes, which are assumed to have the same flags.
+fn peer_limits(config: &ServerConfig) -> PeerLimits {
+    // The header timeout closes a pooled connection that was never used.
+    let kept = config.connections.keep_alive.min(config.connections.header_timeout);
+    PeerLimits {
+        max_descriptors: descriptors::connections_within(descriptors::raise_limit()),
+        idle_timeout: PeerLimits::default().idle_timeout.min(kept / 2),
+    }
+}
+
 fn failed(error: &dyn std::fmt::Display) -> ServerStartError {
     ServerStartError::Cluster { reason: error.to_string() }
 }
@@ -172,6 +184,7 @@ impl SharedStorage for Connection {
                 }
             };
             let scheme = if config.tls.is_on() { "https" } else { "http" };
+            let limits = peer_limits(config);
             let config = &config.cluster;
             let listener = addresses.first().filter(|address| !address.ip().is_unspecified());
             let own_url = || listener.map(|address| format!("{scheme}://{address}"));
@@ -185,7 +198,8 @@ impl SharedStorage for Connection {
                 redirect: config.cluster_redirect,
             };
             let ca = WatchedFiles::new(config.cluster_ca.as_deref());
-            let joined = Cluster::join(options, storage.clone(), keeper.clone()).await;
+            let joined =
+                Cluster::join_with_limits(options, limits, storage.clone(), keeper.clone()).await;
             let cluster = joined.map_err(|error| failed(&error))?;
             Ok(Some(Arc::new(Node { cluster, ca }) as Arc<dyn ClusterNode>))
         })
@@ -277,6 +291,10 @@ impl ClusterNode for Node {
 
     fn is_from_node(&self, headers: &HeaderMap) -> bool {
         self.cluster.is_from_node(headers)
+    }
+
+    fn is_signed(&self, request: &Parts) -> bool {
+        self.cluster.is_signed(request)
     }
 
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response> {

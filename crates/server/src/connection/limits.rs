@@ -12,6 +12,10 @@ use crate::platform::descriptors;
 /// Minimum size of hyper's read buffer for a request head.
 pub(super) const LEAST_HEAD: usize = 8 << 10;
 
+/// Number of connections by which an address may exceed its limits until one of them has carried
+/// the request of a node.
+const NODE_MARGIN: usize = 16;
+
 /// The limits for connections: their number, and the time and memory of each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -63,6 +67,19 @@ pub(super) struct OfAddress {
     pub(super) open: usize,
     /// Number of new connections in the current second.
     pub(super) new: usize,
+    /// Number of open connections of other nodes. The other counts exclude them.
+    pub(super) of_nodes: usize,
+}
+
+/// The room for a new connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Room {
+    Free,
+    /// Its address has reached a limit, which does not apply if it comes from another node.
+    ForNodes,
+    /// The same, but the margin is used up, and no node has sent a request from that address yet.
+    Unproven,
+    Full,
 }
 
 impl ConnectionCaps {
@@ -75,14 +92,24 @@ impl ConnectionCaps {
         self.0.lock().clone_from(limits);
     }
 
-    /// Whether a limit is reached, given the total number of connections and those of the new
-    /// connection's address.
-    pub(super) fn are_reached(&self, connections: usize, of_address: OfAddress) -> bool {
+    /// The room for a new connection, given the total number of connections and those of its
+    /// address.
+    pub(super) fn room(&self, connections: usize, of_address: OfAddress) -> Room {
         let limits = self.0.lock();
-        connections >= limits.max_connections
-            || limits.max_per_address.is_some_and(|most| of_address.open >= most)
-            || limits.max_new_per_address.is_some_and(|most| of_address.new >= most)
-            || limits.memory.refuses_connection(connections)
+        let fits = |margin: usize| {
+            let is_below = |count, most: usize| count < most.saturating_add(margin);
+            limits.max_per_address.is_none_or(|most| is_below(of_address.open, most))
+                && limits.max_new_per_address.is_none_or(|most| is_below(of_address.new, most))
+        };
+        if connections >= limits.max_connections || limits.memory.refuses_connection(connections) {
+            Room::Full
+        } else if fits(0) {
+            Room::Free
+        } else if of_address.of_nodes > 0 || fits(NODE_MARGIN) {
+            Room::ForNodes
+        } else {
+            Room::Unproven
+        }
     }
 }
 

@@ -10,6 +10,11 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::admission::{Accepted, NodesOnly};
+
+/// The beginning of a header of version 1.
+const TEXT_PREFIX: &[u8] = b"PROXY ";
+
 /// Minimum header length in both versions: `PROXY UNKNOWN` and a line break.
 const LEAST: usize = 15;
 
@@ -24,15 +29,17 @@ const MOST: usize = 4096;
 #[derive(Debug)]
 pub(super) struct ProxyHeaders {
     expected: bool,
+    /// Whether a connection without a header may come from another node of a cluster.
+    is_node: bool,
     time: Duration,
     most: usize,
-    waiting: JoinSet<Option<(TcpStream, IpAddr)>>,
+    waiting: JoinSet<Option<Accepted>>,
 }
 
 impl ProxyHeaders {
     /// At most `most` connections wait for their header, each for at most `time`.
-    pub(super) fn new(expected: bool, time: Duration, most: usize) -> Self {
-        Self { expected, time, most, waiting: JoinSet::new() }
+    pub(super) fn new(expected: bool, is_node: bool, time: Duration, most: usize) -> Self {
+        Self { expected, is_node, time, most, waiting: JoinSet::new() }
     }
 
     /// Whether connections start with a PROXY header.
@@ -41,17 +48,18 @@ impl ProxyHeaders {
     }
 
     /// Waits for the header of a connection. Closes the connection if too many are waiting.
-    pub(super) fn expect(&mut self, mut stream: TcpStream, proxy: IpAddr) {
+    pub(super) fn expect(&mut self, stream: TcpStream, proxy: IpAddr) {
         if self.waiting.len() >= self.most {
             metrics::counter!("streamkeeper_connections_refused_total").increment(1);
             return;
         }
         let time = self.time;
+        let greeting = greet(stream, proxy, self.is_node);
         self.waiting.spawn(async move {
-            match timeout(time, read(&mut stream)).await {
-                Ok(Ok(client)) => Some((stream, client.unwrap_or(proxy))),
+            match timeout(time, greeting).await {
+                Ok(Ok(accepted)) => Some(accepted),
                 Ok(Err(error)) => {
-                    tracing::warn!(%proxy, %error, "connection without a valid PROXY protocol header (--proxy-protocol)");
+                    report_invalid(proxy, &error.to_string());
                     None
                 }
                 // The connection sent no header in time.
@@ -62,7 +70,7 @@ impl ProxyHeaders {
 
     /// Returns the next connection whose header has arrived. Waits forever if none is expected.
     /// Cancel safe.
-    pub(super) async fn next(&mut self) -> (TcpStream, IpAddr) {
+    pub(super) async fn next(&mut self) -> Accepted {
         match self.remaining().await {
             Some(greeted) => greeted,
             None => std::future::pending().await,
@@ -70,7 +78,7 @@ impl ProxyHeaders {
     }
 
     /// Like [`next`](Self::next), but returns `None` if no connection waits. Cancel safe.
-    pub(super) async fn remaining(&mut self) -> Option<(TcpStream, IpAddr)> {
+    pub(super) async fn remaining(&mut self) -> Option<Accepted> {
         loop {
             if let Ok(Some(greeted)) = self.waiting.join_next().await? {
                 return Some(greeted);
@@ -79,12 +87,34 @@ impl ProxyHeaders {
     }
 }
 
+/// Logs a connection that is closed because of its header.
+pub(super) fn report_invalid(proxy: IpAddr, error: &str) {
+    tracing::warn!(%proxy, %error, "connection without a valid PROXY protocol header (--proxy-protocol)");
+}
+
+async fn greet(mut stream: TcpStream, proxy: IpAddr, is_node: bool) -> io::Result<Accepted> {
+    if is_node && !may_have_header(&stream).await? {
+        return Ok(Accepted::new(stream, proxy, Some(NodesOnly::NoProxyHeader)));
+    }
+    let peer = read(&mut stream).await?.unwrap_or(proxy);
+    Ok(Accepted::new(stream, peer, None))
+}
+
+/// Whether the first bytes that arrive can begin a header. They remain unread.
+async fn may_have_header(stream: &TcpStream) -> io::Result<bool> {
+    let mut first = [0; TEXT_PREFIX.len()];
+    let length = stream.peek(&mut first).await?;
+    let prefixes = [TEXT_PREFIX, v2::PROTOCOL_PREFIX];
+    // A node may close a pooled connection without having used it.
+    Ok(length > 0 && prefixes.iter().any(|prefix| prefix.starts_with(&first[..length])))
+}
+
 /// Reads exactly the header. Returns the client address, or `None` if the proxy connects on its own
 /// behalf.
 async fn read(stream: &mut TcpStream) -> io::Result<Option<IpAddr>> {
     let mut header = vec![0; LEAST];
     stream.read_exact(&mut header).await?;
-    let is_text = header.starts_with(b"PROXY ");
+    let is_text = header.starts_with(TEXT_PREFIX);
     if !is_text && !header.starts_with(v2::PROTOCOL_PREFIX) {
         return Err(invalid("it has neither of the two known prefixes"));
     }

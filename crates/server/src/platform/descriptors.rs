@@ -1,5 +1,7 @@
 //! The limit of file descriptors, and its division between connections and storage.
 
+use std::os::fd::AsRawFd;
+
 use rustix::process::{Resource, getrlimit};
 
 /// Minimum number of descriptors reserved for log files, webhooks and the runtime.
@@ -28,6 +30,18 @@ pub fn connections_within(limit: u64) -> usize {
     usize::try_from(limit - reserved).unwrap_or(usize::MAX).max(1)
 }
 
+/// Number of open descriptors at which a node refuses connections. It includes a quarter of the
+/// reserve, so that a node which forwards nothing reaches [`connections_within`].
+pub(crate) fn accepting_within(limit: u64) -> usize {
+    let connections = connections_within(limit);
+    connections + usize::try_from(limit).unwrap_or(usize::MAX).saturating_sub(connections) / 4
+}
+
+/// Minimum number of descriptors that were open when a socket received the lowest free one.
+pub(crate) fn open_before(socket: &impl AsRawFd) -> usize {
+    usize::try_from(socket.as_raw_fd()).unwrap_or_default()
+}
+
 /// Maximum number of open files for storage: half of `limit`, so that connections can always be
 /// accepted.
 pub(crate) fn files_within(limit: u64) -> usize {
@@ -46,6 +60,7 @@ mod tests {
         assert_eq!(connections_within(1 << 20), (1 << 20) - 8192);
         assert_eq!(connections_within(1), 1);
         assert_eq!(connections_within(0), 1);
+        assert_eq!(accepting_within(1024), 832);
         assert_eq!(files_within(1024), 512);
     }
 

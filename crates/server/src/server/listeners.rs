@@ -10,8 +10,11 @@ use streamkeeper_http::StreamService;
 use super::redirect;
 use super::sockets::Sockets;
 use crate::access::tls::ServerTls;
+use crate::cluster::ClusterNode;
 use crate::config::ServerConfig;
-use crate::connection::{self, Answer, ConnectionCaps, ConnectionLimits, Connections, Listeners};
+use crate::connection::{
+    self, Answer, ConnectionCaps, ConnectionLimits, Connections, Listeners, NodeGate,
+};
 use crate::operators::serve_beside;
 use crate::operators::shutdown::Shutdown;
 use crate::telemetry::otlp::Traces;
@@ -73,6 +76,7 @@ impl ClientListeners {
         self,
         service: impl Answer,
         streams: StreamService,
+        node: Option<Arc<dyn ClusterNode>>,
         needs_peers: Arc<AtomicBool>,
         each_second: impl FnMut(),
         stop: impl Future<Output = ()>,
@@ -85,6 +89,7 @@ impl ClientListeners {
             .behind_proxy(self.has_proxy)
             .capped_by(self.caps);
         listeners.streams = Some(Arc::new(streams));
+        listeners.gate = node.map(NodeGate::new);
         listeners.grace = self.grace;
         connection::serve(listeners, service, self.limits, each_second, stop).await
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::json;
+use streamkeeper_http::Problem;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -17,6 +18,9 @@ const MAX_RESPONSES: usize = 64;
 /// Time limit for sending the response, and for discarding the request.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+const CODE: &str = "too_many_connections";
+const DETAIL: &str = "too many connections to the server or from this client; try again later";
+
 /// Connections that are being rejected.
 #[derive(Debug, Default)]
 pub(in crate::connection) struct Refusals {
@@ -28,10 +32,7 @@ pub(in crate::connection) struct Refusals {
 impl Refusals {
     /// Responds with 503 and closes the connection.
     pub(in crate::connection) fn refuse(&mut self, stream: TcpStream, has_tls: bool) {
-        metrics::counter!("streamkeeper_connections_refused_total").increment(1);
-        tracing::warn!(
-            "connection rejected: --max-connections, --memory or a limit per address is reached"
-        );
+        report();
         self.new += 1;
         // With TLS, the handshake for a rejection would cost more than serving the request.
         if self.new <= MAX_RESPONSES && !has_tls {
@@ -55,6 +56,19 @@ impl Refusals {
     }
 }
 
+/// The same refusal for a node, which must read a request to know that it comes from a client.
+pub(in crate::connection) fn refuse_request() -> Problem {
+    report();
+    Problem::custom(StatusCode::SERVICE_UNAVAILABLE, CODE, DETAIL)
+}
+
+fn report() {
+    metrics::counter!("streamkeeper_connections_refused_total").increment(1);
+    tracing::warn!(
+        "connection rejected: --max-connections, --memory or a limit per address is reached, or file descriptors are short"
+    );
+}
+
 async fn respond(mut stream: TcpStream) -> io::Result<()> {
     stream.write_all(too_many_connections().as_bytes()).await?;
     stream.shutdown().await?;
@@ -64,11 +78,10 @@ async fn respond(mut stream: TcpStream) -> io::Result<()> {
 
 /// The complete HTTP/1.1 response for a rejected connection. It does not depend on a request.
 fn too_many_connections() -> String {
-    let detail = "too many connections to the server or from this client; try again later";
     let status = StatusCode::SERVICE_UNAVAILABLE;
     let body = json!({
         "type": "about:blank", "title": status.canonical_reason(), "status": status.as_u16(),
-        "detail": detail, "code": "too_many_connections",
+        "detail": DETAIL, "code": CODE,
     });
     let length = body.to_string().len();
     format!(
