@@ -1,5 +1,6 @@
 //! The process of a proxy.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
@@ -8,6 +9,11 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 use crate::eventually;
+
+/// The addresses of the servers in a proxy's configuration, in ascending order.
+pub fn nodes_in(file: &str) -> BTreeSet<&str> {
+    file.split([' ', ';', '\n']).filter(|word| word.parse::<SocketAddr>().is_ok()).collect()
+}
 
 /// A running proxy. Dropping it ends it.
 #[derive(Debug)]

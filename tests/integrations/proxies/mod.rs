@@ -1,4 +1,5 @@
 //! The server behind real proxies.
 
 mod nginx;
+mod scaling;
 pub(crate) mod shipped;

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
-use streamkeeper_testkit::proxy::Proxy;
+use streamkeeper_testkit::proxy::{Proxy, nodes_in};
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
@@ -29,14 +29,15 @@ fn changed(file: &str, changes: &[(&str, &str)]) -> String {
 
 /// Starts nginx with the shipped file, in front of a server.
 pub(crate) async fn nginx_before(server: SocketAddr) -> Proxy {
+    nginx_with(include_str!("../../../deploy/nginx.conf"), &[(SERVER, &server.to_string())]).await
+}
+
+/// Starts nginx with a shipped file, in which the addresses of `servers` are replaced.
+pub(super) async fn nginx_with(file: &str, servers: &[(&str, &str)]) -> Proxy {
     let address = rig::address();
-    let changes = [
-        (SERVER, &*server.to_string()),
-        ("443 ssl http2", &address.to_string()),
-        ("ssl_certificate", "# ssl_certificate"),
-    ];
-    let file = changed(include_str!("../../../deploy/nginx.conf"), &changes);
-    Proxy::nginx(&file, address).await
+    let changes =
+        [("443 ssl http2", &*address.to_string()), ("ssl_certificate", "# ssl_certificate")];
+    Proxy::nginx(&changed(&changed(file, servers), &changes), address).await
 }
 
 #[tokio::test]
@@ -45,9 +46,13 @@ async fn nginx() {
         return;
     }
     let server = Shared::with(LONG_TIMEOUTS);
-    let proxy = nginx_before(server.address()).await;
-    everything_passes(proxy.address).await;
-    a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
+    let address = server.address().to_string();
+    let balancer = include_str!("../../../deploy/cluster/nginx.conf");
+    let nodes: Vec<_> = nodes_in(balancer).into_iter().map(|node| (node, &*address)).collect();
+    for proxy in [nginx_before(server.address()).await, nginx_with(balancer, &nodes).await] {
+        everything_passes(proxy.address).await;
+        a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
+    }
 }
 
 #[tokio::test]
