@@ -30,7 +30,7 @@ pub(crate) const LONG_LEASE: Duration = Duration::from_secs(30);
 /// A NATS cluster and the settings of its nodes.
 pub(crate) struct Cluster {
     pub(crate) nats: NatsServers,
-    replicas: usize,
+    pub(crate) replicas: usize,
     lease: Duration,
 }
 
@@ -108,7 +108,17 @@ impl Cluster {
         name: &str,
         flags: &[&str],
     ) -> io::Result<Node> {
-        let mut command = Command::new(binary);
+        self.start_command(Command::new(binary), nats, name, flags)
+    }
+
+    /// Starts a node with a command that takes its flags.
+    pub(crate) fn start_command(
+        &self,
+        mut command: Command,
+        nats: &str,
+        name: &str,
+        flags: &[&str],
+    ) -> io::Result<Node> {
         if !flags.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
         }
@@ -128,6 +138,25 @@ impl Cluster {
         let parts = nodes.each_ref().map(|node| (node.name.as_str(), SHARDS / 3));
         nodes[0].until_shards(&parts).await;
         nodes
+    }
+
+    /// Starts the nodes `n1`, `n2` and so on with the same flags, and waits until they are settled.
+    pub(crate) async fn nodes_with<const N: usize>(&self, flags: &[&str]) -> [Node; N] {
+        let flags = [flags, &["--admin-listen", "127.0.0.1:0"]].concat();
+        let nodes = std::array::from_fn(|at| self.node_with(&format!("n{}", at + 1), &flags));
+        for node in &nodes {
+            node.operators_address().await;
+        }
+        settle(&nodes.each_ref()).await;
+        nodes
+    }
+}
+
+/// Waits until each of the nodes reports that all of them have equal shares.
+pub(crate) async fn settle(nodes: &[&Node]) {
+    let shares: Vec<_> = nodes.iter().map(|node| (&*node.name, SHARDS / nodes.len())).collect();
+    for node in nodes {
+        node.until_shards(&shares).await;
     }
 }
 
@@ -155,9 +184,9 @@ impl Node {
         self.server.authority().parse().expect("an address")
     }
 
-    /// The address that serves health checks without TLS.
+    /// The address that serves health checks without TLS or a PROXY header.
     async fn health_address(&self) -> SocketAddr {
-        if self.server.url().starts_with("http://") {
+        if self.server.url().starts_with("http://") && !self.server.log().contains("operators at") {
             self.address()
         } else {
             self.operators_address().await
@@ -212,6 +241,20 @@ impl Node {
         };
         let name = { names }.find(is_here).expect("numbers do not end");
         Stream::at(self.address(), format!("{MOUNT}/{name}"), content_type)
+    }
+
+    /// Creates an empty text stream on a shard of this node.
+    pub(crate) async fn create(&self, name: &str) -> Stream {
+        let stream = self.fresh(name, "text/plain").await;
+        stream.send(&stream.put()).await.expect(201);
+        stream
+    }
+
+    /// The value of a metric without labels. Needs `--admin-listen`.
+    pub(crate) async fn metric(&self, name: &str) -> u64 {
+        let mut operator = Connection::open(self.operators_address().await).await;
+        let metrics = operator.send(&Request::new("GET", "/metrics")).await.text();
+        metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
     }
 
     /// Waits until this node reports the expected nodes and numbers of shards.

@@ -1,7 +1,11 @@
 //! Quotas hold for all nodes together.
 
+use std::time::Duration;
+
 use futures::future::join_all;
+use streamkeeper_testkit::rig::Signal;
 use streamkeeper_testkit::{DEADLINE, until};
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 use crate::cluster::moves::stream;
@@ -61,4 +65,40 @@ async fn a_full_quota_stays_full_while_shards_move() {
     expect_full().await;
     assert!(second.server.terminate(DEADLINE).unwrap().success());
     expect_full().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_do_not_wait_for_a_silent_node_while_the_quota_has_room() {
+    /// The time for which a node waits for the usage of the others.
+    const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [healthy, silent] = cluster.nodes_with(&["--quota", "bytes=10GiB:*"]).await;
+    let stream = healthy.create("roomy").await;
+    silent.signal(Signal::STOP);
+    let mut timeouts = 0;
+    for _ in 0..10 {
+        sleep(Duration::from_millis(400)).await;
+        let begun = Instant::now();
+        stream.append("x").await;
+        timeouts += usize::from(begun.elapsed() >= EXCHANGE_TIMEOUT);
+    }
+    // A busy machine may delay one of them.
+    assert!(timeouts <= 1, "{timeouts} appends have waited for the silent node");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_node_does_not_use_up_its_allowance_after_another_has_filled_the_quota() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [idle, busy] = cluster.nodes_with(&["--quota", "bytes=1000:*"]).await;
+    let late = idle.create("late").await;
+    busy.create("large").await.append([b'x'; 1000]).await;
+    // The allowance of 250 bytes expires.
+    sleep(Duration::from_secs(1)).await;
+    for _ in 0..20 {
+        if late.send(&late.post("x")).await.status == 507 {
+            return;
+        }
+        sleep(Duration::from_millis(250)).await;
+    }
+    panic!("the full quota has accepted {:?}", late.text().await);
 }

@@ -2,6 +2,7 @@
 //! and the metrics of the alerts show both problems.
 //!
 //! Only the long form fills three servers, which then take a while to give up their leaders.
+//! It also adds a fourth server.
 
 use std::fs;
 
@@ -215,5 +216,31 @@ async fn a_server_with_a_new_name_receives_all_shards_of_a_removed_one() {
     // The new server is now part of every majority.
     block_in_place(|| cluster.nats.stop(1)).unwrap();
     ledger.append_to_all().await;
+    ledger.check(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_added_server_receives_the_replica_that_the_guide_moves() {
+    if !rig::is_long() || !rig::require(Tool::Nats) {
+        return;
+    }
+    let mut nats = NatsServers::start_with(4, &accounts_of_guide()).unwrap();
+    block_in_place(|| nats.stop(3)).unwrap();
+    let mut cluster = Cluster::on(nats, LONG_LEASE);
+    cluster.replicas = 3;
+    let mut ledger = Ledger::start(&cluster, Vec::new()).await;
+    ledger.append_to_all().await;
+    cluster.nats.restart(3).unwrap();
+    block_in_place(|| cluster.nats.wait(3)).unwrap();
+    let replicas = || cluster.nats.monitor(3, "/jsz").unwrap()["streams"].as_u64();
+    assert_eq!(replicas(), Some(0));
+
+    let command = in_guide("PEER.REMOVE").replace("\"a\"", "\"n0\"");
+    let quoted: Vec<&str> = command.split('\'').collect();
+    let answer = block_in_place(|| cluster.nats.request(0, quoted[1], quoted[3])).unwrap();
+    assert_eq!(answer["success"], true, "{answer}");
+    ledger.append_to_all().await;
+    until(DEADLINE, "the replica", async || (replicas() == Some(1)).then_some(())).await;
+    until_doctor_says(&cluster, true, "with 3 replicas").await;
     ledger.check(&cluster).await;
 }

@@ -149,7 +149,7 @@ async fn a_stopping_node_ends_its_local_and_forwarded_live_requests_and_no_other
         for (entry, owner) in [(&stopping, &stopping), (&stopping, &second), (&second, &stopping)] {
             ending.push((Open::new(kind, entry, owner).await, expected));
         }
-        // A read of many streams involves every node.
+        // A read of a prefix involves every node.
         if kind != ManyStreams {
             others.push(Open::new(kind, &third, &second).await);
         }

@@ -4,11 +4,14 @@ use serde_json::{Value, json};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_storage_jetstream::shard_of;
+use streamkeeper_testkit::link::Way;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{Receiver, Request, Subscription, eventually};
+use tokio::task::block_in_place;
 
-use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS};
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS, settle};
+use crate::cluster::operators::cluster_command;
 
 /// A lease that never expires during a test.
 const LONG_WORK: u64 = 600_000;
@@ -209,4 +212,38 @@ async fn no_news_are_lost_with_the_node_of_a_subscription_or_of_a_stream() {
         claimed.status == 200 && body(&claimed)["streams"][0]["tail_offset"] == json!(&*tail)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_to_a_named_stream_needs_only_its_owner_and_follows_its_shard() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let first = cluster.node("n1");
+    let owner = cluster.node("n2");
+    let (unrelated, link) = cluster.node_behind_link("n3");
+    settle(&[&first, &owner, &unrelated]).await;
+    link.set(Way::Closed);
+    let (subscription, stream) = Map::of(&first).await.spread(&first, ["n1", "n1", "n2"]);
+    let wakes = subscription.wake_stream();
+    let create = Request::stream("PUT", &wakes).header("Content-Type", "application/json");
+    subscription.send(&create).await.expect(201);
+    let streams = [subscription.stream(&stream)];
+    let config = json!({"type": "pull-wake", "streams": streams, "wake_stream": wakes, "lease_ttl_ms": LONG_WORK});
+    subscription.put(config).await.expect(201);
+    let append_and_work = async || {
+        let before = subscription.wakes().await.len();
+        let tail = subscription.append(&stream).await;
+        eventually("a wake", async || subscription.wakes().await.len() > before).await;
+        let claim = body(&subscription.claim("worker").await.expect(200));
+        subscription
+            .post("ack", claim["token"].as_str().unwrap(), ack_of(&claim))
+            .await
+            .expect(200);
+        assert_eq!(subscription.cursor(&stream).await, Some(tail));
+    };
+    append_and_work().await;
+
+    link.set(Way::Open);
+    assert!(block_in_place(|| cluster_command(&cluster, &["drain", "n2"])).status.success());
+    first.until_shards(&[("n1", SHARDS / 2), ("n2", 0), ("n3", SHARDS / 2)]).await;
+    append_and_work().await;
 }
