@@ -1,6 +1,6 @@
 //! Decides whether the commit thread pauses after a sync, so that more commits share the next one.
 //!
-//! A pause helps in two situations:
+//! A pause helps in two situations, whose rules are [`ReturningWriters`] and [`SteadyFlow`]:
 //!
 //! * **Writers send their next commit soon after each outcome, and the disk is slow.** Without a
 //!   pause, they just miss the next sync. They split into two groups, and each commit waits for two
@@ -30,7 +30,7 @@ const INTERVAL: Duration = Duration::from_millis(1);
 /// Number of commits for which a sync is cheap enough.
 const ENOUGH_COMMITS: usize = 24;
 /// Maximum number of batches between two fixed pauses that bring nothing.
-const MAX_SKIPPED: u32 = 512;
+const MAX_BACKOFF: u32 = 512;
 
 /// A batch at the end of its sync, before its writers have their outcomes.
 #[derive(Debug, Clone, Copy)]
@@ -78,46 +78,76 @@ pub(super) enum Pause {
     Fixed(Duration),
 }
 
-/// The recent history of batches, from which the next pause follows.
+/// Both rules. A wait for writers takes precedence.
 #[derive(Debug, Default)]
 pub(super) struct Spacing {
-    previous: Option<Synced>,
-    /// The sum of what recent waits for writers have gained, or would have gained.
-    credit: f32,
-    /// The last time in which writers returned early enough for a wait.
-    usual_return: Duration,
-    /// Whether commits still arrived in the second half of the last fixed pause.
-    is_steady: bool,
-    /// Number of batches without a fixed pause after the last one that brought nothing.
-    skipped: u32,
-    /// Number of those batches that are left.
-    left: u32,
+    writers: ReturningWriters,
+    flow: SteadyFlow,
 }
 
 impl Spacing {
     /// Returns the pause after a batch.
     pub(super) fn pause(&mut self, batch: Synced) -> Option<Pause> {
+        match self.writers.wait(batch) {
+            Some(time) => Some(Pause::ForWriters(time)),
+            None => self.flow.pause(batch).map(Pause::Fixed),
+        }
+    }
+
+    /// Notes whether commits arrived in the second half of a fixed pause.
+    pub(super) fn paused(&mut self, is_steady: bool) {
+        self.flow.paused(is_steady);
+    }
+}
+
+/// The rule for a slow disk: wait for the writers of a batch, as long as such waits gain time.
+#[derive(Debug, Default)]
+struct ReturningWriters {
+    previous: Option<Synced>,
+    /// The sum of what recent waits for writers have gained, or would have gained.
+    credit: f32,
+    /// The last time in which writers returned early enough for a wait.
+    usual_return: Duration,
+}
+
+impl ReturningWriters {
+    /// Returns the longest time to wait for the writers of a batch. Call it for every batch.
+    fn wait(&mut self, batch: Synced) -> Option<Duration> {
         if let Some(previous) = self.previous.replace(batch) {
             let in_time = batch.returned_in.filter(|time| *time < previous.longest_wait());
             let credit = self.credit + previous.gain(in_time);
             self.credit = credit.clamp(0.0, 2.0 * ENOUGH_CREDIT);
             self.usual_return = in_time.unwrap_or(self.usual_return);
         }
-        if self.credit > ENOUGH_CREDIT && batch.commits + batch.waiting > 1 {
-            // A writer that takes twice the usual time has probably left, or keeps its own pace.
-            return Some(Pause::ForWriters(batch.longest_wait().min(2 * self.usual_return)));
-        }
-        self.left = self.left.saturating_sub(1);
-        let is_due = self.left == 0 && (self.is_steady || batch.waiting > 0);
+        let is_worthwhile = self.credit > ENOUGH_CREDIT && batch.commits + batch.waiting > 1;
+        // A writer that takes twice the usual time has probably left, or keeps its own pace.
+        is_worthwhile.then(|| batch.longest_wait().min(2 * self.usual_return))
+    }
+}
+
+/// The rule for a fast disk: space out small batches, as long as commits arrive during the pauses.
+#[derive(Debug, Default)]
+struct SteadyFlow {
+    /// Whether commits still arrived in the second half of the last pause.
+    is_steady: bool,
+    /// Number of batches from a pause that brought nothing to the next attempt.
+    backoff: u32,
+    /// Number of those batches that are left.
+    until_attempt: u32,
+}
+
+impl SteadyFlow {
+    fn pause(&mut self, batch: Synced) -> Option<Duration> {
+        self.until_attempt = self.until_attempt.saturating_sub(1);
+        let is_due = self.until_attempt == 0 && (self.is_steady || batch.waiting > 0);
         let is_small = batch.commits.max(batch.waiting) < ENOUGH_COMMITS;
-        INTERVAL.checked_sub(batch.spent).filter(|_| is_due && is_small).map(Pause::Fixed)
+        INTERVAL.checked_sub(batch.spent).filter(|_| is_due && is_small)
     }
 
-    /// Notes whether commits arrived in the second half of a fixed pause.
-    pub(super) fn paused(&mut self, is_steady: bool) {
+    fn paused(&mut self, is_steady: bool) {
         self.is_steady = is_steady;
-        self.skipped =
-            if is_steady { self.skipped / 2 } else { MAX_SKIPPED.min(4 * self.skipped + 1) };
-        self.left = if is_steady { 0 } else { self.skipped };
+        self.backoff =
+            if is_steady { self.backoff / 2 } else { MAX_BACKOFF.min(4 * self.backoff + 1) };
+        self.until_attempt = if is_steady { 0 } else { self.backoff };
     }
 }

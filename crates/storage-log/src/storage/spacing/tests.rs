@@ -1,5 +1,7 @@
 //! The rule with simulated arrivals, compared with a commit thread that never pauses.
 
+mod commit_thread;
+
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
