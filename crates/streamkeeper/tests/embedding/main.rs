@@ -56,6 +56,7 @@ mod retention_readers;
 mod retention_rules;
 mod retention_workers;
 mod shutdown;
+mod signals;
 mod sizes;
 mod storages;
 mod storm;
