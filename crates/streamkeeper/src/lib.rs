@@ -5,20 +5,6 @@
 //! durable data to readers, who never queue behind writes. If an actor crashes, it is restarted
 //! from storage, and other streams are not affected. Unused streams have no actor.
 //!
-//! # Choose a reader
-//!
-//! | to | call | after a trim | after a deletion | after a crash of the stream |
-//! |---|---|---|---|---|
-//! | read one page | [`read`](Streamkeeper::read) | fails with `Trimmed`; `ReadFrom::Start` begins at the earliest message | fails with `NotFound`, or `Gone` while forks exist | waits for the restart |
-//! | load a JSON stream as values | [`load`](Streamkeeper::load) | fails with `Trimmed` | fails like `read` | waits for the restart |
-//! | follow one stream | [`listener`](Streamkeeper::listener) | ends with `Update::Error` if its next message was dropped | ends with `Update::Error` | continues at its offset |
-//! | derive state from many streams | [`projection`](Streamkeeper::projection) | calls `report`, and continues | calls `forget` | continues at the stored offset, also after a crash of your program |
-//!
-//! The first three renew a stream's TTL when they begin; a projection does not. You need the other
-//! readers only for special forms: a long-poll ([`read_live`](Streamkeeper::read_live)), an
-//! `AsyncRead` ([`read_raw`](Streamkeeper::read_raw)), or many streams that are not JSON
-//! ([`group`](Streamkeeper::group)).
-//!
 //! # Start, write, read
 //!
 //! A name is any path; an offset is the position to read from. Once
@@ -44,6 +30,21 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Choose a reader
+//!
+//! | to | call | after a trim | after a deletion | after a crash of the stream |
+//! |---|---|---|---|---|
+//! | read one page | [`read`](Streamkeeper::read) | fails with `Trimmed`; `ReadFrom::Start` begins at the earliest message | fails with `NotFound`, or `Gone` while forks exist | waits for the restart |
+//! | load a JSON stream as values | [`load`](Streamkeeper::load) | fails with `Trimmed` | fails like `read` | waits for the restart |
+//! | follow one stream | [`listener`](Streamkeeper::listener) | ends with `Update::Error` if its next message was dropped | ends with `Update::Error` | continues at its offset |
+//! | derive state from many streams | [`projection`](Streamkeeper::projection) | calls `report`, and continues | calls `forget` | continues at the stored offset, also after a crash of your program |
+//!
+//! The first three renew a stream's TTL when they begin; a projection does not. You need the other
+//! readers only for special forms: a long-poll ([`read_live`](Streamkeeper::read_live)), an
+//! `AsyncRead` ([`read_raw`](Streamkeeper::read_raw)), whole pages as they arrive
+//! ([`follow`](Streamkeeper::follow)), or many streams that are not JSON
+//! ([`group`](Streamkeeper::group)).
 //!
 //! # Follow
 //!

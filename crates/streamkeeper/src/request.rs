@@ -108,7 +108,9 @@ impl CreateRequest {
         Self { expiry: Some(Expiry::At(at.into())), ..self }
     }
 
-    /// Sets the retention policy.
+    /// Sets the retention policy. It never changes afterwards, so `create` fails if the stream
+    /// exists with another one. For limits that you can change, use
+    /// [`Builder::retention_rule`](crate::Builder::retention_rule).
     pub fn retention(self, retention: Retention) -> Self {
         Self { retention: Some(retention), ..self }
     }
@@ -204,7 +206,8 @@ impl AppendRequest {
         Self { stream_type: true, body: body.into(), ..Self::default() }
     }
 
-    /// Appends a value as JSON: one message, or one for each element of a sequence.
+    /// Appends a value as JSON: one message, or one for each element of a sequence. A tuple is a
+    /// sequence too, so pass `&[tuple]` to store it as one message.
     ///
     /// Fails if the value cannot be serialized as JSON.
     pub fn json_of(value: &(impl Serialize + ?Sized)) -> Result<Self, serde_json::Error> {
@@ -223,7 +226,8 @@ impl AppendRequest {
         Self::of(ContentType::json(), body)
     }
 
-    /// Appends a message of plain text.
+    /// Appends a message of plain text. A message cannot be empty, so append the lines of a log
+    /// with their line endings.
     pub fn text(body: impl Into<Bytes>) -> Self {
         Self::of(ContentType::text(), body)
     }

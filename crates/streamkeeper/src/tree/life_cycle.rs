@@ -109,6 +109,12 @@ impl System {
         let runner = Runner { system: self.clone(), owner, storages };
         let system = self.clone();
         self.runtime.lasting.spawn_then("system", runner.live(requests), move |end| {
+            if matches!(end, Err(ExitReason::Cancelled)) {
+                tracing::error!(
+                    "the tokio runtime ended before Streamkeeper was shut down, so unfinished \
+                     writes may be lost; await `Streamkeeper::shutdown` before `main` returns"
+                );
+            }
             system.finish(end.unwrap_or_else(End::of));
         });
         starter

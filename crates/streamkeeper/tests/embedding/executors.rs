@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::executor::block_on;
 use streamkeeper::storage_log::{LogOptions, LogStorage};
 use streamkeeper::{ReadFrom, Streamkeeper, SystemConfig, Unavailable};
-use streamkeeper_testkit::DEADLINE;
+use streamkeeper_testkit::{DEADLINE, Log};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::kit::*;
@@ -62,4 +62,20 @@ fn the_end_of_the_runtime_stops_the_system_and_frees_the_directory() {
     };
     block_on(calls());
     runtime().block_on(calls());
+}
+
+#[test]
+fn the_log_names_a_missing_shutdown() {
+    for shuts_down in [false, true] {
+        let log = Log::of_this_thread();
+        Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let keeper = Streamkeeper::builder().start().await.unwrap();
+            keeper.create("s", stream()).await.unwrap();
+            if shuts_down {
+                keeper.shutdown(DEADLINE).await;
+            }
+        });
+        let warnings = log.warnings().join("\n");
+        assert_eq!(warnings.contains("before `main` returns"), !shuts_down, "{warnings}");
+    }
 }
