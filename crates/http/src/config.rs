@@ -74,7 +74,8 @@ streamkeeper::settings! {
         pub max_body_time: Duration = Duration::from_secs(600),
         /// Maximum total size of incomplete request bodies in bytes. Further ones are rejected with
         /// 503. This is a part of the limit for pending data. The rest stays free for bodies that
-        /// arrive at once, however many slow clients there are. Default: 128 MiB.
+        /// arrive at once, however many slow clients there are. An incomplete body that alone
+        /// exceeds the limit is rejected with 413. Default: 128 MiB.
         pub max_arriving_bytes: usize = 128 << 20,
         /// Maximum number of live appends: bodies whose messages are stored as they arrive. Further
         /// ones are rejected with 503. Zero: unlimited. Default: 10,000.

@@ -38,7 +38,8 @@ pub enum Unavailable {
         "the supervision tree has ended: too many crashes were escalated, or its parent or its runtime ended"
     )]
     Stopped,
-    /// The storage failed.
+    /// The storage failed, or the request is [too large](crate::Streamkeeper::append) for the
+    /// storage or for the limits of pending requests.
     #[error(transparent)]
     Storage(StorageError),
 }

@@ -230,6 +230,12 @@ impl Runtime {
         Permit::take(&self.pending, bytes)
     }
 
+    /// Refuses an append with a body of `bytes` that even an idle system has no room for.
+    pub(crate) fn check_append_size(&self, bytes: usize) -> Result<(), Unavailable> {
+        let limit = self.config.pending_bytes.min(self.config.pending_bytes_per_stream);
+        permits::check_fits(bytes.saturating_add(REQUEST_OVERHEAD), limit)
+    }
+
     /// Creates the pool for the pending requests of one stream.
     pub(crate) fn stream_pool(&self) -> Arc<Pool> {
         sibling_pool(&self.pending, self.config.pending_bytes_per_stream)

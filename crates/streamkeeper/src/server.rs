@@ -44,7 +44,8 @@ pub trait ServerExt: sealed::Sealed {
     ///
     /// # Errors
     ///
-    /// [`Unavailable::Overloaded`] if the limit on waiting requests is reached.
+    /// [`Unavailable::Overloaded`] if the limit on waiting requests is reached, and
+    /// [`TooLarge`](crate::storage::StorageError::TooLarge) if this request alone exceeds it.
     fn permit(&self, bytes: usize) -> Result<Permit, Unavailable>;
 
     /// Like [`append`](Streamkeeper::append), with a permit acquired before the body was read.

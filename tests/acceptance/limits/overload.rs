@@ -1,6 +1,7 @@
 //! More requests than the limits allow: refused with 503 and `Retry-After`, and accepted again when
 //! others are done.
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{REQUEST_OVERHEAD, SystemConfig};
 use streamkeeper_testkit::shared::Shared;
 use streamkeeper_testkit::stream::{answer, in_background};
@@ -79,7 +80,8 @@ async fn beyond_the_limit_of_the_server_every_stream_refuses() {
 
 #[tokio::test]
 async fn an_overloaded_server_answers_large_bodies_and_keeps_the_connection() {
-    let server = start(64, 64).await;
+    let server = start(16 << 10, 16 << 10).await;
+    let _others = server.keeper.permit((16 << 20) - (64 << 10)).unwrap();
     let stream = Stream::create(server.address, "application/octet-stream").await;
     let mut connection = Connection::open(stream.address).await;
     for _ in 0..3 {
@@ -88,6 +90,29 @@ async fn an_overloaded_server_answers_large_bodies_and_keeps_the_connection() {
         connection.send(&stream.post(vec![1; 32 << 10])).await.expect(204);
     }
     assert_eq!(stream.bytes().await.len(), 3 * (32 << 10));
+}
+
+#[tokio::test]
+async fn a_body_that_can_never_fit_is_refused_without_a_retry() {
+    let mut few_arriving = Setup::default();
+    few_arriving.options.max_arriving_bytes = 64 << 10;
+    for (server, code) in [
+        (start(64, 8 << 10).await, "storage_record_too_large"),
+        (start(8 << 10, 64).await, "storage_record_too_large"),
+        (few_arriving.start().await, "body_too_large"),
+    ] {
+        let stream = Stream::create(server.address, "text/plain").await;
+        let fresh = Stream::fresh(server.address, "text/plain");
+        let large = vec![b'x'; 4 << 20];
+        let mut connection = Connection::open(stream.address).await;
+        for request in [stream.post(large.clone()), fresh.put().body(large)] {
+            let refused = connection.send(&request).await.expect_problem(413, code);
+            assert_eq!(refused.header("retry-after"), None);
+            assert!(refused.text().contains("65536"), "{refused:?}");
+        }
+        connection.send(&stream.post(vec![b'x'; 63 << 10])).await.expect(204);
+        assert_eq!(stream.bytes().await.len(), 63 << 10);
+    }
 }
 
 #[tokio::test]

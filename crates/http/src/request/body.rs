@@ -200,7 +200,7 @@ where
             target.authorization.check_valid(api).map_err(Refused::Ended)?;
             let connection = target.request.extensions.get();
             let arriving = arriving.get_or_insert_with(|| Arriving::new(&api.arriving, connection));
-            arriving.grow(length + data.len()).map_err(overloaded)?;
+            arriving.grow_incomplete(length + data.len()).map_err(Refused::InPart)?;
         }
         if length == 0 {
             first = data;

@@ -56,7 +56,8 @@ settings! {
     pub struct SystemConfig {
         /// Maximum number of bytes of pending requests in the whole system. Default: 256 MiB.
         pub pending_bytes: usize = 256 << 20,
-        /// Maximum number of bytes of pending requests at one stream. Default: 64 MiB.
+        /// Maximum number of bytes of pending requests at one stream, and so also of a single
+        /// [append](crate::Streamkeeper::append). Default: 64 MiB.
         pub pending_bytes_per_stream: usize = 64 << 20,
         /// Maximum size in bytes of a live stream's tail cache, which holds its latest messages.
         /// Default: 64 KiB.

@@ -8,6 +8,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 
+use streamkeeper_storage::StorageError;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
@@ -34,6 +35,7 @@ impl Permit {
     /// Takes a permit from a pool for a request with a body of `bytes`.
     pub(crate) fn take(pool: &Arc<Pool>, bytes: usize) -> Result<Self, Unavailable> {
         let bytes = bytes.saturating_add(REQUEST_OVERHEAD);
+        check_fits(bytes, pool.total)?;
         pool.take(bytes)?;
         Ok(Self { bytes, pool: pool.clone(), guard: None, is_served: false })
     }
@@ -75,8 +77,10 @@ impl Permit {
 
     /// Grows the permit as more of the body arrives.
     ///
-    /// Fails with [`Unavailable::Overloaded`] if the pool has too few bytes left.
+    /// Fails with [`Unavailable::Overloaded`] if the pool has too few bytes left, and with
+    /// [`StorageError::TooLarge`] if the request exceeds the whole pool.
     pub fn grow(&mut self, bytes: usize) -> Result<(), Unavailable> {
+        check_fits(self.bytes.saturating_add(bytes), self.pool.total)?;
         self.pool.take(bytes)?;
         self.bytes += bytes;
         Ok(())
@@ -158,6 +162,15 @@ impl Pool {
     }
 }
 
+/// Refuses a request whose cost exceeds a whole pool. No wait could help it, so the error is not
+/// retryable.
+pub(super) fn check_fits(cost: usize, limit: usize) -> Result<(), Unavailable> {
+    if cost > limit {
+        return Err(StorageError::TooLarge { size: cost as u64, limit: limit as u64 }.into());
+    }
+    Ok(())
+}
+
 /// Creates a pool of `bytes` for a new system.
 pub(crate) fn pool(bytes: usize) -> Arc<Pool> {
     Arc::new(Pool { total: bytes, left: AtomicUsize::new(bytes), notifier: Arc::default() })
@@ -185,7 +198,7 @@ mod tests {
         drop(small);
         let mut large = Permit::take(&pool, 2 * REQUEST_OVERHEAD).unwrap();
         large.grow(REQUEST_OVERHEAD).unwrap();
-        assert_eq!(large.grow(1), Err(Unavailable::Overloaded));
+        assert_eq!(large.grow(1), Err(StorageError::TooLarge { size: 4097, limit: 4096 }.into()));
         drop(large);
         assert_eq!(pool.left.load(Ordering::Acquire), 4 * REQUEST_OVERHEAD);
         let mut covers = Permit::take(&pool, 0).unwrap();

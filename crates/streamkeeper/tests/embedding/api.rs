@@ -129,7 +129,7 @@ async fn a_writer_who_waits_for_room_is_let_in_when_a_permit_is_given_back() {
 
     let too_large = AppendRequest::text(vec![b'x'; 8 << 10]);
     let refused = keeper.append_when_room("a", too_large).await;
-    assert_eq!(refused, Err(Unavailable::Overloaded.into()), "there will never be room");
+    assert!(!refused.unwrap_err().is_retryable(), "there will never be room");
 
     let _all = keeper.permit(7 << 10).unwrap();
     let mut waiting = Box::pin(keeper.append_when_room("a", AppendRequest::text("never")));

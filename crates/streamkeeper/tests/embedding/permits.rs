@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use streamkeeper::server::ServerExt;
 use streamkeeper::{
-    AppendError, CreateError, CreateRequest, Streamkeeper, SystemConfig, Unavailable,
-    Unavailable::Overloaded,
+    AppendError, CreateError, CreateRequest, LiveAppendRequest, Streamkeeper, SystemConfig,
+    Unavailable, Unavailable::Overloaded,
 };
 use streamkeeper_storage::StorageError;
 use streamkeeper_testkit::spawn;
@@ -28,6 +28,36 @@ fn assert_idle(keeper: &Streamkeeper) {
 }
 
 const REFUSED: AppendError = AppendError::Unavailable(Overloaded);
+
+/// The error for a body that exceeds the limit of a stream.
+fn too_large(bytes: usize) -> Unavailable {
+    let size = (bytes + streamkeeper::REQUEST_OVERHEAD) as u64;
+    StorageError::TooLarge { size, limit: LIMIT as u64 / 2 }.into()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_append_that_can_never_fit_is_not_retryable() {
+    let keeper = small(&Scripted::new()).await;
+    keeper.create("s", stream()).await.unwrap();
+    let largest = LIMIT / 2 - streamkeeper::REQUEST_OVERHEAD;
+    for is_busy in [true, false] {
+        let _others = is_busy.then(|| keeper.permit(LIMIT / 2).unwrap());
+        for bytes in [largest + 1, LIMIT] {
+            let body = "x".repeat(bytes);
+            let error = AppendError::from(too_large(bytes));
+            assert!(!error.is_retryable() && !error.outcome_unknown());
+            let refused = Err(error.clone());
+            assert_eq!(keeper.append("s", message(body.clone())).await, refused);
+            assert_eq!(keeper.append_when_room("s", message(body.clone())).await, refused);
+            assert_eq!(keeper.append_many([("s", message(body.clone()))]).await, [refused]);
+            let mut live = keeper.append_live("s", LiveAppendRequest::default()).await.unwrap();
+            assert_eq!(live.write(body).await, Err(error.into()));
+        }
+        let fitting = keeper.append("s", message("x".repeat(largest))).await;
+        assert_eq!(fitting.err(), is_busy.then_some(REFUSED));
+    }
+    assert_eq!(keeper.read_all("s").await.unwrap().len(), 1);
+}
 
 #[tokio::test(start_paused = true)]
 async fn overload_is_refused_and_passes() {
@@ -68,8 +98,6 @@ async fn one_busy_stream_leaves_room_for_another() {
         assert_eq!(keeper.append(&s, closing()).await, Err(REFUSED));
         keeper.append(&other, message("x")).await.unwrap();
     }
-    let huge = message("x".repeat(LIMIT));
-    assert_eq!(keeper.append(&other, huge).await, Err(REFUSED));
     storage.release_all();
     settle().await;
     keeper.append(&s, closing()).await.unwrap();
@@ -189,7 +217,7 @@ async fn a_creation_that_is_refused_leaves_nothing_behind() {
     let request = CreateRequest { body: "x".repeat(LIMIT / 2).into(), ..stream() };
     let s = name("s");
     let refused = keeper.create(&s, request).await;
-    assert_eq!(refused, Err(CreateError::Unavailable(Unavailable::Overloaded)));
+    assert_eq!(refused, Err(CreateError::Unavailable(too_large(LIMIT / 2))));
     assert!(keeper.metadata(&s).await.is_err());
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(keeper.create(&s, stream()).await.unwrap().fresh);

@@ -9,10 +9,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use streamkeeper::Unavailable;
 
 use super::ConnectionBodies;
+use crate::Problem;
 
 /// The bytes that are available for bodies that are still arriving.
 #[derive(Debug)]
 pub(crate) struct Pool {
+    total: usize,
     left: AtomicUsize,
 }
 
@@ -26,7 +28,7 @@ pub(crate) struct Arriving<'a> {
 
 impl Pool {
     pub(crate) fn new(bytes: usize) -> Self {
-        Self { left: AtomicUsize::new(bytes) }
+        Self { total: bytes, left: AtomicUsize::new(bytes) }
     }
 
     fn take(&self, bytes: usize) -> Result<(), Unavailable> {
@@ -43,6 +45,16 @@ impl Pool {
 impl<'a> Arriving<'a> {
     pub(crate) fn new(pool: &'a Pool, connection: Option<&'a ConnectionBodies>) -> Self {
         Self { pool, connection: connection.map(|bodies| &*bodies.pool), held: 0 }
+    }
+
+    /// Like [`grow`](Self::grow), for a body that is incomplete. If it alone exceeds a limit, the
+    /// refusal asks for no retry.
+    pub(crate) fn grow_incomplete(&mut self, length: usize) -> Result<(), Problem> {
+        let limit = self.pool.total.min(self.connection.map_or(usize::MAX, |pool| pool.total));
+        if length > limit {
+            return Err(Problem::body_too_large(limit));
+        }
+        Ok(self.grow(length)?)
     }
 
     /// Reserves memory for a body that has grown to `length`.

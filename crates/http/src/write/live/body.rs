@@ -148,7 +148,7 @@ where
         }
         let Api { arriving, live_appends, .. } = self.api;
         let new = || Arriving::new(arriving, Some(&live_appends.incomplete));
-        Ok(self.reserved.get_or_insert_with(new).grow(bytes)?)
+        self.reserved.get_or_insert_with(new).grow_incomplete(bytes)
     }
 
     /// Waits for data or the proper end of the body, in a pause that has lasted `since`.

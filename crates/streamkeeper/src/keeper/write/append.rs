@@ -4,7 +4,6 @@ use streamkeeper_protocol::StreamName;
 
 use super::framing;
 use super::submit::PendingAppend;
-use crate::runtime::REQUEST_OVERHEAD;
 use crate::{AppendError, AppendRequest, Appended, IntoStreamName, Streamkeeper, Unavailable};
 
 impl Streamkeeper {
@@ -16,6 +15,11 @@ impl Streamkeeper {
     /// Fails with [`Unavailable::Overloaded`] at once if too many bytes are pending; see
     /// [`append_when_room`](Self::append_when_room). Not cancel safe: a call that is dropped may
     /// still be done.
+    ///
+    /// A request counts as its body plus 1 KiB. If it alone exceeds `pending_bytes_per_stream`
+    /// (64 MiB) or `pending_bytes` of the [`SystemConfig`](crate::SystemConfig), it fails with
+    /// [`TooLarge`](crate::storage::StorageError::TooLarge) in [`Unavailable::Storage`], which is
+    /// not retryable. Split the body, or raise the limit.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -92,6 +96,7 @@ impl Streamkeeper {
         name: &StreamName,
         request: AppendRequest,
     ) -> Result<PendingAppend<'_>, AppendError> {
+        self.system.runtime.check_append_size(request.body.len())?;
         let mut permit = self.take_permit(request.body.len())?;
         if let Some(producer) = &request.producer
             && framing::is_large(&request.body)
@@ -128,11 +133,7 @@ impl Streamkeeper {
         request: AppendRequest,
     ) -> Result<Appended, AppendError> {
         let name = &name.into_stream_name()?;
-        let limits = &self.system.runtime.config;
-        let most = limits.pending_bytes.min(limits.pending_bytes_per_stream);
-        if request.body.len().saturating_add(REQUEST_OVERHEAD) > most {
-            return Err(Unavailable::Overloaded.into());
-        }
+        self.system.runtime.check_append_size(request.body.len())?;
         self.yield_if_closing().await;
         let waiting = self.system.runtime.permit_notifier().register();
         loop {

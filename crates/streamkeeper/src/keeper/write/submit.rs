@@ -92,6 +92,7 @@ impl Streamkeeper {
         trace: Option<&Arc<TraceContext>>,
     ) -> Result<Appended, AppendError> {
         let bytes = memory_of(&append);
+        self.system.runtime.check_append_size(bytes)?;
         let permits = Permits::new(self.take_permit(bytes)?, bytes, trace.cloned());
         self.submit_framed(name, append, self.bound, permits)?.await
     }
