@@ -173,4 +173,14 @@ mod tests {
             assert_eq!(answer.text(), ": streamkeeper\n\ndata: a\n\ndata: b\n\n");
         }
     }
+
+    #[tokio::test]
+    async fn an_event_source_receives_the_events() {
+        let keeper = Streamkeeper::builder().start().await.unwrap();
+        drop(ask(State(Answers::new(keeper.clone())), Path(7), "hello".into()).await);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/chats/7", listener.local_addr().unwrap());
+        streamkeeper_testkit::spawn(axum::serve(listener, app(keeper)).into_future());
+        streamkeeper_testkit::browser::check_first_event(&url, "message", "hello").await;
+    }
 }

@@ -76,4 +76,15 @@ mod tests {
             server.succeeds().await;
         }
     }
+
+    #[tokio::test]
+    async fn an_event_source_receives_the_events() {
+        let keeper = Streamkeeper::builder().start().await.unwrap();
+        keeper.create("news", streamkeeper::CreateRequest::text().body("hello")).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url =
+            format!("http://{}/streams/news?offset=-1&live=sse", listener.local_addr().unwrap());
+        streamkeeper_testkit::spawn(axum::serve(listener, app(keeper)).into_future());
+        streamkeeper_testkit::browser::check_first_event(&url, "data", "hello").await;
+    }
 }

@@ -74,8 +74,21 @@ async fn ask(address: SocketAddr, request: &str) -> Result<String, Box<dyn Error
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+
     #[test]
     fn it_runs() {
-        super::main().expect("it runs");
+        main().expect("it runs");
+    }
+
+    #[tokio::test]
+    async fn an_event_source_receives_the_events() {
+        let keeper = Streamkeeper::builder().start().await.unwrap();
+        keeper.create("audit", CreateRequest::json().body("1")).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url =
+            format!("http://{}/streams/audit?offset=-1&live=sse", listener.local_addr().unwrap());
+        streamkeeper_testkit::spawn(axum::serve(listener, app(&keeper)).into_future());
+        streamkeeper_testkit::browser::check_first_event(&url, "data", "[1]").await;
     }
 }

@@ -122,6 +122,8 @@ mod tests {
         };
         for (url, _) in &nodes {
             assert_eq!(read(url).await?, "login\nlogin\n");
+            let last = format!("{url}/v1/stream/audit?offset=now-1&live=sse");
+            streamkeeper_testkit::browser::check_first_event(&last, "data", "login\n").await;
         }
         // The first node stops, and the other one takes over all shards.
         nodes[0].1.shutdown(Duration::from_secs(30)).await;

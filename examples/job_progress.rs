@@ -2,12 +2,14 @@
 //!
 //! ```sh
 //! cargo run -p streamkeeper-examples --example job_progress
+//! curl localhost:8080/jobs -H 'Authorization: Bearer acme-token' --json '{"title":"a","steps":900}'
 //! ```
 //!
 //! Two tenants start jobs with `POST /jobs` and watch them with `GET /jobs/{id}/events`. Each job
 //! is a stream: the worker appends its progress, and every open page receives it as server-sent
 //! events, from the beginning or from where its browser lost the connection. Streams are stored in
-//! a directory, so progress survives a restart. They expire a day after their last use.
+//! a directory, so progress survives a restart. They expire a day after their last use. The work
+//! itself is not resumed. <http://localhost:8080/?job=0> shows the first job of the tenant `acme`.
 
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
@@ -22,6 +24,7 @@ use std::time::Duration;
 use axum::extract::{FromRequestParts, Path as UrlPath, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::Html;
 use axum::response::sse::{Event, Sse};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -34,6 +37,8 @@ use streamkeeper_http::Problem;
 use tokio::net::TcpListener;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// The time after which a page reconnects. By default, browsers wait for seconds.
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A progress event, as stored in the job's stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,9 +83,13 @@ impl<S: Sync> FromRequestParts<S> for Tenant {
 
     /// Reads the tenant from a fixed token. A real application would look tokens up.
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, StatusCode> {
-        match parts.headers.get("authorization").and_then(|token| token.to_str().ok()) {
-            Some("Bearer acme-token") => Ok(Self("acme")),
-            Some("Bearer globex-token") => Ok(Self("globex")),
+        let header = |name| parts.headers.get(name)?.to_str().ok();
+        let bearer = header("authorization").and_then(|value| value.strip_prefix("Bearer "));
+        // An `EventSource` cannot set headers, so pages send a cookie.
+        let cookie = || header("cookie")?.split("; ").find_map(|it| it.strip_prefix("token="));
+        match bearer.or_else(cookie) {
+            Some("acme-token") => Ok(Self("acme")),
+            Some("globex-token") => Ok(Self("globex")),
             _ => Err(StatusCode::UNAUTHORIZED),
         }
     }
@@ -133,6 +142,7 @@ async fn serve(
 
 fn router(app: App) -> Router {
     Router::new()
+        .route("/", get(Html(PAGE)))
         .route("/jobs", post(start).get(list))
         .route("/jobs/{id}/events", get(watch))
         .with_state(app)
@@ -212,9 +222,16 @@ fn events(update: Update) -> Vec<Event> {
         Update::Data(messages) => messages.iter().map(event).collect(),
         // Lets the page show that it is waiting.
         Update::Status(status) => {
-            vec![Event::default().event("status").data(format!("{status:?}"))]
+            vec![
+                Event::default().event("status").data(format!("{status:?}")).retry(RECONNECT_DELAY),
+            ]
         }
-        Update::Complete => vec![Event::default().event("complete").data("")],
+        // A browser ignores an event without data.
+        Update::Complete => vec![Event::default().event("complete").data("complete")],
+        // The page's offset no longer exists. The empty id makes it reconnect at the start.
+        Update::Error(ReadError::Stale(_) | ReadError::Trimmed(_)) => {
+            vec![Event::default().event("reset").id("").data("reset")]
+        }
         // Unlike the error, a `Problem` contains no paths or stored data.
         Update::Error(error) => {
             vec![Event::default().event("error").data(Problem::from(error).to_string())]
@@ -226,11 +243,34 @@ fn event(message: &Message) -> Event {
     Event::default().id(message.offset.to_string()).data(message.text())
 }
 
+const PAGE: &str = r#"<!doctype html>
+<meta charset="utf-8">
+<title>Job</title>
+<h1>Job <small id="state"></small></h1>
+<pre id="progress"></pre>
+<script>
+  // In place of a login.
+  document.cookie = "token=acme-token; SameSite=Strict"
+  const job = Number(new URLSearchParams(location.search).get("job"))
+  const events = new EventSource(`/jobs/${job}/events`)
+  events.onmessage = (event) => progress.append(event.data + "\n")
+  events.onerror = () => { state.textContent = "Disconnected" }
+  events.addEventListener("status", (event) => { state.textContent = event.data })
+  events.addEventListener("reset", () => progress.replaceChildren())
+  events.addEventListener("complete", () => {
+    state.textContent = "Complete"
+    // Otherwise the browser would keep reconnecting.
+    events.close()
+  })
+</script>
+"#;
+
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
 
-    use streamkeeper_testkit::{Request, program};
+    use streamkeeper_testkit::browser::Tab;
+    use streamkeeper_testkit::{DEADLINE, Request, program, rig};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
     use tokio::sync::oneshot;
@@ -266,8 +306,11 @@ mod tests {
 
     impl Running {
         async fn start(data: &Path) -> Self {
-            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-            let address = listener.local_addr().expect("it has an address");
+            Self::start_at(rig::address(), data).await
+        }
+
+        async fn start_at(address: SocketAddr, data: &Path) -> Self {
+            let listener = TcpListener::bind(address).await.expect("the port is free");
             let (stop, stopped) = oneshot::channel();
             let data = data.to_path_buf();
             let server = tokio::spawn(async move {
@@ -325,5 +368,49 @@ mod tests {
             ("content-type", "application/json"),
         ]);
         program::check_server(8080, request, r#"{"title":"report","steps":3}"#, 202).await;
+    }
+
+    #[tokio::test]
+    async fn a_tab_continues_after_each_change_and_stops_when_its_job_is_complete() {
+        const JOB: &str = "acme/jobs/0";
+        let data = tempfile::tempdir().unwrap();
+        let address = rig::address();
+        let open = async || Streamkeeper::builder().log(&data).start().await.unwrap();
+        let serve = async |keeper: Streamkeeper| {
+            keeper.shutdown(DEADLINE).await;
+            Running::start_at(address, data.path()).await
+        };
+
+        let keeper = open().await;
+        keeper.create(JOB, CreateRequest::json().body("1")).await.unwrap();
+        let running = serve(keeper).await;
+        let Some(mut tab) = Tab::open(&format!("http://{address}/?job=0")) else { return };
+        tab.shows("#progress", &["1\n"]).await;
+        running.stop().await;
+
+        // The tab has missed nothing, so it keeps what it shows.
+        let keeper = open().await;
+        keeper.append(JOB, AppendRequest::json("2")).await.unwrap();
+        keeper.trim(JOB, ReadFrom::Last(1)).await.unwrap();
+        let running = serve(keeper).await;
+        tab.shows("#progress", &["1\n2\n"]).await;
+        running.stop().await;
+
+        let keeper = open().await;
+        keeper.append(JOB, AppendRequest::json("[3, 4]")).await.unwrap();
+        keeper.trim(JOB, ReadFrom::Last(1)).await.unwrap();
+        let running = serve(keeper).await;
+        tab.shows("#progress", &["4\n"]).await;
+        running.stop().await;
+
+        let keeper = open().await;
+        keeper.delete(JOB).await.unwrap();
+        keeper.create(JOB, CreateRequest::json()).await.unwrap();
+        work(&keeper, JOB, 0).await.unwrap();
+        let running = serve(keeper).await;
+        tab.shows("#progress", &["{\"event\":\"finished\"}\n"]).await;
+        tab.shows("#state", &["Complete"]).await;
+        assert_eq!(tab.evaluate("events.readyState === EventSource.CLOSED").await, "true");
+        running.stop().await;
     }
 }

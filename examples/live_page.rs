@@ -1,13 +1,14 @@
 //! A page that shows a stream live: a `Listener` behind server-sent events, in an axum application.
 //!
 //! ```sh
-//! cargo run -p streamkeeper-examples --example live_page
+//! PORT=8080 cargo run -p streamkeeper-examples --example live_page
 //! ```
 //!
 //! Open the address that it prints: text typed in one window appears in all of them. Each window
 //! has its own listener, which returns messages with their offsets. The offset is the event's id,
-//! so a browser that lost its connection continues where it was. With `--once` the program requests
-//! the page itself and ends.
+//! so a browser that lost its connection continues where it was. The stream is in memory, so after
+//! a restart an open window begins again. Without `PORT`, each run selects another port. With
+//! `--once` the program requests the page itself and ends.
 
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
@@ -24,7 +25,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use futures::{Stream, StreamExt};
 use streamkeeper::{
-    AppendRequest, CreateRequest, Message, ReadFrom, StreamName, Streamkeeper, Update,
+    AppendRequest, CreateRequest, Message, ReadError, ReadFrom, StreamName, Streamkeeper, Update,
     shutdown_signal,
 };
 use streamkeeper_http::{Problem, serve_until};
@@ -47,7 +48,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let room = Room { keeper: keeper.clone(), name: StreamName::new("chat/lobby")? };
     keeper.create(&room.name, CreateRequest::text().body("welcome")).await?;
 
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let port = std::env::var("PORT").map_or(Ok(0), |port| port.parse())?;
+    let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     let address = listener.local_addr()?;
     println!("http://{address}");
     let mut result = Ok(());
@@ -81,8 +83,13 @@ async fn listen(State(room): State<Room>, headers: HeaderMap) -> Response {
 fn events(updates: impl Stream<Item = Update>) -> impl Stream<Item = String> {
     updates.map(|update| match update {
         Update::Data(messages) => messages.iter().map(event).collect(),
-        Update::Status(status) => format!("event: status\ndata: {status:?}\n\n"),
+        // Without `retry`, a browser waits for seconds before it reconnects.
+        Update::Status(status) => format!("retry: 500\nevent: status\ndata: {status:?}\n\n"),
         Update::Complete => "event: status\ndata: Complete\n\n".into(),
+        // The page's offset no longer exists. The empty id makes it reconnect at the start.
+        Update::Error(ReadError::Stale(_) | ReadError::Trimmed(_)) => {
+            "id:\nevent: reset\ndata: reset\n\n".into()
+        }
         // Unlike the error, a `Problem` contains no paths or stored data.
         Update::Error(error) => format!("event: status\ndata: {}\n\n", Problem::from(error)),
     })
@@ -109,7 +116,11 @@ const PAGE: &str = r#"<!doctype html>
     item.textContent = event.data
     by("messages").append(item)
   }
-  events.addEventListener("status", (event) => { by("status").textContent = event.data })
+  events.addEventListener("status", (event) => {
+    by("status").textContent = event.data
+    if (event.data === "Complete") events.close()
+  })
+  events.addEventListener("reset", () => by("messages").replaceChildren())
   by("form").onsubmit = (event) => {
     event.preventDefault()
     fetch("/chat", { method: "POST", body: by("text").value })
@@ -143,7 +154,8 @@ async fn look(address: SocketAddr) -> Result<(), Box<dyn Error>> {
 mod tests {
     use super::*;
     use streamkeeper::Offset;
-    use streamkeeper_testkit::{Request, program};
+    use streamkeeper_testkit::browser::Tab;
+    use streamkeeper_testkit::{Request, program, rig};
 
     #[tokio::test]
     async fn messages_appear_on_the_page() {
@@ -176,5 +188,55 @@ mod tests {
             let request = Request::new("POST", "/chat");
             server.stop_during(signal, address, &request, "bye").await.expect(204);
         }
+    }
+
+    #[tokio::test]
+    async fn a_tab_continues_after_a_restart_of_the_program() {
+        program::main_of_child(main);
+        let port = rig::port().to_string();
+        let first = program::Program::start(&[("PORT", &port)]);
+        let address = first.printed_address().await;
+        let Some(mut tab) = Tab::open(&format!("http://{address}")) else { return };
+        let say = |text| format!("by('text').value = '{text}'; by('form').requestSubmit()");
+        tab.evaluate(&say("before")).await;
+        tab.shows("li", &["welcome", "before"]).await;
+        drop(first);
+
+        let second = program::Program::start(&[("PORT", &port)]);
+        second.printed_address().await;
+        tab.evaluate(&say("after")).await;
+        tab.shows("li", &["welcome", "after"]).await;
+    }
+
+    #[tokio::test]
+    async fn a_tab_continues_after_a_trim_and_a_replacement_and_stops_at_the_end() {
+        let data = tempfile::tempdir().unwrap();
+        let address = rig::address();
+        let listener = TcpListener::bind(address).await.unwrap();
+        let Some(mut tab) = Tab::open(&format!("http://{address}")) else { return };
+        let name = StreamName::new("room").unwrap();
+        let app = |keeper: &Streamkeeper| app(Room { keeper: keeper.clone(), name: name.clone() });
+        let keeper = Streamkeeper::builder().log(&data).start().await.unwrap();
+        keeper.create(&name, CreateRequest::text().body("one")).await.unwrap();
+        let watching = tab.shows("li", &["one"]);
+        serve_until(listener, app(&keeper), &keeper, watching, DEADLINE).await.unwrap();
+        let missed = keeper.append(&name, AppendRequest::text("missed")).await.unwrap();
+        keeper.append(&name, AppendRequest::text("two")).await.unwrap();
+        keeper.trim(&name, missed.next_offset).await.unwrap();
+        keeper.shutdown(DEADLINE).await;
+
+        let keeper = Streamkeeper::builder().log(&data).start().await.unwrap();
+        let watching = async {
+            tab.shows("li", &["two"]).await;
+            keeper.delete(&name).await.unwrap();
+            keeper.create(&name, CreateRequest::text().body("new")).await.unwrap();
+            tab.shows("li", &["new"]).await;
+            keeper.close(&name).await.unwrap();
+            tab.shows("#status", &["Complete"]).await;
+            assert_eq!(tab.evaluate("events.readyState === EventSource.CLOSED").await, "true");
+        };
+        let listener = TcpListener::bind(address).await.unwrap();
+        serve_until(listener, app(&keeper), &keeper, watching, DEADLINE).await.unwrap();
+        keeper.shutdown(DEADLINE).await;
     }
 }

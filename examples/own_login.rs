@@ -88,6 +88,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use streamkeeper::CreateRequest;
+    use streamkeeper_testkit::browser::Tab;
     use streamkeeper_testkit::proxy::Proxy;
     use streamkeeper_testkit::rig::{self, Tool};
     use streamkeeper_testkit::{Connection, Request, Response, program, spawn};
@@ -105,7 +106,7 @@ mod tests {
             keeper.create(format!("{user}/notes"), notes).await.unwrap();
         }
         let open = StreamService::new(keeper.clone(), HttpConfig::default());
-        let app = app(keeper).nest_service("/open", open);
+        let app = app(keeper).nest_service("/open", open).route("/", axum::routing::get("a page"));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         spawn(axum::serve(listener, app).into_future());
@@ -180,5 +181,17 @@ mod tests {
         program::main_of_child(main);
         let request = Request::new("PUT", "/my/order").header("cookie", ALICE);
         program::check_server(4000, request, "paid", 201).await;
+    }
+
+    #[tokio::test]
+    async fn an_event_source_logs_in_with_its_cookie() {
+        let Some(mut tab) = Tab::open(&format!("http://{}", start().await)) else { return };
+        tab.evaluate(&format!("document.cookie = '{ALICE}'")).await;
+        for path in ["/streams/alice/notes", "/my/notes"] {
+            tab.evaluate(&format!("url = '{path}?offset=-1&live=sse'")).await;
+            let first =
+                "new Promise((done) => new EventSource(url).addEventListener('data', done))";
+            assert_eq!(tab.evaluate(&format!("{first}.then((it) => it.data)")).await, "of alice");
+        }
     }
 }

@@ -36,7 +36,7 @@ fn app(keeper: &Streamkeeper) -> Router {
 mod tests {
     use streamkeeper::CreateRequest;
     use streamkeeper_client::Client;
-    use streamkeeper_testkit::{Connection, Request, program, within};
+    use streamkeeper_testkit::{Connection, Request, browser, program, within};
 
     use super::*;
 
@@ -53,6 +53,8 @@ mod tests {
         let asking = async {
             notes.create().content_type("text/plain").data("hi").await.expect("it is created");
             assert_eq!(notes.read("-1").await.expect("a page").text().expect("text"), "hi");
+            let url = format!("http://{address}/streams/notes?offset=-1&live=sse");
+            browser::check_first_event(&url, "data", "hi").await;
             stalled.write(&Request::new("GET", "/streams/large").encode()).await;
             stalled.head().await.expect("a response").expect(200);
         };

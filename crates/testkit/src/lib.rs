@@ -6,6 +6,7 @@
 //! | start the binary | [`Server`], or [`shared::Shared`] for one that tests share |
 //! | start other programs | [`NatsServers`], [`proxy::Proxy`], [`Receiver`] for webhooks |
 //! | send signals to an example | [`program`] |
+//! | open an example in Chromium, or with an `EventSource` | [`browser`] |
 //! | use a stream or a subscription | [`Stream`], [`EventReader`], [`Subscription`] |
 //! | send any bytes | [`Request`] and [`Connection`] |
 //! | send to a server that may end | [`Client`] |
@@ -22,6 +23,7 @@
 )]
 
 pub mod binary;
+pub mod browser;
 pub mod client;
 pub mod connection;
 pub mod events;

@@ -6,12 +6,12 @@
 
 use std::env;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use streamkeeper_conformance::package_dir;
-use streamkeeper_testkit::binary;
 use streamkeeper_testkit::rig::{self, Tool};
+use streamkeeper_testkit::{binary, browser};
 
 #[test]
 fn pages_for_the_clients_of_streams() {
@@ -71,30 +71,12 @@ fn demo_of_token_streaming() {
 
 /// Runs one file of tests. `prepare` adds to its command.
 fn run(file: &str, prepare: impl FnOnce(&mut Command)) {
-    let Some(chromium) = chromium() else {
-        return rig::skip("Chromium is not installed, and STREAMKEEPER_CHROMIUM names none");
-    };
-    if !rig::require(Tool::Npm("tests/integrations/browser")) {
-        return;
-    }
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("integrations/browser");
-    let mut command = Command::new("node");
-    command.args(["--test", "--test-reporter=spec", file]).current_dir(&folder);
+    let Some(mut command) = browser::node_with_chromium() else { return };
+    command.args(["--test", "--test-reporter=spec", file]);
     command.env("STREAMKEEPER_BIN", binary::path().expect("the binary is built"));
-    command.env("STREAMKEEPER_CHROMIUM", chromium);
     prepare(&mut command);
     let output = command.output().expect("node runs");
     let out = String::from_utf8_lossy(&output.stdout);
     let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{file}:\n{out}\n{err}");
-}
-
-fn chromium() -> Option<PathBuf> {
-    let named = env::var_os("STREAMKEEPER_CHROMIUM").map(PathBuf::from);
-    let path = env::var_os("PATH").unwrap_or_default();
-    // The shell has no windows, which saves about half of the processor time.
-    let installed = ["chromium-headless-shell", "chromium"]
-        .into_iter()
-        .flat_map(|name| env::split_paths(&path).map(move |folder| folder.join(name)));
-    named.into_iter().chain(installed).find(|path| path.exists())
 }
