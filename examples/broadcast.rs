@@ -1,0 +1,164 @@
+//! A stream in place of a `tokio::sync::broadcast` channel: synchronous code sends events, and
+//! browsers receive them, also across a restart.
+//!
+//! ```sh
+//! cargo run -p streamkeeper-examples --example broadcast
+//! curl localhost:4000/events -d hello
+//! ```
+//!
+//! <http://localhost:4000> shows the events.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{Html, IntoResponse};
+use axum::routing::get;
+use streamkeeper::prelude::*;
+use streamkeeper::{ReadError, shutdown_signal};
+use streamkeeper_http::serve_until;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot};
+
+const DEADLINE: Duration = Duration::from_secs(4);
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    let socket = TcpListener::bind("127.0.0.1:4000").await?;
+    let keeper = Streamkeeper::builder().log("broadcast-data").start().await?;
+    keeper.create("events", CreateRequest::json()).await?;
+    let (sender, queue) = mpsc::channel(10_000);
+    let (stop, stopped) = oneshot::channel();
+    let writer = tokio::spawn(write(keeper.clone(), queue, stopped));
+
+    serve_until(socket, app(keeper.clone(), sender), &keeper, shutdown_signal(), DEADLINE).await?;
+    // Stores the queued events before the streams stop.
+    drop(stop);
+    writer.await?;
+    keeper.shutdown(DEADLINE).await;
+    Ok(())
+}
+
+async fn write<T: serde::Serialize>(
+    keeper: Streamkeeper,
+    mut queue: mpsc::Receiver<T>,
+    mut stopped: oneshot::Receiver<()>,
+) {
+    loop {
+        let mut batch = Vec::new();
+        tokio::select! {
+            // Refuses new events, even if senders still exist.
+            _ = &mut stopped, if !queue.is_closed() => queue.close(),
+            count = queue.recv_many(&mut batch, 1000) => {
+                if count == 0 {
+                    return;
+                }
+                // Each element becomes one message.
+                let request = AppendRequest::json_of(&batch).expect("events are plain JSON");
+                if let Err(error) = keeper.append_when_room("events", request).await {
+                    eprintln!("{count} events may be lost: {error}");
+                }
+            }
+        }
+    }
+}
+
+fn app(keeper: Streamkeeper, sender: mpsc::Sender<String>) -> Router {
+    let send = async move |text: String| match sender.try_send(text) {
+        Ok(()) => StatusCode::ACCEPTED,
+        Err(_) => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    Router::new()
+        .route("/", get(Html(PAGE)))
+        .route("/events", get(subscribe).post(send))
+        .with_state(keeper)
+}
+
+async fn subscribe(State(keeper): State<Streamkeeper>, headers: HeaderMap) -> impl IntoResponse {
+    let seen = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse().ok());
+    let mut listener = keeper.listener();
+    listener.listen("events", seen.map_or(ReadFrom::Last(100), ReadFrom::At));
+    let events = listener.flat_map(|update| futures::stream::iter(events(update)));
+    Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default())
+}
+
+fn events(update: Update) -> Vec<Event> {
+    let event = |it: &Message| Event::default().id(it.offset.to_string()).data(it.text());
+    match update {
+        Update::Data(messages) => messages.iter().map(event).collect(),
+        // The tab's offset no longer exists. The empty id makes it reconnect as a new tab.
+        Update::Error(ReadError::Stale(_) | ReadError::Trimmed(_)) => {
+            vec![Event::default().event("reset").id("").data("reset")]
+        }
+        // After any other error, such as a shutdown, the tab reconnects at its offset.
+        _ => Vec::new(),
+    }
+}
+
+const PAGE: &str = r#"<!doctype html>
+<meta charset="utf-8">
+<title>Events</title>
+<pre id="log"></pre>
+<script>
+  const events = new EventSource("/events")
+  events.onmessage = (event) => log.append(JSON.parse(event.data) + "\n")
+  events.addEventListener("reset", () => log.replaceChildren())
+</script>
+"#;
+
+#[cfg(test)]
+mod tests {
+    use streamkeeper_testkit::browser::Tab;
+    use streamkeeper_testkit::{Request, program, rig, within};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn every_accepted_event_is_stored_in_order_although_a_thread_keeps_sending() {
+        let data = tempfile::tempdir().unwrap();
+        let keeper = Streamkeeper::builder().log(&data).start().await.unwrap();
+        keeper.create("events", CreateRequest::json()).await.unwrap();
+        let (sender, queue) = mpsc::channel(10_000);
+        let (stop, stopped) = oneshot::channel();
+        let sending = std::thread::spawn(move || {
+            (0..25_000).for_each(|number| sender.blocking_send(number).unwrap());
+            drop(stop);
+            (25_000..usize::MAX).find(|number| sender.blocking_send(*number).is_err()).unwrap()
+        });
+        within("the end of the writer", write(keeper.clone(), queue, stopped)).await;
+        let accepted = (0..sending.join().unwrap()).map(|number| number.to_string());
+        assert!(keeper.read_all("events").await.unwrap().iter().map(Message::text).eq(accepted));
+        keeper.shutdown(DEADLINE).await;
+    }
+
+    #[tokio::test]
+    async fn an_event_during_the_shutdown_is_stored_and_an_open_tab_continues_with_it() {
+        program::main_of_child(main);
+        let Some(address) = rig::fixed_address(4000) else { return };
+        let mut first = program::Program::start(&[]);
+        drop(program::connect(address).await);
+        let Some(mut tab) = Tab::open(&format!("http://{address}")) else { return };
+        let post = |text| format!("fetch('/events', {{ method: 'POST', body: '{text}' }})");
+        tab.evaluate(&post("one")).await;
+        tab.shows("#log", &["one\n"]).await;
+        let request = Request::new("POST", "/events");
+        first.stop_during(rig::Signal::TERM, address, &request, "two").await.expect(202);
+
+        let data = first.dir().join("broadcast-data");
+        let keeper = Streamkeeper::builder().log(data).start().await.unwrap();
+        let socket = TcpListener::bind(address).await.unwrap();
+        let watching = async {
+            tab.shows("#log", &["one\ntwo\n"]).await;
+            keeper.delete("events").await.unwrap();
+            keeper.create("events", CreateRequest::json().body(r#""new""#)).await.unwrap();
+            tab.shows("#log", &["new\n"]).await;
+        };
+        let app = app(keeper.clone(), mpsc::channel(1).0);
+        serve_until(socket, app, &keeper, watching, DEADLINE).await.unwrap();
+        keeper.shutdown(DEADLINE).await;
+    }
+}
