@@ -15,65 +15,47 @@ use crate::testing::{SimEnv, fixture};
 use crate::{LogOptions, LogStorage};
 
 const SYNC: Duration = Duration::from_millis(20);
-const COMMITS: usize = 24;
-/// The time from an outcome to the next commit, for each writer. The first writer commits while it
-/// receives its outcome, so the queue must expect it before that.
-const DELAYS: [Duration; 3] = [Duration::ZERO, Duration::from_millis(2), Duration::from_millis(2)];
+/// Enough rounds for the rule to learn that waits gain time.
+const ROUNDS: usize = 7;
 
-/// Without a pause, a delayed writer misses every second sync.
 #[test]
-fn writers_that_return_after_the_next_sync_could_begin_share_every_sync() {
-    let has_shared = |sizes: Vec<usize>| sizes.windows(6).any(|run| run == [DELAYS.len(); 6]);
-    // On a busy machine, writers can be so late that the rule is right not to wait for them.
-    assert!((0..100).any(|_| has_shared(batch_sizes())), "{:?}", batch_sizes());
+fn a_late_writer_shares_the_next_sync() {
+    // On a busy machine, a thread can be so late that the rule is right not to wait for it.
+    let shared = (0..200).filter(|_| syncs_with_a_late_writer() == 1);
+    assert_eq!(shared.take(5).count(), 5);
 }
 
-/// Runs the writers on a new log. Returns the number of commits of each sync.
-fn batch_sizes() -> Vec<usize> {
+/// Lets two writers commit in rounds. Returns the number of syncs of the last round, in which the
+/// second writer is late. Without a pause, that round takes two.
+fn syncs_with_a_late_writer() -> u64 {
     let syncs = Arc::new(AtomicU64::new(0));
     let disk = Arc::new(Slow { inner: SimEnv::new(1), syncs: syncs.clone() });
     let options = LogOptions { has_reserve: false, segment_bytes: 64 << 10, ..Default::default() };
     let log = Arc::new(LogStorage::open_in(disk, Path::new("/log"), options).unwrap().0);
-    let (outcomes, received) = mpsc::channel();
-    for (index, delay) in DELAYS.into_iter().enumerate() {
-        let outcomes = outcomes.clone();
-        Writer { log: log.clone(), syncs: syncs.clone(), outcomes, delay }.commit(index * COMMITS);
-        // Each writer begins during another sync.
-        thread::sleep(if index == 0 { SYNC / 2 } else { SYNC });
-    }
-    drop(outcomes);
-    let numbers: Vec<u64> = received.iter().collect();
-    assert_eq!(numbers.len(), DELAYS.len() * COMMITS);
-    numbers.chunk_by(u64::eq).map(<[u64]>::len).collect()
+    let (sender, last_round) = mpsc::channel();
+    let counter = syncs.clone();
+    commit_rounds(log.clone(), 1, move || sender.send(counter.load(Ordering::Relaxed)).unwrap());
+    let before = last_round.recv().unwrap();
+    thread::sleep(Duration::from_millis(1));
+    fixture::wait(log.commit(creation(1))).unwrap();
+    syncs.load(Ordering::Relaxed) - before
 }
 
-/// Creates [`COMMITS`] streams, one after the other.
-struct Writer {
-    log: Arc<LogStorage>,
-    syncs: Arc<AtomicU64>,
-    /// Receives the number of each commit's sync.
-    outcomes: mpsc::Sender<u64>,
-    delay: Duration,
-}
-
-impl Writer {
-    fn commit(self, number: usize) {
-        let next = number + 1;
-        self.log.commit(creation(next)).on_outcome(move |outcome| {
-            outcome.unwrap();
-            self.outcomes.send(self.syncs.load(Ordering::Relaxed)).unwrap();
-            if next.is_multiple_of(COMMITS) {
-                return;
-            }
-            if self.delay.is_zero() {
-                return self.commit(next);
-            }
-            thread::spawn(move || {
-                thread::sleep(self.delay);
-                self.commit(next);
-            });
-        });
+/// Begins each round inside the last outcome of the previous one, so the queue must expect the
+/// writers before their outcomes. Calls `late` in place of the very last commit.
+fn commit_rounds(log: Arc<LogStorage>, round: usize, late: impl FnOnce() + Send + 'static) {
+    log.commit(creation(2 * round)).on_outcome(Result::unwrap);
+    if round > ROUNDS {
+        return late();
     }
+    if round == ROUNDS {
+        // The next wait lasts for up to twice this time.
+        thread::sleep(Duration::from_millis(4));
+    }
+    log.commit(creation(2 * round + 1)).on_outcome(move |outcome| {
+        outcome.unwrap();
+        commit_rounds(log, round + 1, late);
+    });
 }
 
 fn creation(number: usize) -> Entry {
