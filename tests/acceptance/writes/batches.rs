@@ -168,7 +168,7 @@ async fn a_stream_that_does_not_start_fails_only_its_own_entries() {
 #[tokio::test]
 async fn no_entry_overtakes_one_that_found_no_memory() {
     let config = SystemConfig::default;
-    for config in [config().pending_bytes(24_000), config().pending_bytes_per_stream(10_000)] {
+    for config in [config().pending_bytes(24_000), config().pending_bytes_per_stream(24_000)] {
         let server = Setup { config, ..Setup::default() }.start().await;
         let a = Stream::create(server.address, "text/plain").await;
         let b = Stream::create(server.address, "text/plain").await;
