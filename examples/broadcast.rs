@@ -19,7 +19,8 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{Html, IntoResponse};
 use axum::routing::get;
 use streamkeeper::prelude::*;
-use streamkeeper::{ReadError, shutdown_signal};
+use streamkeeper::storage::StorageError::TooLarge;
+use streamkeeper::{AppendError, ReadError, Unavailable, shutdown_signal};
 use streamkeeper_http::serve_until;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -57,12 +58,27 @@ async fn write<T: serde::Serialize>(
                 if count == 0 {
                     return;
                 }
-                // Each element becomes one message.
-                let request = AppendRequest::json_of(&batch).expect("events are plain JSON");
-                if let Err(error) = keeper.append_when_room("events", request).await {
-                    eprintln!("{count} events may be lost: {error}");
-                }
+                store(&keeper, batch).await;
             }
+        }
+    }
+}
+
+async fn store<T: serde::Serialize>(keeper: &Streamkeeper, batch: Vec<T>) {
+    let mut batches = vec![batch];
+    while let Some(mut batch) = batches.pop() {
+        // Each element becomes one message.
+        let request = AppendRequest::json_of(&batch).expect("events are plain JSON");
+        match keeper.append_when_room("events", request).await {
+            Ok(_) => {}
+            // Nothing was written, so try each half, in order.
+            Err(AppendError::Unavailable(Unavailable::Storage(TooLarge { .. })))
+                if batch.len() > 1 =>
+            {
+                let second_half = batch.split_off(batch.len() / 2);
+                batches.extend([second_half, batch]);
+            }
+            Err(error) => eprintln!("{} events may be lost: {error}", batch.len()),
         }
     }
 }
@@ -112,6 +128,7 @@ const PAGE: &str = r#"<!doctype html>
 
 #[cfg(test)]
 mod tests {
+    use streamkeeper::SystemConfig;
     use streamkeeper_testkit::browser::Tab;
     use streamkeeper_testkit::{Request, program, rig, within};
 
@@ -132,6 +149,26 @@ mod tests {
         within("the end of the writer", write(keeper.clone(), queue, stopped)).await;
         let accepted = (0..sending.join().unwrap()).map(|number| number.to_string());
         assert!(keeper.read_all("events").await.unwrap().iter().map(Message::text).eq(accepted));
+        keeper.shutdown(DEADLINE).await;
+    }
+
+    #[tokio::test]
+    async fn a_batch_above_the_size_limit_loses_only_the_event_that_can_never_fit() {
+        let config = SystemConfig::default().pending_bytes_per_stream(4096);
+        let keeper = Streamkeeper::builder().config(config).start().await.unwrap();
+        keeper.create("events", CreateRequest::json()).await.unwrap();
+        let mut events = Vec::from_iter((0..100).map(|number| format!("{number:0100}")));
+        events[30] = "x".repeat(4096);
+        let (sender, queue) = mpsc::channel(events.len());
+        for event in &events {
+            sender.try_send(event.clone()).unwrap();
+        }
+        let (_, stopped) = oneshot::channel();
+        within("the end of the writer", write(keeper.clone(), queue, stopped)).await;
+
+        events.remove(30);
+        let stored = keeper.read_all("events").await.unwrap();
+        assert_eq!(Vec::from_iter(stored.iter().map(|it| it.json::<String>().unwrap())), events);
         keeper.shutdown(DEADLINE).await;
     }
 
