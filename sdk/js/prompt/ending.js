@@ -2,52 +2,72 @@
 // Records in an answer's metadata how it has ended, for pages and for later prompts.
 "use strict"
 
-const { CUT } = require("../chats/formats/ai-sdk-marks.js")
+const { CUT, VAGUE } = require("../chats/formats/ai-sdk-marks.js")
+const { merge } = require("../chats/json.js")
+const { AnswerError } = require("../client/error.js")
+const { isRefusal, statusOf } = require("./errors.js")
 
-/** The statuses with which providers refuse the content or the size of a prompt. */
-const REFUSALS = [400, 413, 415, 422]
-
-/** The error of the AI SDK for content that a provider cannot read, such as a type of file. */
-const UNSUPPORTED = "AI_UnsupportedFunctionalityError"
+/** @typedef {import("./index").EndingMetadata} Marks */
 
 /** Parts of `streamText` which show that the provider has accepted the prompt. */
 const OUTPUT = ["text-delta", "reasoning-delta", "tool-input-start", "tool-call", "file"]
 
-const REFUSED = "The model refused this question. The question or the whole chat may be too long."
+/** It names no cause, because providers also respond 400 to a wrong setting or a lack of credit. */
+const REFUSED = "The model refused this question."
 /** The AI SDK's own text. */
 const FAILED = "An error occurred."
 
-/** @type {typeof import("./index").isRefusal} */
-function isRefusal(error) {
-  // The AI SDK wraps the error of a call that it has repeated.
-  const { name, statusCode, status } = Object(Object(error).lastError ?? error)
-  return name === UNSUPPORTED || REFUSALS.includes(statusCode ?? status)
+/**
+ * @param {string} reason
+ * @param {boolean} hasOutput
+ * @returns {Marks}
+ */
+function marksOfFinish(reason, hasOutput) {
+  const marks = { isPartial: reason === "error" || CUT.includes(reason), finishReason: reason }
+  if (hasOutput) return marks
+  if (reason === "content-filter") return { ...marks, finishReason: "refused" }
+  return VAGUE.includes(reason) ? { ...marks, isUnexplained: true } : marks
 }
 
-/** @type {typeof import("./index").markEnding} */
-function markEnding() {
+/**
+ * @param {unknown} error
+ * @param {boolean} hasOutput
+ * @returns {Marks}
+ */
+function marksOfError(error, hasOutput) {
+  if (!statusOf(error)) return marksOfFinish("error", hasOutput)
+  return { isPartial: true, finishReason: isRefusal(error) ? "refused" : "error" }
+}
+
+/** @param {import("./index").RouteOptions<any, unknown>} [own] */
+function markEnding(own) {
+  const { messageMetadata, onError } = own ?? {}
+  if ([messageMetadata, onError].some((it) => it && typeof it !== "function"))
+    throw new AnswerError("invalid_option", "`messageMetadata` and `onError` must be functions")
   let hasOutput = false
-  /** @type {string | undefined} */
+  /** @type {Marks | undefined} */
   let failure
 
-  /** @param {string} reason */
-  function finished(reason) {
-    const finishReason = reason === "content-filter" && !hasOutput ? "refused" : reason
-    return { isPartial: reason === "error" || CUT.includes(reason), finishReason }
+  /** @type {import("./index").EndingOptions["messageMetadata"]} */
+  function marksAt({ part }) {
+    hasOutput ||= OUTPUT.includes(part.type)
+    if (part.type === "start") return { isPartial: true }
+    if (part.type === "error") failure ??= marksOfError(part.error, hasOutput)
+    else if (part.type !== "finish") return undefined
+    return failure ?? marksOfFinish(part.finishReason ?? "other", hasOutput)
   }
 
   return {
-    messageMetadata({ part }) {
-      hasOutput ||= OUTPUT.includes(part.type)
-      if (part.type === "start") return { isPartial: true }
-      if (part.type === "error") failure ??= isRefusal(part.error) ? "refused" : "error"
-      else if (part.type !== "finish") return undefined
-      if (failure) return { isPartial: true, finishReason: failure }
-      return finished(part.finishReason ?? "other")
+    /** @param {Parameters<typeof marksAt>[0]} event */
+    messageMetadata(event) {
+      const marks = marksAt(event)
+      const metadata = messageMetadata?.(event)
+      return marks ? merge(metadata, marks) : metadata
     },
-    onError: (error) => (isRefusal(error) ? REFUSED : FAILED),
-    // Any `onError` would otherwise change the errors of tools, too.
-    redactToolErrors: false,
+    /** @param {unknown} error */
+    onError: (error) => onError?.(error) ?? (isRefusal(error) ? REFUSED : FAILED),
+    // Any `onError` also changes the errors of tools. Only the route's own function should do that.
+    ...(!onError && { redactToolErrors: false }),
   }
 }
 

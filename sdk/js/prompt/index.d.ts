@@ -28,6 +28,7 @@ export interface PromptOptions<Message> {
  *   has ended with a tool result.
  * * An earlier answer that {@link markEnding} has marked as refused is left out, with the questions
  *   that it answers. The newest question always remains, so a regeneration sends it again.
+ * * If two answers in a row are empty and marked `isUnexplained`, the first counts as refused.
  * * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and
  *   the newest turn remain, even if they exceed it.
  *
@@ -47,6 +48,11 @@ export interface EndingMetadata {
    * [refusal]{@link isRefusal}, or if a content filter has allowed no output. A stop sets none.
    */
   finishReason?: string
+  /**
+   * Set if the answer has ended without output, and neither a status nor the finish reason says why.
+   * A stop never sets it.
+   */
+  isUnexplained?: boolean
 }
 
 /** Options of the AI SDK's `toUIMessageStream`. */
@@ -59,6 +65,28 @@ export interface EndingOptions {
   redactToolErrors: false
 }
 
+/** The route's own options for `toUIMessageStream`. */
+export interface RouteOptions<Part, Metadata> {
+  /** Its result is merged with the marks. If both have a member, the mark wins. */
+  messageMetadata?: (event: { part: Part }) => Metadata | undefined
+  /** Returns the text for the user, or nothing for the default text. */
+  onError?: (error: unknown) => string | undefined | void
+}
+
+/** Options of `toUIMessageStream` that include the route's own. */
+export interface MergedOptions<Part, Metadata> {
+  messageMetadata(event: { part: Part }): (Metadata & EndingMetadata) | undefined
+  onError(error: unknown): string
+  redactToolErrors?: false
+}
+
+/**
+ * Like `markEnding()`, for a route that has its own `messageMetadata` or `onError`. Pass them here,
+ * because options of the same name would replace each other.
+ */
+export function markEnding<Part = any, Metadata = unknown>(
+  own: RouteOptions<Part, Metadata>,
+): MergedOptions<Part, Metadata>
 /**
  * Returns the options with which one answer records its ending in its metadata:
  * `toUIMessageStream({ stream, ...markEnding() })`.
@@ -66,7 +94,8 @@ export interface EndingOptions {
 export function markEnding(): EndingOptions
 
 /**
- * Whether a provider has refused a prompt for its content or size: the error has the `statusCode`
- * or `status` 400, 413, 415 or 422, or is the AI SDK's `UnsupportedFunctionalityError`.
+ * Whether a provider has refused a prompt for its content or size: the error has the `statusCode`,
+ * `status` or `code` 400, 413, 415 or 422, has OpenAI's code `context_length_exceeded` or
+ * `invalid_prompt`, or is the AI SDK's `UnsupportedFunctionalityError`.
  */
 export function isRefusal(error: unknown): boolean

@@ -3,7 +3,7 @@
 // rules, and sdk/cases/prompts.json contains their cases.
 "use strict"
 
-const { isRefused } = require("../chats/formats/ai-sdk-marks.js")
+const { isRefused, isUnexplained } = require("../chats/formats/ai-sdk-marks.js")
 const { isObject } = require("../chats/json.js")
 const { AnswerError } = require("../client/error.js")
 const {
@@ -44,12 +44,27 @@ function turnsOf(messages) {
   const turns = []
   for (const [index, message] of messages.entries()) {
     if (message.role === "user") turns.push({ question: usableQuestion(message) })
-    else if (index < newestQuestion && isRefused(message.metadata)) dropUnanswered(turns)
+    else if (index < newestQuestion && countsAsRefused(messages, index)) dropUnanswered(turns)
     else addAnswer(turns, usableAnswer(message, index === messages.length - 1))
   }
   for (const turn of turns.slice(0, -1)) turn.answer &&= concluded(turn.answer)
   return turns
 }
+
+/**
+ * No list of errors is complete, so the first of two unexplained failures in a row also counts.
+ * @param {Message[]} messages
+ * @param {number} index of an answer
+ */
+function countsAsRefused(messages, index) {
+  const [answer, question, next] = messages.slice(index, index + 3)
+  if (isRefused(answer.metadata)) return true
+  return question?.role === "user" && [answer, next].every(isUnexplainedFailure)
+}
+
+/** @param {Message | undefined} message */
+const isUnexplainedFailure = (message) =>
+  message?.role === "assistant" && isUnexplained(message.metadata) && !usableAnswer(message, false)
 
 /**
  * Drops the unanswered questions before a refusal. The provider has received them as one message,

@@ -52,6 +52,17 @@ for (const [name, parts, expected] of [
   ],
   ["a filter at once", [finish("content-filter")], { isPartial: true, finishReason: "refused" }],
   ["a refusal", [failure(400), finish("error")], { isPartial: true, finishReason: "refused" }],
+  [
+    "a lost connection after output",
+    [delta, failure()],
+    { isPartial: true, finishReason: "error" },
+  ],
+  ["a stop before any output", [{ type: "abort" }], { isPartial: true }],
+  [
+    "no output and no reason",
+    [finish()],
+    { isPartial: false, finishReason: "other", isUnexplained: true },
+  ],
   ["a failure", [failure(429), finish("stop")], { isPartial: true, finishReason: "error" }],
 ]) {
   test(`the metadata after ${name}`, () => {
@@ -60,3 +71,28 @@ for (const [name, parts, expected] of [
     assert.deepEqual(Object.assign({}, ...changes), expected)
   })
 }
+
+const errors = readFileSync(new URL("../../cases/provider-errors.json", import.meta.url), "utf8")
+for (const { name, members, marks } of JSON.parse(errors)) {
+  test(`the marks of an error: ${name}`, () => {
+    const part = { type: "error", error: members }
+    assert.deepEqual(markEnding().messageMetadata({ part }), marks)
+  })
+}
+
+test("the route's own metadata is merged with the marks", () => {
+  const { messageMetadata } = markEnding({
+    messageMetadata: ({ part }) => ({ [part.type]: 1, finishReason: "own" }),
+  })
+  assert.deepEqual(messageMetadata({ part: delta }), { "text-delta": 1, finishReason: "own" })
+  const marked = { error: 1, isPartial: true, finishReason: "refused" }
+  assert.deepEqual(messageMetadata({ part: failure(400) }), marked)
+  assert.throws(() => markEnding({ messageMetadata: {} }), { code: "invalid_option" })
+})
+
+test("the route's own error text is preferred, and still hides the errors of tools", () => {
+  const options = markEnding({ onError: ({ statusCode }) => ({ 429: "Wait." })[statusCode] })
+  const texts = [429, 400].map((statusCode) => options.onError({ statusCode }))
+  assert.deepEqual(texts, ["Wait.", "The model refused this question."])
+  assert.deepEqual(["redactToolErrors" in options, markEnding().redactToolErrors], [false, false])
+})

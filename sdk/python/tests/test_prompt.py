@@ -5,7 +5,9 @@ import copy
 import json
 import math
 
+import httpx
 import pytest
+from langchain_core.exceptions import ContextOverflowError
 
 from kit import ROOT
 from streamkeeper import AnswerError
@@ -13,6 +15,7 @@ from streamkeeper.chats._metadata import metadata_of
 from streamkeeper.convert import mark_ending, to_prompt
 
 CASES = json.loads((ROOT / "sdk/cases/prompts.json").read_text())
+ERRORS = json.loads((ROOT / "sdk/cases/provider-errors.json").read_text())
 
 
 def measure(message):
@@ -82,3 +85,48 @@ def test_the_metadata_names_the_ending(events, is_partial, reason):
     metadata = metadata_of(chunks)
     assert (metadata["isPartial"], metadata.get("finishReason")) == (is_partial, reason)
     assert "secret" not in str(chunks)
+
+
+def error_with(**members):
+    error = Exception()
+    for name, value in members.items():
+        setattr(error, name.replace("statusCode", "status_code"), value)
+    return error
+
+
+def marks_after(error, *output):
+    async def answer():
+        for chunk in output:
+            yield chunk
+        raise error
+
+    async def read():
+        async for chunk in mark_ending(answer()):
+            chunks.append(chunk)
+
+    chunks = []
+    with pytest.raises(type(error)):
+        asyncio.run(read())
+    return metadata_of(chunks)
+
+
+@pytest.mark.parametrize("case", ERRORS, ids=lambda case: case["name"])
+def test_the_marks_of_a_shared_error(case):
+    error = error_with(**case["members"])
+    assert marks_after(error) == marks_after(error_with(__cause__=error)) == case["marks"]
+    assert "isUnexplained" not in marks_after(error, DELTA)
+
+
+@pytest.mark.parametrize(
+    ("error", "reason", "is_unexplained"),
+    [
+        (type("OwnOverflow", (ContextOverflowError,), {})(), "refused", False),
+        (error_with(status_code=200, body={"error": {"type": "overloaded_error"}}), "error", False),
+        (error_with(response=httpx.Response(429)), "error", False),
+        (error_with(response={"ResponseMetadata": {"HTTPStatusCode": 503}}), "error", False),
+        (error_with(response=httpx.Response(400)), "error", True),
+    ],
+)
+def test_the_marks_of_an_error_that_only_python_has(error, reason, is_unexplained):
+    marks = marks_after(error)
+    assert (marks["finishReason"], "isUnexplained" in marks) == (reason, is_unexplained)

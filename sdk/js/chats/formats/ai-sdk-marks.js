@@ -6,10 +6,27 @@
 /** The finish reasons of an answer that the provider has ended early without an error. */
 const CUT = ["length", "content-filter"]
 
+/** The finish reasons that name no cause. */
+const VAGUE = ["error", "other"]
+
 /** @param {any} metadata */
 const isRefused = (metadata) => metadata?.isPartial === true && metadata.finishReason === "refused"
 
 /** @param {any} metadata */
 const isCut = (metadata) => metadata?.isPartial === true && CUT.includes(metadata.finishReason)
 
-module.exports = { CUT, isCut, isRefused }
+/**
+ * Whether a run has ended without output, for an unknown cause. The mark outlasts a continuation,
+ * but the finish reason does not.
+ * @param {any} metadata
+ */
+const isUnexplained = (metadata) =>
+  metadata?.isUnexplained === true && VAGUE.includes(metadata.finishReason)
+
+/**
+ * Whether `toPrompt` needs the marks of an answer, even if the answer is empty.
+ * @param {unknown} metadata
+ */
+const mayBeRefused = (metadata) => isRefused(metadata) || isUnexplained(metadata)
+
+module.exports = { CUT, VAGUE, isCut, isRefused, isUnexplained, mayBeRefused }

@@ -10,7 +10,8 @@ The chat's log is the only history: each answer builds its prompt from `turn.mes
 these libraries is a dependency of this package.
 """
 
-from ._ending import is_refusal, mark_ending
+from ._ending import mark_ending
+from ._errors import is_refusal
 from ._langgraph import delete_checkpoints, langgraph_answer
 from ._openai import openai_answer
 from ._prompt import to_openai

@@ -5,17 +5,16 @@ from __future__ import annotations
 from typing import AsyncGenerator
 
 from ..chats import Message, Turn
-from ..chats._formats.marks import CUT, is_cut
+from ..chats._formats.marks import CUT, VAGUE, is_cut
 from ..chats._json import merge
 from ._chunks import Chunk, aclosing
-
-_REFUSALS = (400, 413, 415, 422)
-"""The statuses with which providers refuse the content or the size of a prompt."""
+from ._errors import has_other_cause, is_refusal
 
 _OUTPUT = ("text-delta", "reasoning-delta", "tool-input-start", "tool-input-available", "file")
 """Chunks which show that the provider has accepted the prompt."""
 
-_REFUSED = "The model refused this question. The question or the whole chat may be too long."
+_REFUSED = "The model refused this question."
+"""It names no cause, because providers also respond 400 to a wrong setting or a lack of credit."""
 
 _REASONS = {
     "stop": ("stop", "end_turn", "stop_sequence"),
@@ -26,23 +25,14 @@ _REASONS = {
 """For each finish reason of the AI SDK, its names at OpenAI, Anthropic and Gemini."""
 
 
-def is_refusal(error: BaseException) -> bool:
-    """Whether a provider has refused a prompt for its content or size.
-
-    Such an error has the `status_code` 400, 413, 415 or 422, or is Pydantic AI's
-    `ContentFilterError`.
-    """
-    is_filtered = type(error).__name__ == "ContentFilterError"
-    return is_filtered or getattr(error, "status_code", None) in _REFUSALS
-
-
 async def mark_ending(answer: AsyncGenerator[Chunk, None]) -> AsyncGenerator[Chunk, None]:
     """Passes on the chunks of an answer, and records its ending in the message's metadata.
 
     `isPartial` is true from the chunk `start` until the model has completed the answer.
     `finishReason` is that of the chunk `finish`, such as `length`, or `error` after a failure. It
     is `refused` if the generator raises a refusal, or if a content filter has allowed no output. A
-    stop sets none.
+    stop sets none. `isUnexplained` is set if the answer has ended without output, and neither a
+    status nor the finish reason says why.
 
     An exception is raised again. The user never sees its text, which may quote a secret.
     """
@@ -55,17 +45,15 @@ async def mark_ending(answer: AsyncGenerator[Chunk, None]) -> AsyncGenerator[Chu
                     yield _with_metadata(chunk, {"isPartial": True})
                 elif chunk["type"] == "finish":
                     reason = chunk.get("finishReason", "other")
-                    is_filtered = reason == "content-filter" and not has_output
-                    yield _with_metadata(chunk, _marks("refused" if is_filtered else reason))
+                    yield _with_metadata(chunk, _marks_of_finish(reason, has_output))
                 elif chunk["type"] == "error":
-                    yield _metadata_chunk("error")
+                    yield _metadata_chunk(_marks_of_finish("error", has_output))
                     yield chunk
                 else:
                     yield chunk
     except Exception as error:
-        reason = "refused" if is_refusal(error) else "error"
-        yield _metadata_chunk(reason)
-        if reason == "refused":
+        yield _metadata_chunk(_marks_of_error(error, has_output))
+        if is_refusal(error):
             yield {"type": "error", "errorText": _REFUSED}
         raise
 
@@ -91,8 +79,22 @@ def _marks(reason: str) -> Chunk:
     return {"isPartial": reason in (*CUT, "error", "refused"), "finishReason": reason}
 
 
-def _metadata_chunk(reason: str) -> Chunk:
-    return {"type": "message-metadata", "messageMetadata": _marks(reason)}
+def _marks_of_finish(reason: str, has_output: bool) -> Chunk:
+    if has_output:
+        return _marks(reason)
+    if reason == "content-filter":
+        return _marks("refused")
+    return {**_marks(reason), "isUnexplained": True} if reason in VAGUE else _marks(reason)
+
+
+def _marks_of_error(error: Exception, has_output: bool) -> Chunk:
+    if is_refusal(error):
+        return _marks("refused")
+    return _marks("error") if has_other_cause(error) else _marks_of_finish("error", has_output)
+
+
+def _metadata_chunk(marks: Chunk) -> Chunk:
+    return {"type": "message-metadata", "messageMetadata": marks}
 
 
 def _with_metadata(chunk: Chunk, metadata: Chunk) -> Chunk:

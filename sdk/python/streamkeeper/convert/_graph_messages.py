@@ -18,6 +18,8 @@ Approvals = Dict[Tuple[Optional[str], str], Part]
 
 _PROMPT_ID = re.compile(r"chat-(\d+)(-user)?")
 
+_NOT_BLOCKED = (None, 0, "BLOCK_REASON_UNSPECIFIED", "BLOCKED_REASON_UNSPECIFIED")
+
 
 def graph_input(prompt: list[Part], graph: Any) -> list[Any]:
     """The prompt with ids that mark it as history, in the form that the state declares.
@@ -92,6 +94,9 @@ def finish_reason_of(answer: list[Any]) -> object:
     """The provider's reason for the end of the model's last message."""
     written = list(filter(_is_from_model, answer))
     metadata = written[-1].response_metadata if written else {}
+    # If Gemini blocks a prompt, it returns no candidate, and so no finish reason.
+    if member(metadata.get("prompt_feedback"), "block_reason") not in _NOT_BLOCKED:
+        return "content_filter"
     # Anthropic and OpenAI's Responses API have their own members.
     incomplete = member(metadata.get("incomplete_details"), "reason")
     return metadata.get("finish_reason") or metadata.get("stop_reason") or incomplete

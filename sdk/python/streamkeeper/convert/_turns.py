@@ -11,7 +11,7 @@ from typing import Callable, List, Sequence
 from .._client.errors import AnswerError
 from .._client.options import require
 from ..chats import Message
-from ..chats._formats.marks import is_refused
+from ..chats._formats.marks import is_refused, is_unexplained
 from ..chats._json import member
 from ._messages import (
     concluded,
@@ -57,6 +57,7 @@ def to_prompt(
       has ended with a tool result.
     * An earlier answer that `mark_ending` has marked as refused is left out, with the questions
       that it answers. The newest question always remains, so a regeneration sends it again.
+    * If two answers in a row are empty and marked `isUnexplained`, the first counts as refused.
     * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and
       the newest turn remain, even if they exceed it.
 
@@ -86,13 +87,28 @@ def _exchanges_of(messages: list[Message]) -> list[_Exchange]:
     for index, message in enumerate(messages):
         if message["role"] == "user":
             exchanges.append(_Exchange(usable_question(message)))
-        elif index < newest_question and is_refused(message.get("metadata")):
+        elif index < newest_question and _counts_as_refused(messages, index):
             _drop_unanswered(exchanges)
         elif answer := usable_answer(message, is_continued=index == len(messages) - 1):
             _add_answer(exchanges, answer)
     for exchange in exchanges[:-1]:
         exchange.answer = exchange.answer and concluded(exchange.answer)
     return exchanges
+
+
+def _counts_as_refused(messages: list[Message], index: int) -> bool:
+    """No list of errors is complete, so the first of two unexplained failures in a row also
+    counts.
+    """
+    answer, *later = messages[index : index + 3]
+    if is_refused(answer.get("metadata")):
+        return True
+    has_next_turn = [it["role"] for it in later] == ["user", "assistant"]
+    return has_next_turn and all(map(_is_unexplained_failure, [answer, later[1]]))
+
+
+def _is_unexplained_failure(answer: Message) -> bool:
+    return is_unexplained(answer.get("metadata")) and not usable_answer(answer, is_continued=False)
 
 
 def _drop_unanswered(exchanges: list[_Exchange]) -> None:

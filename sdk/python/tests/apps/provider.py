@@ -2,7 +2,8 @@
 
 The last message selects the reply: `mail`, `two mails`, `broken`, `nan`, `halves`, `nameless`,
 `loop`, `cut`, `slow`, `length`, `content_filter`, `filtered`, a key of `QUIRKS`, or any other text.
-A prompt with the word `oversized` is refused, and the question `busy` receives 503.
+A prompt with the word `oversized` is refused, and the question `busy` receives 503. A prompt with
+a key of `ERROR_EVENTS` receives that error inside its stream.
 """
 
 import asyncio
@@ -19,6 +20,8 @@ QUIRKS = {
     "no id": {"id": None},
 }
 """Replies with two calls, which all have this member."""
+
+ERROR_EVENTS = {"event-400": {"code": 400}, "event-429": {"code": 429}, "event-bare": {}}
 
 
 def unanswered_calls(messages):
@@ -88,6 +91,10 @@ class Provider:
         quirks = {**QUIRKS, "nameless": {"function": {"arguments": ""}}}
         self.open_responses += 1
         try:
+            for word, members in ERROR_EVENTS.items():
+                if word in str(messages):
+                    yield f"data: {json.dumps({'error': {'message': 'a secret', **members}})}\n\n"
+                    return
             if last == "filtered":
                 yield event({"role": "assistant"}, "content_filter")
                 return

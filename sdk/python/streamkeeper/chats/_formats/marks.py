@@ -10,6 +10,9 @@ from .._json import member
 CUT = ("length", "content-filter")
 """The finish reasons of an answer that the provider has ended early without an error."""
 
+VAGUE = ("error", "other")
+"""The finish reasons that name no cause."""
+
 
 def is_refused(metadata: object) -> bool:
     """Whether the provider has refused the answer's prompt."""
@@ -19,3 +22,16 @@ def is_refused(metadata: object) -> bool:
 def is_cut(metadata: object) -> bool:
     """Whether the token limit or a content filter has ended the answer."""
     return member(metadata, "isPartial") is True and member(metadata, "finishReason") in CUT
+
+
+def is_unexplained(metadata: object) -> bool:
+    """Whether a run has ended without output, for an unknown cause.
+
+    The mark outlasts a continuation, but the finish reason does not.
+    """
+    return member(metadata, "isUnexplained") is True and member(metadata, "finishReason") in VAGUE
+
+
+def may_be_refused(metadata: object) -> bool:
+    """Whether `to_prompt` needs the marks of an answer, even if the answer is empty."""
+    return is_refused(metadata) or is_unexplained(metadata)
