@@ -3,6 +3,7 @@
 // differs from these, the application has changed it. No I/O.
 "use strict"
 
+const { SavedMessages } = require("./saved.js")
 const { contentOf, partsOf, withUnsaved } = require("./unsaved.js")
 
 /** @typedef {import("./unsaved.js").Message} Message */
@@ -26,10 +27,17 @@ class KnownMessages {
   #outlines
   /** The ids of the questions that the history may lack. */
   #unconfirmed = new Set()
+  /** The outline of each question that the route has refused for its content or size, by id. */
+  #refused = new Map()
+  /** The id of the last message in the newest refused request. */
+  #lastRefused = ""
+  /** The known messages that the history contains. */
+  saved
 
   /** @param {readonly Message[]} messages */
   constructor(messages) {
     this.#outlines = outlinesOf(messages)
+    this.saved = new SavedMessages(messages)
   }
 
   /** Whether the page shows a question that the history may lack. */
@@ -39,10 +47,12 @@ class KnownMessages {
 
   /**
    * Notes a request. Returns the members of its body that `mergeQuestion` needs.
-   * @param {readonly Message[]} sent
+   * @param {readonly Message[]} shown
    */
-  onRequest(sent) {
-    const members = { seen: [...this.#outlines.keys()], removed: this.#changedIn(sent) }
+  onRequest(shown) {
+    const seen = [...this.#outlines.keys()]
+    const sent = this.#withdrawRefused(shown)
+    const members = { messages: sent, seen, removed: this.#changedIn(sent) }
     const last = sent[sent.length - 1]
     if (last && last.role !== "assistant" && !this.#outlines.has(last.id)) {
       this.#outlines.set(last.id, outlineOf(last))
@@ -52,12 +62,27 @@ class KnownMessages {
   }
 
   /**
+   * The route has refused a request. Any of its new or edited questions may be the cause.
+   * @param {readonly Message[]} sent
+   */
+  onRefusal(sent) {
+    this.#lastRefused = sent[sent.length - 1]?.id
+    for (const question of sent.filter(({ role }) => role === "user")) {
+      const outline = outlineOf(question)
+      if (this.#unconfirmed.has(question.id) || this.#outlines.get(question.id) !== outline)
+        this.#refused.set(question.id, outline)
+    }
+  }
+
+  /**
    * The route has stored a request with its changes.
    * @param {readonly Message[]} sent
    */
   onStored(sent) {
     this.#outlines = outlinesOf(sent)
     this.#unconfirmed.clear()
+    this.saved = new SavedMessages(sent)
+    for (const { id } of sent) this.#refused.delete(id)
   }
 
   /** @param {string} id of an answer that begins or continues */
@@ -93,10 +118,36 @@ class KnownMessages {
     const unsent = shown.filter(({ id }) => this.#unconfirmed.has(id) && !storedIds.has(id))
     this.#outlines = outlinesOf([...stored, ...unsent])
     this.#unconfirmed = new Set(unsent.map(({ id }) => id))
+    this.saved = new SavedMessages(history)
+    // A route may store a question and then refuse it. It has accepted any other stored question.
+    const endsRefused = history[history.length - 1]?.id === this.#lastRefused
+    for (const message of endsRefused ? history.slice(0, -1) : history)
+      if (this.#isRefused(message)) this.#refused.delete(message.id)
     const kept = stored.flatMap((message) =>
       changed.has(message.id) ? shown.filter(({ id }) => id === message.id) : [message],
     )
     return [...kept, ...unsent]
+  }
+
+  /** @param {Message} [message] */
+  #isRefused(message) {
+    const outline = this.#refused.get(message?.id)
+    return Boolean(message && outline && outline === outlineOf(message))
+  }
+
+  /**
+   * Returns the list without refused questions, unless the user retries them.
+   * @param {readonly Message[]} shown
+   */
+  #withdrawRefused(shown) {
+    if (this.#isRefused(shown[shown.length - 1])) return [...shown]
+    // Only the request's own question counts as removed, and only while it has no answer. If the
+    // history has another one, the next load restores its stored text.
+    for (const [at, message] of shown.entries()) {
+      const isRemoved = message.id === this.#lastRefused && shown[at + 1]?.role !== "assistant"
+      if (this.#isRefused(message) && !isRemoved) this.#outlines.delete(message.id)
+    }
+    return shown.filter((message) => !this.#isRefused(message))
   }
 
   /**

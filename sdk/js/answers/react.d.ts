@@ -29,6 +29,9 @@ export interface WithAnswers extends Pick<AnswerState, "isLoaded" | "ending"> {
  * Keeps the result of `useChat({ id, transport })` equal to the history. During an answer,
  * `sendMessage` and `regenerate` replace that answer.
  *
+ * With the SDK's `experimental_queue`, a new question instead waits for the answer that the page
+ * reads. A stop pauses that queue only if the route has the format `ai-sdk-tools`.
+ *
  * The transport must be stable, so create it with `useMemo`. A new one for each render reloads the
  * history endlessly.
  */

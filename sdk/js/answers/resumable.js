@@ -12,7 +12,7 @@ const { ResumeError, unavailable } = require("./resume-error.js")
 const { Watcher } = require("./watcher.js")
 
 /** In seconds. The application's default `heartbeat` is 5. */
-const TIMES = { silenceTimeout: MISSED_HEARTBEATS * 5, retryTimeout: 60 }
+const TIMES = { silenceTimeout: MISSED_HEARTBEATS * 5, retryTimeout: 60, checkInterval: 4 }
 
 /** Seconds that a timer can wait. */
 const LONGEST_TIMER = 2_000_000
@@ -89,7 +89,10 @@ function createResumable(resumeUrl, options) {
   let calls = 0
   /** The watcher's checks use the headers and credentials of the newest call. */
   let connectAsNewest = connector(new Headers())
-  const watcher = new Watcher((signal) => connectAsNewest(WHICH, signal))
+  const watcher = new Watcher(
+    (signal) => connectAsNewest(WHICH, signal),
+    milliseconds(options, "checkInterval"),
+  )
 
   /** @type {import("./client").ResumableFetch} */
   const resumable = Object.assign(send, { answer: "" })

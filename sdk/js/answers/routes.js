@@ -22,11 +22,11 @@ class Routes {
    * @param {import("./transport").AnswerTransportOptions} options
    */
   constructor(id, options) {
-    const { api = "/api/chat", silenceTimeout, retryTimeout } = options
+    const { api = "/api/chat" } = options
     this.#api = String(api)
     this.#url = (path = "") => this.#api.replace(/\/?(?=\?|$)/, `/${encodeURIComponent(id)}${path}`)
     this.#options = options
-    const own = { fetch: this.#fetch, silenceTimeout, retryTimeout }
+    const own = { ...options, fetch: this.#fetch }
     const { resumable, watcher } = createResumable(this.#url("/stream"), own)
     this.#resumable = resumable
     this.watcher = watcher

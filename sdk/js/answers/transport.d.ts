@@ -14,6 +14,15 @@ export interface AnswerTransportOptions extends ResumableFetchOptions {
   credentials?: RequestInit["credentials"]
   /** More members for the body of each question. A function is called for each one. */
   body?: object | (() => object | Promise<object>)
+  /**
+   * Sends only what the history may lack: new questions, edits, tool results, and an unsaved answer
+   * with its question. The route must take its prompt from `mergeQuestion`. Default: false, which
+   * sends the whole chat.
+   *
+   * The page does not know whether the route has saved its last answer. So it repeats that turn once
+   * if it has up to 16,000 characters, and loads the history after a larger one.
+   */
+  onlyChanges?: boolean
 }
 
 /** What a transport knows beside the messages. */
@@ -41,10 +50,20 @@ export interface AttachedChat {
   clearError(): void
 }
 
+/** The result of Vue's `useChat`, whose list is a ref. */
+export interface AttachedVueChat extends Omit<AttachedChat, "messages"> {
+  messages: { value: any[] }
+}
+
 /** A `ChatTransport` of the AI SDK, and the state of its chat. */
 export interface AnswerTransport {
   readonly resumeStreamIsReplay: boolean
-  /** Sends `messages`, and names those that the page has removed or edited. Returns the chunks. */
+  /**
+   * Sends `messages`, and names those that the page has removed or edited. Returns the chunks.
+   *
+   * If the route responds 400, 413, 415 or 422, the new and edited questions of that request remain
+   * on the page for a retry. Any other question removes them, and is sent without them.
+   */
   sendMessages(options: {
     messages: any[]
     trigger?: string
@@ -62,7 +81,7 @@ export interface AnswerTransport {
    * Loads the history into `chat`, and follows other devices until you call the returned function.
    * Throws if a chat is already attached.
    */
-  attach(chat: AttachedChat): () => void
+  attach(chat: AttachedChat | AttachedVueChat): () => void
   /** Stops the answer for the model and all devices. Resolves to whether that worked. */
   stop: () => Promise<boolean>
   clearError: () => void

@@ -17,6 +17,7 @@
 //   show the regenerated answer after the new question, and their next request stores it there.
 "use strict"
 
+const { REFUSALS } = require("../client/refusals.js")
 const { fingerprint } = require("./fingerprint.js")
 const { KnownMessages } = require("./known.js")
 const { ResumeError, isTemporary } = require("./resume-error.js")
@@ -28,17 +29,33 @@ const { partsOf } = require("./unsaved.js")
 /** @typedef {import("./routes.js").Chunks} Chunks */
 /** @typedef {Record<string, any>} Chunk */
 
-const OPTIONS = ["api", "headers", "credentials", "body", "fetch", "silenceTimeout", "retryTimeout"]
+const OPTIONS = [
+  "api",
+  "headers",
+  "credentials",
+  "body",
+  "fetch",
+  "silenceTimeout",
+  "retryTimeout",
+  "checkInterval",
+  "onlyChanges",
+]
 
 /** @implements {AnswerTransport} */
 class Transport {
   resumeStreamIsReplay = true
   #id
   #body
+  #onlyChanges
   #routes
   #known = new KnownMessages([])
   /** @type {Chat | undefined} */
   #chat
+  /**
+   * The argument of `attach`, which `#chat` may wrap.
+   * @type {unknown}
+   */
+  #given
   #isAttached = false
   /** @type {(() => void) | undefined} */
   #unwatch
@@ -77,6 +94,7 @@ class Transport {
   constructor(id, options) {
     this.#id = id
     this.#body = options.body
+    this.#onlyChanges = options.onlyChanges
     this.#routes = new Routes(id, options)
   }
 
@@ -88,14 +106,16 @@ class Transport {
     return () => void this.#listeners.delete(listener)
   }
 
-  /** @param {Chat} chat */
-  attach(chat) {
+  /** @type {AnswerTransport["attach"]} */
+  attach(given) {
     // `#known` describes one chat's list. In a second list, each missing message would count as
     // removed.
     if (this.#isAttached)
       throw new ResumeError("invalid_option", "Each `useChat` needs its own `answerTransport`.")
-    const isOther = this.#chat ? chat !== this.#chat : !this.#reading
+    const chat = withoutRefs(given)
+    const isOther = this.#given ? given !== this.#given : !this.#reading
     if (isOther) this.#known = new KnownMessages(chat.messages)
+    this.#given = given
     this.#chat = chat
     this.#isAttached = true
     this.#current = ""
@@ -109,8 +129,10 @@ class Transport {
 
   /** @type {AnswerTransport["sendMessages"]} */
   async sendMessages({ messages, trigger, messageId, headers, body, abortSignal }) {
-    const sent = [...messages]
-    const changes = this.#known.onRequest(sent)
+    const all = this.#known.onRequest(messages)
+    const members = this.#onlyChanges ? this.#known.saved.changesIn(all) : all
+    const sent = all.messages
+    if (this.#chat && sent.length < messages.length) this.#chat.messages = [...sent]
     this.#hasContinued = sent[sent.length - 1]?.role === "assistant"
     const expected = this.#isUnsettled ? undefined : fingerprint(sent)
     this.#errors.request = undefined
@@ -120,13 +142,14 @@ class Transport {
       const common = typeof this.#body === "function" ? await this.#body() : this.#body
       // A browser may send a request twice. With the same key, the model is called once.
       const key = [Math.random(), Math.random()].map((it) => it.toString(36).slice(2)).join("")
-      const own = { id: this.#id, messages: sent, trigger, messageId, key, ...changes }
+      const own = { id: this.#id, ...members, trigger, messageId, key }
       const reply = await this.#routes.ask({ ...common, ...body, ...own }, headers, request.signal)
       const isCurrent = reply.history === expected
       if (isCurrent) this.#update({ isLoaded: true })
       return this.#streamOf(this.#ownChunks(reply.chunks, sent, isCurrent), request)
     } catch (error) {
       if (!request.signal.aborted) this.#errors.request = asError(error)
+      if (REFUSALS.includes(Object(error).statusCode)) this.#known.onRefusal(sent)
       request.abort()
       throw error
     }
@@ -191,19 +214,22 @@ class Transport {
    * @returns {Chunks}
    */
   async *#ownChunks(chunks, sent, isCurrent) {
-    let hasId = false
+    let id
+    let isWhole = true
     let last
     for await (const chunk of chunks) {
       if (chunk.type === "start") {
         this.#known.onStored(sent)
-        hasId = Boolean(chunk.messageId)
+        id = chunk.messageId
       }
       // The stored text of an answer that ends early may differ from the page's.
-      if (chunk.type === "abort" || chunk.type === "error") isCurrent = false
+      if (chunk.type === "abort" || chunk.type === "error") isWhole = false
       last = chunk
       yield chunk
     }
-    if (isCurrent && hasId && last?.type === "finish") this.#current = this.#routes.answer
+    if (!isWhole || !id || last?.type !== "finish") return
+    this.#known.saved.onCompleted(id)
+    if (isCurrent) this.#current = this.#routes.answer
   }
 
   /**
@@ -256,7 +282,10 @@ class Transport {
    * @param {import("./client").WatchedAnswer & { id: string }} answer
    */
   async #catchUp(chat, signal, { id, isNew, isRunning }) {
-    if (id && id === this.#current) return this.#known.onEnd(chat.messages)
+    if (id && id === this.#current) {
+      this.#known.onEnd(chat.messages)
+      if (!this.#onlyChanges || !this.#known.saved.hasLargeTurn(chat.messages)) return
+    }
     const history = await this.#routes.load(signal)
     const messages = this.#known.onHistory(history, chat.messages, !isNew)
     chat.messages = messages
@@ -352,6 +381,31 @@ class Transport {
   }
 }
 
+/**
+ * Unwraps the list of Vue's `useChat`, which is a ref.
+ * @param {any} chat
+ * @returns {Chat}
+ */
+function withoutRefs(chat) {
+  const list = chat?.messages
+  if (Array.isArray(list)) return chat
+  if (!Array.isArray(list?.value))
+    throw new ResumeError(
+      "invalid_option",
+      "`attach` takes a Chat of the AI SDK, or the result of Vue's `useChat`.",
+    )
+  return {
+    resumeStream: () => chat.resumeStream(),
+    clearError: () => chat.clearError(),
+    get messages() {
+      return list.value
+    },
+    set messages(messages) {
+      list.value = messages
+    },
+  }
+}
+
 /** @param {unknown} error */
 const asError = (error) => (error instanceof Error ? error : new Error(String(error)))
 
@@ -377,6 +431,8 @@ function answerTransport(id, options = {}) {
       "invalid_option",
       `There is no option \`${unknown}\`. The options are ${OPTIONS.join(", ")}.`,
     )
+  if (typeof (options.onlyChanges ?? false) !== "boolean")
+    throw new ResumeError("invalid_option", "`onlyChanges` must be true or false.")
   if (typeof id === "string" && !["", ".", ".."].includes(id)) return new Transport(id, options)
   throw new ResumeError("invalid_option", "`answerTransport` needs the id of the chat.")
 }

@@ -26,13 +26,15 @@ const { ResumeError, isTemporary } = require("./resume-error.js")
  * @typedef {(error: unknown, signal: AbortSignal) => unknown} OnResult
  */
 
-const PERIOD_MS = 4000
-
-/** Longest pause after errors, and the time limit of a check with its report. */
+/**
+ * The time limit of a check with its report. It is also the longest pause after errors, unless the
+ * period is longer.
+ */
 const LONGEST_MS = 60_000
 
 class Watcher {
   #check
+  #periodMs
   /** The answer that the page has read, or still reads. */
   #received = ""
   /** The answer and its state in the last report. */
@@ -50,9 +52,13 @@ class Watcher {
   /** The current check, with its report. */
   #round = new AbortController()
 
-  /** @param {(signal: AbortSignal) => Promise<Response>} check */
-  constructor(check) {
+  /**
+   * @param {(signal: AbortSignal) => Promise<Response>} check
+   * @param {number} periodMs
+   */
+  constructor(check, periodMs) {
     this.#check = check
+    this.#periodMs = periodMs
   }
 
   /**
@@ -87,7 +93,7 @@ class Watcher {
    */
   watch(onChange, onResult) {
     const ended = new AbortController()
-    let pauseMs = PERIOD_MS
+    let pauseMs = this.#periodMs
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer
     /** @type {AbortController | undefined} */
@@ -104,10 +110,11 @@ class Watcher {
       let failure
       try {
         if (!this.#asking) await this.#look(onChange, round.signal)
-        pauseMs = PERIOD_MS
+        pauseMs = this.#periodMs
       } catch (error) {
         failure = error
-        if (!round.signal.aborted) pauseMs = Math.min(2 * pauseMs, LONGEST_MS)
+        if (!round.signal.aborted)
+          pauseMs = Math.max(this.#periodMs, Math.min(2 * pauseMs, LONGEST_MS))
       }
       if (!round.signal.aborted) await onResult(failure, round.signal)
       if (current !== round) return
@@ -139,7 +146,8 @@ class Watcher {
     const report = `${answer} ${isRunning}`
     // While the page was hidden or asleep, an answer may have begun and expired.
     const mayHaveMissed =
-      (!answer || answer === "none") && Date.now() - this.#checkedAt > LONGEST_MS
+      (!answer || answer === "none") &&
+      Date.now() - this.#checkedAt > Math.max(2 * this.#periodMs, LONGEST_MS)
     this.#checkedAt = Date.now()
     const isKnown = report === this.#reported && !mayHaveMissed
     if ((isKnown && !this.#repeats) || (isRunning && !isNew)) return

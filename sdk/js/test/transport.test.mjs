@@ -5,6 +5,7 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { setImmediate as turn } from "node:timers/promises"
+import { mergeQuestion } from "streamkeeper/answers"
 import { fingerprint } from "../answers/fingerprint.js"
 
 const document = Object.assign(new EventTarget(), { defaultView: new EventTarget() })
@@ -34,6 +35,7 @@ class Routes {
   refusals = {}
   requests = []
   lastChunk = FINISH
+  savesAnswers = true
 
   constructor(history) {
     this.history = history
@@ -71,9 +73,9 @@ class Routes {
   /** `unseen` are turns that the route puts before the question. */
   ask(unseen = []) {
     const id = `own${this.count("ask")}`
-    const { messages } = this.body
+    const messages = mergeQuestion(this.history, this.body)
     const asked = [...messages.slice(0, -1), ...unseen, messages.at(-1)]
-    this.history = [...asked, answer(id)]
+    this.history = this.savesAnswers ? [...asked, answer(id)] : asked
     this.newest = `${id} ended`
     const chunks = [{ type: "start", messageId: id }, this.lastChunk]
     return events(id, chunks, { "streamkeeper-history": fingerprint(asked) })
@@ -96,7 +98,12 @@ async function open(context, { history = TURNS, prepare, ...options } = {}) {
     await read(transport.sendMessages({ messages })).catch(() => {})
     await settled()
   }
-  page.ask = (id) => page.send([...page.messages, question(id)])
+  page.ask = (id, text) => page.send([...page.messages, question(id, text)])
+  page.fail = async (refusal, messages) => {
+    routes.refusals.ask = refusal
+    await page.send(messages)
+    routes.refusals.ask = undefined
+  }
   page.check = () => (document.dispatchEvent(new Event("visibilitychange")), settled())
   page.error = () => transport.getState().error?.message
   page.detach = transport.attach(page)
@@ -304,7 +311,9 @@ test("an answer that could not be resumed is tried again", async (context) => {
 })
 
 test("wrong arguments are refused", () => {
-  for (const given of [[], [""], [".."], [7], ["c", { retryTimeout: 0 }]])
+  const options = [{ retryTimeout: 0 }, { checkInterval: 0 }, { onlyChanges: "no" }]
+  assert.throws(() => answerTransport("c").attach({}), { code: "invalid_option" })
+  for (const given of [[], [""], [".."], [7], ...options.map((it) => ["c", it])])
     assert.throws(() => answerTransport(...given), { code: "invalid_option" })
 })
 
@@ -322,4 +331,138 @@ test("the route's mark decides whether an answer is incomplete", () => {
   const answers = [{ metadata: { isPartial: true } }, { parts }, { metadata: null }]
   answers.push({ parts, metadata: { isPartial: false } })
   assert.deepEqual(answers.map(isIncomplete), [true, true, false, false])
+})
+
+/** Checks that the page equals the history, and returns the texts of their questions. */
+function questionsOf({ messages, routes }) {
+  assert.deepEqual(messages, routes.history)
+  return messages.filter(({ role }) => role === "user").map(({ parts }) => parts[0].text)
+}
+
+for (const onlyChanges of [false, true]) {
+  const check = (name, run) =>
+    test(`${name} (onlyChanges: ${onlyChanges})`, async (context) =>
+      run(await open(context, { onlyChanges })))
+
+  for (const code of [400, 413, 415, 422]) {
+    check(`after ${code}, only a retry sends the question again`, async (page) => {
+      await page.fail(status(code), [...TURNS, question("card")])
+      await page.fail(status(429), page.messages)
+      assert.equal(page.routes.body.messages.at(-1).id, "card")
+      await page.ask("q3")
+      assert.deepEqual(questionsOf(page), ["q1", "q2", "q3"])
+    })
+  }
+
+  check("after other failures, the questions are sent with the next one", async (page) => {
+    for (const [at, failure] of [status(429), status(503), offline].entries())
+      await page.fail(failure, [...page.messages, question(`f${at}`)])
+    await page.ask("q3")
+    assert.deepEqual(questionsOf(page), ["q1", "q2", "f0", "f1", "f2", "q3"])
+  })
+
+  check("a refused question remains once a retry is accepted", async (page) => {
+    await page.fail(status(400), [...TURNS, question("q3")])
+    await page.send(page.messages)
+    await page.ask("q4")
+    assert.deepEqual(questionsOf(page), ["q1", "q2", "q3", "q4"])
+  })
+
+  check("a refusal takes the failed question that was sent with it", async (page) => {
+    await page.fail(offline, [...TURNS, question("photo")])
+    await page.fail(status(413), [...page.messages, question("again")])
+    await page.ask("q3")
+    assert.deepEqual(questionsOf(page), ["q1", "q2", "q3"])
+  })
+
+  check("a refusal removes no question that an earlier request has stored", async (page) => {
+    await page.fail(offline, [...TURNS, question("q3")])
+    await page.fail(status(400), [...page.messages, question("card")])
+    page.routes.history = [...TURNS, question("q3")]
+    await page.ask("q4")
+    assert.deepEqual(questionsOf(page), ["q1", "q2", "q3", "q4"])
+  })
+
+  check("a question that the route has stored and then refused is removed", async (page) => {
+    page.routes.history = [...TURNS, question("card")]
+    await page.fail(status(400), page.routes.history)
+    await page.ask("q3")
+    assert.deepEqual(questionsOf(page), ["q1", "q2", "q3"])
+  })
+
+  for (const [what, refused, expected] of [
+    ["a regeneration", TURNS.slice(0, 3), ["q1", "q2", "q3"]],
+    ["an edit", [...TURNS.slice(0, 2), question("q2", "card")], ["q1", "q3"]],
+    [
+      "a change of an earlier turn",
+      [question("q1", "card"), ...TURNS.slice(1), question("x")],
+      ["q1", "q2", "q3"],
+    ],
+    ["a request with a removal", [...TURNS.slice(2), question("card")], ["q2", "q3"]],
+  ]) {
+    check(`after the refusal of ${what}, only its new text is withdrawn`, async (page) => {
+      await page.fail(status(400), refused)
+      await page.ask("q3")
+      assert.deepEqual(questionsOf(page), expected)
+    })
+  }
+}
+
+const PHOTO = "x".repeat(100_000)
+
+test("with `onlyChanges`, the requests of a long chat equal those of a short one", async (context) => {
+  async function bodiesAfter(length) {
+    const turns = Array.from({ length }, (_, at) => [question(`x${at}`), answer(`y${at}`)])
+    const page = await open(context, { history: [...turns.flat(), ...TURNS], onlyChanges: true })
+    await page.ask("q3")
+    await page.ask("q4")
+    await page.send([...page.messages.slice(0, -4), question("q3", "edited")])
+    assert.deepEqual(questionsOf(page).slice(length), ["q1", "q2", "edited"])
+    assert.equal(page.routes.count("load"), 1)
+    return page.routes.requests.flatMap(({ body }) => (body ? [{ ...body, key: "" }] : []))
+  }
+  assert.deepEqual(await bodiesAfter(500), await bodiesAfter(0))
+})
+
+test("with `onlyChanges`, a photo is sent once, even if no load has confirmed its answer", async (context) => {
+  const page = await open(context, { onlyChanges: true })
+  for (const [id, load] of [["one"], ["two", offline], ["three"]]) {
+    page.routes.refusals = { load }
+    await page.ask(id, PHOTO)
+    assert.deepEqual(idsOf(page.routes.body.messages), [id])
+  }
+})
+
+test("with `onlyChanges`, the next question saves an answer whose save has failed", async (context) => {
+  for (const text of ["short", PHOTO]) {
+    const page = await open(context, { onlyChanges: true })
+    page.routes.savesAnswers = false
+    await page.ask("q3", text)
+    await page.ask("q4")
+    assert.deepEqual(idsOf(page.routes.history).slice(4), ["q3", "own1", "q4"])
+  }
+})
+
+test("with `onlyChanges`, a question carries an unsent tool result", async (context) => {
+  const call = (state) => ({ ...answer("a1"), parts: [{ toolCallId: "1", state }] })
+  const history = [TURNS[0], call("input-available")]
+  const page = await open(context, { history, onlyChanges: true })
+  await page.send([TURNS[0], call("output-available"), TURNS[2]])
+  assert.deepEqual(idsOf(page.routes.body.messages), ["a1", "q2"])
+  assert.deepEqual(page.routes.history[1], call("output-available"))
+})
+
+test("`checkInterval` sets the time between checks, also after an error", async (context) => {
+  context.mock.timers.enable({ apis: ["setTimeout", "Date"] })
+  const { routes } = await open(context, { checkInterval: 300 })
+  const counts = []
+  for (const check of [undefined, offline, undefined]) {
+    routes.refusals = { check }
+    for (const ms of [299_000, 1000]) {
+      context.mock.timers.tick(ms)
+      await settled()
+      counts.push(routes.count("check"))
+    }
+  }
+  assert.deepEqual([counts, routes.count("load")], [[1, 2, 2, 3, 3, 4], 1])
 })
