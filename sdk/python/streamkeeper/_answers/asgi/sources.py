@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from types import AsyncGeneratorType, FrameType, GeneratorType
-from typing import Any
+from types import AsyncGeneratorType, GeneratorType
+from typing import Any, Iterator, Mapping, Sequence
 
 from ..application import in_thread
+from .frames import calling_frames, warn_once
 
 _CALLERS = ("starlette.routing", "fastapi.routing", "django.core.handlers.base")
 _POLL_SECONDS = 0.02
@@ -22,34 +23,22 @@ class Sources:
     """Create it inside the handler. With an unknown framework it finds nothing."""
 
     def __init__(self) -> None:
-        self._frames: list[FrameType] = []
+        self._frames = [frame for module, frame in calling_frames() if module in _CALLERS]
         self._found: dict[int, Any] = {}
-        frame = inspect.currentframe()
-        while frame:
-            if frame.f_globals.get("__name__") in _CALLERS:
-                self._frames.append(frame)
-            frame = frame.f_back
 
     def collect(self) -> None:
         """Looks for the sources. Call it when the response begins: later their wrappers may be
         gone.
         """
-        for frame in self._frames:
-            variables = frame.f_locals
-            response = variables.get("response")
-            # `gen` is a FastAPI endpoint that is itself a generator.
-            for source in (
-                *(getattr(response, n, None) for n in ("body_iterator", "_iterator")),
-                variables.get("gen"),
-            ):
-                if (
-                    isinstance(source, AsyncGeneratorType)
-                    and source.__name__ == "iterate_in_threadpool"
-                ):
-                    source = source.ag_frame and source.ag_frame.f_locals.get("iterator")
-                if source is not None:
-                    self._found[id(source)] = source
+        scopes = [frame.f_locals for frame in self._frames]
         self._frames.clear()
+        for variables in scopes:
+            self._found.update((id(it), it) for it in _sources_in(variables) if it is not None)
+        if not self._found and _should_have_source(scopes):
+            warn_once(
+                "the generator of a streamed response",
+                "a model's connection may remain open after a stop",
+            )
 
     async def close(self) -> None:
         """Closes each source. One that blocks in a thread is closed when it has made its next
@@ -63,6 +52,29 @@ class Sources:
             elif hasattr(source, "close") and not inspect.iscoroutinefunction(source.close):
                 while not await in_thread(_close, source):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_SECONDS)
+
+
+def _sources_in(variables: Mapping[str, Any]) -> Iterator[Any]:
+    response = variables.get("response")
+    for name in ("body_iterator", "_iterator"):
+        yield _unwrapped(getattr(response, name, None))
+    # A FastAPI endpoint that is itself a generator.
+    yield _unwrapped(variables.get("gen"))
+
+
+def _unwrapped(source: Any) -> Any:
+    """The synchronous iterator inside Starlette's wrapper, unless that has already ended."""
+    is_running = isinstance(source, AsyncGeneratorType) and source.ag_frame
+    if is_running and source.__name__ == "iterate_in_threadpool":
+        return source.ag_frame.f_locals.get("iterator")
+    return source
+
+
+def _should_have_source(scopes: Sequence[Mapping[str, Any]]) -> bool:
+    """A mounted ASGI application has no `request`, and a whole body or a file has no source."""
+    responses = [variables.get("response") for variables in scopes]
+    is_whole = any(hasattr(it, name) for it in responses for name in ("body", "content", "path"))
+    return not is_whole and any("request" in variables for variables in scopes)
 
 
 def _close(source: Any) -> bool:

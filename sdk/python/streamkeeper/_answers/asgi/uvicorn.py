@@ -13,6 +13,7 @@ from typing import Any, Iterator
 
 from ..._client.tasks import spawn
 from ..running import finish_requests
+from .frames import calling_frames, warn_once
 
 _POLL_SECONDS = 0.5
 
@@ -54,7 +55,13 @@ def _has_stopped_listening(server: Any) -> bool:
 def _find_servers() -> weakref.WeakSet[Any]:
     loop = asyncio.get_running_loop()
     if loop not in _servers:
-        _servers[loop] = weakref.WeakSet(_search_tasks())
+        _servers[loop] = weakref.WeakSet(filter(None, _search_tasks()))
+        # A program may import uvicorn, and run under another server.
+        if not _servers[loop] and any(name.startswith("uvicorn.") for name, _ in calling_frames()):
+            warn_once(
+                "uvicorn's server",
+                "open tabs delay a shutdown, and gunicorn may kill a worker that it recycles",
+            )
     return _servers[loop]
 
 
@@ -64,5 +71,5 @@ def _search_tasks() -> Iterator[Any]:
         coroutine: Any = task.get_coro()
         while frame := getattr(coroutine, "cr_frame", None):
             if frame.f_globals is vars(module) and frame.f_code.co_name == "serve":
-                yield frame.f_locals["self"]
+                yield frame.f_locals.get("self")
             coroutine = coroutine.cr_await
