@@ -27,7 +27,8 @@ async def model(messages: list[dict[str, Any]]) -> AsyncIterator[str]:
     if not all(texts) or not (alternates or IS_RELEASED) or kind == "refuse":
         raise RuntimeError("400")
     await asyncio.sleep(PAUSE_SECONDS if kind == "late" else 0)
-    yield "Half "
+    question = messages[-1]["parts"][-1]["text"]
+    yield f"{question}: Half "
     await asyncio.sleep(PAUSE_SECONDS if kind == "slow" else 0)
     if kind == "fail":
         raise RuntimeError("overloaded")

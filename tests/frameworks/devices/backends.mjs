@@ -1,7 +1,8 @@
 // The routes of both examples, with a strict model. Each backend has `fetch`, the `user` in its names, and `versions`,
 // which returns the history of a chat after each of its writes.
 //
-// The last word of a question selects the answer: see `KINDS`. backend.py has the same model, without tools.
+// The last word of a question selects the answer: see `KINDS`. Each answer begins by repeating its question.
+// backend.py has the same model, without tools.
 
 import { createHash, randomUUID } from "node:crypto"
 import { mkdtempSync, rmSync } from "node:fs"
@@ -22,10 +23,10 @@ const ai = installed("ai")
 const KINDS = ["plain", "late", "slow", "slow", "tardy", "refuse", "fail"]
 const PAUSE_MS = 400
 
-async function* answer(kind, signal) {
+async function* answer(kind, echo, signal) {
   yield { type: "text-start", id: "1" }
   if (kind === "late") await sleep(PAUSE_MS, undefined, { signal })
-  yield { type: "text-delta", id: "1", delta: "Half " }
+  yield { type: "text-delta", id: "1", delta: `${echo}Half ` }
   if (kind === "slow") await sleep(PAUSE_MS, undefined, { signal })
   // Some providers end their text properly after an error.
   if (kind === "fail") yield { type: "error", error: "overloaded" }
@@ -42,9 +43,10 @@ async function doStream({ prompt, abortSignal }) {
   const count = (type) => parts.filter((part) => part.type === type).length
   if (prompt.some(({ content }) => !content.length)) throw new Error("400: a message is empty")
   if (count("tool-call") !== count("tool-result")) throw new Error("400: a tool call has no result")
-  const kind = prompt.at(-1).role === "user" ? parts.at(-1).text.split(" ").at(-1) : "plain"
+  const question = prompt.at(-1).role === "user" && parts.at(-1).text
+  const kind = question ? question.split(" ").at(-1) : "plain"
   if (kind === "refuse") throw new Error("429")
-  return { stream: ReadableStream.from(answer(kind, abortSignal)) }
+  return { stream: ReadableStream.from(answer(kind, question ? `${question}: ` : "", abortSignal)) }
 }
 
 /** `pay` needs an approval, and `locate` runs in the browser. */

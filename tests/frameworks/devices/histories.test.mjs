@@ -12,12 +12,15 @@ import { isDeepStrictEqual } from "node:util"
 import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
 import { IS_LONG, checkCases } from "../../chats/kit/random.mjs"
 import { aiSdk, fastApi } from "./backends.mjs"
-import { plainPage, reactPage, releasedPlainPage, releasedReactPage } from "./pages.mjs"
+import { plainPage, reactPage, releasedPlainPage, releasedReactPage, wholeChatPage } from "./pages.mjs"
 import { Tab } from "./tab.mjs"
 
 const HISTORIES = Number(process.env.STREAMKEEPER_DEVICE_HISTORIES ?? (IS_LONG ? 1000 : 12))
 const STEPS = 8
 const TIMEOUT_MS = 60_000
+/** After these statuses of its route, a question is sent again only by a retry. */
+const FINAL = [400, 413, 415, 422]
+const TEMPORARY = [429, 429, 503]
 
 const textOf = ({ parts }) => parts.map(({ text }) => text).join("")
 const isWhole = (text) => text.endsWith("whole.")
@@ -25,7 +28,8 @@ const outline = (messages) => messages.map((message) => `${message.role}: ${mess
 
 const idsOf = (messages) => messages.map(({ id }) => id)
 const isQuestion = ({ role }) => role === "user"
-const isRewrite = ({ trigger, removed }) => trigger === "regenerate-message" || removed?.length > 0
+/** The question that the text of an answer repeats. It is empty before the first word. */
+const echoIn = (text) => text.split(":")[0]
 const withText = (message, text) => ({ ...message, parts: [{ type: "text", text }] })
 
 class History {
@@ -40,8 +44,10 @@ class History {
   #pending = 0
   /** The bodies of the questions that wait for their responses. */
   #asking = new Set()
-  /** Whether a regeneration or an edit has overlapped with another device's question. */
-  #hasRaced = false
+  /** The texts of a `regenerated` question and an `asked` one, for each overlap of their requests. */
+  #races = []
+  /** The tabs that a reload has closed. */
+  #closed = []
 
   constructor(example, pages, choices) {
     Object.assign(this, choices, { example })
@@ -64,19 +70,22 @@ class History {
     await this.#converge(() => "nothing")
 
     const versions = await this.example.versions(this.name)
+    const refusals = [...this.tabs, ...this.#closed].flatMap(({ requests }) => requests.filter(({ refusal }) => FINAL.includes(refusal)))
+    const refused = refusals.flatMap(({ messages }) => messages.map(textOf))
     for (const [text, page] of this.#askers) {
       const isOpen = this.tabs.some((tab) => tab.page === page)
       const kept = JSON.stringify(versions) + (page.isReleased ? this.#returned + page.input.value : "")
-      assert.ok(!isOpen || kept.includes(text), `${text} is lost`)
+      assert.ok(!isOpen || refused.includes(text) || kept.includes(text), `${text} is lost`)
     }
     this.#checkVersions(versions)
+    this.#checkPairs(versions)
+    for (const tab of [...this.tabs, ...this.#closed]) checkRefusals(tab, versions)
     assert.deepEqual(await (await this.example.fetch(`/api/chat/${this.name}`, {})).json(), versions.at(-1))
   }
 
   async #fetch(path, init) {
     const question = path === "/api/chat" && JSON.parse(init.body)
-    if (question) this.#asking.add(question)
-    this.#hasRaced ||= this.#asking.size > 1 && [...this.#asking].some(isRewrite)
+    if (question) this.#noteQuestion(question)
     this.#pending++
     try {
       return await this.example.fetch(path, init)
@@ -84,6 +93,21 @@ class History {
       this.#pending--
       this.#asking.delete(question)
     }
+  }
+
+  #noteQuestion(body) {
+    for (const other of this.#asking) {
+      for (const [one, another] of [[body, other], [other, body]]) {
+        if (one.trigger !== "regenerate-message") continue
+        this.#races.push({ regenerated: textOf(one.messages.at(-1)), asked: textOf(another.messages.at(-1)) })
+      }
+    }
+    this.#asking.add(body)
+  }
+
+  /** Whether an answer may follow another question than its own: see the second race in sdk/js/answers/transport.js. */
+  #hasRaced(question, answer) {
+    return this.#races.some(({ regenerated, asked }) => asked === question && [regenerated, ""].includes(echoIn(answer)))
   }
 
   async #step(step) {
@@ -94,18 +118,18 @@ class History {
     const hasReleased = this.tabs.some(({ page }) => page.isReleased)
     const text = `q${step} ${this.pick([...this.example.kinds, ...(hasReleased ? [] : ["cut"])])}`
     const pace = this.pick(["at once", "begun", "begun", "quiet", "quiet"])
-    const isLimited = this.random(6) === 0
-    const isCalm = pace === "quiet" && tab.isOnline && (await this.#isCurrent(tab)) && !isLimited
+    const refusal = this.random(4) ? undefined : this.pick([...TEMPORARY, ...(tab.page.isReleased ? [] : FINAL)])
+    const isCalm = pace === "quiet" && tab.isOnline && (await this.#isCurrent(tab)) && !refusal
     const action = this.pick(this.#possible(tab))
-    this.steps.push(`${index} ${action} (${text}; ${pace}${isLimited ? "; 429" : ""})`)
-    tab.isLimited = isLimited
+    this.steps.push(`${index} ${action} (${text}; ${pace}${refusal ? `; ${refusal}` : ""})`)
+    tab.refusal = refusal
     const expect = this.#act(index, action, text)
     // React renders in a later turn of the event loop.
     await sleep(5).then(turn)
     if (pace === "begun") await eventually("a response", () => !this.#pending)
     if (pace === "quiet") await eventually("the end", () => this.#isQuiet())
     if (isCalm && expect) await this.#until(async () => expect(await this.#stored()))
-    tab.isLimited = false
+    tab.refusal = undefined
     this.tabs.forEach(checkTab)
   }
 
@@ -156,6 +180,7 @@ class History {
         return void page.stop()
       case "reload":
         tab.close()
+        this.#closed.push(tab)
         return void (this.tabs[index] = this.open(index))
       case "hide":
       case "show":
@@ -266,21 +291,36 @@ class History {
       for (const tab of this.tabs) tab.setVisible(true)
       await turn()
       await eventually("the checks", () => this.#isQuiet())
-      const stored = outline(await this.#stored())
-      // A known limit: see the second race in sdk/js/answers/transport.js.
-      const mayHaveOtherAnswer = this.#hasRaced && stored.at(-1)?.startsWith("user:")
+      const history = await this.#stored()
+      const stored = outline(history)
       for (const [index, { page }] of this.tabs.entries()) {
         const difference = page.isReleased ? "nothing" : allowed(page)
         if (difference === "anything") continue
         const { messages, canRetry, error } = page.view()
         const mayHaveUnsent = difference === "unsent" && canRetry && error
         const shown = messages.filter((message, at) => !(mayHaveUnsent && at >= stored.length && isQuestion(message)))
-        if (mayHaveOtherAnswer && shown[stored.length]?.role === "assistant") shown.splice(stored.length, 1)
+        const unsaved = stored.length > 0 && shown[stored.length]
+        if (unsaved?.role === "assistant" && this.#hasRaced(textOf(history.at(-1)), unsaved.text)) shown.splice(stored.length, 1)
         assert.deepEqual({ index, messages: outline(shown) }, { index, messages: stored })
       }
       assert.ok(this.#isQuiet())
     })
     this.tabs.forEach(checkTab)
+  }
+
+  /** Each stored answer follows the question that it repeats. An amended question keeps the answer to its earlier text. */
+  #checkPairs(versions) {
+    const all = versions.flat()
+    for (const messages of versions) {
+      for (const [at, answer] of messages.entries()) {
+        if (isQuestion(answer)) continue
+        const question = messages[at - 1]
+        assert.equal(question?.role, "user", `an answer has no question: ${outline(messages)}`)
+        const wordings = textOf(question).startsWith("amended") ? all.filter(({ id }) => id === question.id) : [question]
+        const fits = (text) => [text, ""].includes(echoIn(textOf(answer))) || this.#hasRaced(text, textOf(answer))
+        assert.ok(wordings.map(textOf).some(fits), `an answer follows the wrong question: ${outline(messages)}`)
+      }
+    }
   }
 
   #checkVersions(versions) {
@@ -310,11 +350,23 @@ function checkAnswered(stored, question) {
   const kind = question.split(" ").at(-1)
   if (kind === "locate") return checkContinued(stored.at(-1), "here")
   const answer = { refuse: "", fail: "Half ", cut: "Half " }[kind] ?? "Half whole."
-  assert.deepEqual(stored.slice(-2).map(textOf), [question, answer])
+  assert.deepEqual(stored.slice(-2).map(textOf), [question, answer && `${question}: ${answer}`])
 }
 
 function checkContinued(message, output) {
-  assert.deepEqual(message.parts.flatMap((part) => part.text ?? part.output ?? []), ["Half whole.", output, "Half whole."])
+  assert.deepEqual(message.parts.flatMap((part) => part.text?.replace(/^.*: /, "") ?? part.output ?? []), ["Half whole.", output, "Half whole."])
+}
+
+/** Unless the user retries it, a question that the route has refused at once is never sent again, or stored. */
+function checkRefusals({ requests }, versions) {
+  const textsOf = (some) => some.flatMap(({ messages }) => messages.map(textOf))
+  for (const [at, { messages, refusal, trigger }] of requests.entries()) {
+    const text = textOf(messages.at(-1))
+    const isNew = trigger === "submit-message" && isQuestion(messages.at(-1))
+    const later = requests.slice(at + 1)
+    if (!FINAL.includes(refusal) || !isNew || later.some((it) => textOf(it.messages.at(-1)) === text)) continue
+    assert.ok(![...textsOf(later), ...versions.flat().map(textOf)].includes(text), `${text} was refused, but sent again`)
+  }
 }
 
 function checkTab({ page, anonymous }) {
@@ -347,7 +399,7 @@ process.env.STREAM_URL = `${server.url}/v1/stream`
 // The histories run before the tests begin, because the runner tracks each promise, which slows the SDK down.
 const current = { aiSdk: aiSdk(), fastApi: fastApi() }
 const examples = {
-  "answers-aisdk": () => playAll("aisdk", HISTORIES, current.aiSdk, [reactPage]),
+  "answers-aisdk": () => playAll("aisdk", HISTORIES, current.aiSdk, [reactPage, reactPage, wholeChatPage]),
   "answers-fastapi": () => playAll("fastapi", HISTORIES, current.fastApi, [plainPage, reactPage]),
 }
 const few = Math.ceil(HISTORIES / 4)

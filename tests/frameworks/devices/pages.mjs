@@ -40,7 +40,7 @@ function withLogin(make, { document, fetch }) {
   const soon = (run, ms) => setTimeout(run, ms === CHECK_MS && transport.getState().isRunning ? 150 : ms)
   const module = make({}, { globalThis: { document }, fetch, setTimeout: soon, console: { warn() {} } })
   const headers = async () => ({ authorization: LOGIN })
-  return { ...module, answerTransport: (id) => (transport = module.answerTransport(id, { ...TIMES, headers })) }
+  return { ...module, answerTransport: (id, options) => (transport = module.answerTransport(id, { ...options, ...TIMES, headers })) }
 }
 
 const globalsOf = ({ document, fetch, id }) => ({ document, fetch, location: { pathname: `/${id}` }, alert() {} })
@@ -170,6 +170,7 @@ function pageOf(mount, text, isReleased) {
 }
 
 export const reactPage = pageOf(mountReact, source("examples/answers-aisdk/page.jsx"), false)
+export const wholeChatPage = pageOf(mountReact, source("examples/answers-aisdk/page.jsx").replace(", { onlyChanges: true }", ""), false)
 export const plainPage = pageOf(mountPlain, scriptOf("examples/answers-fastapi/page.html", "chat.messages"), false)
 export const releasedReactPage = pageOf(mountReact, source(`${RELEASED}/page.jsx`), true)
 export const releasedPlainPage = pageOf(mountPlain, scriptOf(`${RELEASED}/page.html`, "messages"), true)

@@ -9,8 +9,10 @@ export class Tab {
   isOnline = true
   /** Whether the browser adds the login by itself. */
   hasCookie = false
-  /** Whether a rate limit refuses the next question before it reaches its route. */
-  isLimited = false
+  /** The status with which the next question is refused before it reaches `keep`, if any. */
+  refusal
+  /** The body of each question, with its `refusal`. */
+  requests = []
   /** The paths of the requests without a login. */
   anonymous = []
   /** A function for each open request, which makes it fail. */
@@ -56,9 +58,11 @@ export class Tab {
       this.anonymous.push(path)
       return new Response("Log in.", { status: 401 })
     }
-    if (this.isLimited && path === "/api/chat") {
-      this.isLimited = false
-      return new Response("Try again.", { status: 429 })
+    if (path === "/api/chat") {
+      const { refusal } = this
+      this.refusal = undefined
+      this.requests.push({ ...JSON.parse(init.body), refusal })
+      if (refusal) return new Response("Not accepted.", { status: refusal })
     }
     let fail
     const failed = new Promise((_, reject) => (fail = reject))
