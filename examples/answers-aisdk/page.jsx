@@ -4,7 +4,7 @@ import { Fragment, useMemo } from "react"
 import { answerTransport, isIncomplete, useAnswers } from "streamkeeper/answers/react"
 
 export default function Page({ id }) {
-  const transport = useMemo(() => answerTransport(id), [id])
+  const transport = useMemo(() => answerTransport(id, { onlyChanges: true }), [id])
   const chat = useAnswers(transport, useChat({ id, transport }))
   const isBusy = chat.status === "submitted" || chat.status === "streaming"
   const last = chat.messages.at(-1)

@@ -9,6 +9,7 @@ import logging
 import os
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator
+from functools import partial
 from importlib import import_module
 from itertools import pairwise
 from pathlib import Path
@@ -39,6 +40,14 @@ SCRIPT = (
 )
 
 
+def measure(message: dict[str, Any]) -> int:
+    return sum(4000 if part.get("type") == "file" else len(str(part)) for part in message["parts"])
+
+
+# The budget is in characters. Raise it to fit your model's context.
+prompt = partial(to_prompt, budget=12_000, measure=measure)
+
+
 async def model(messages: list[dict[str, Any]]) -> AsyncIterator[str]:
     """The script. It is as strict as a real model."""
     if any(earlier["role"] == later["role"] for earlier, later in pairwise(messages)):
@@ -57,8 +66,8 @@ async def chunks_of(deltas: AsyncIterator[str]) -> AsyncGenerator[dict[str, Any]
     yield {"type": "finish", "finishReason": "stop"}
 
 
-def scripted_answer(messages: list[dict[str, Any]]) -> AsyncIterator[dict[str, Any]]:
-    return mark_ending(chunks_of(model(to_prompt(messages))))
+def scripted_answer(messages: list[dict[str, Any]]) -> AsyncGenerator[dict[str, Any], None]:
+    return chunks_of(model(messages))
 
 
 # Only a real model needs the package `openai`.
@@ -108,7 +117,7 @@ async def ask(request: Request, question: Question, user: User) -> Response:
     messages = await run.update(lambda stored: merge_question(stored, question.model_dump()))
     if messages is None:
         raise HTTPException(409, "The chat has changed on another device.")
-    chunks = write_answer(messages)
+    chunks = mark_ending(write_answer(prompt(messages)))
 
     async def events() -> AsyncIterator[str]:
         async for chunk in chunks:

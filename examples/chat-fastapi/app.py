@@ -3,6 +3,7 @@
 import hashlib
 import logging
 import secrets
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -13,7 +14,7 @@ from model import agent
 
 from streamkeeper import AnswerError, ResumableMiddleware
 from streamkeeper.chats import ChatError, ChatPage, Chats
-from streamkeeper.convert import pydantic_answer
+from streamkeeper.convert import pydantic_answer, to_prompt
 
 PAGE = Path(__file__).resolve().parents[1] / "chat-aisdk/dist"
 NO_STORE = {"cache-control": "no-store"}
@@ -22,6 +23,14 @@ chats = Chats()
 app = FastAPI()
 # At SIGTERM, the running answers finish. The tabs connect to the next worker.
 app.add_middleware(ResumableMiddleware, shutdown_timeout=20)
+
+
+def measure(message: dict[str, Any]) -> int:
+    return sum(4000 if part.get("type") == "file" else len(str(part)) for part in message["parts"])
+
+
+# The budget is in characters. Raise it to fit your model's context.
+prompt = partial(to_prompt, budget=12_000, measure=measure)
 
 
 async def current_user(session: Annotated[str | None, Cookie()] = None) -> str:
@@ -38,7 +47,7 @@ User = Annotated[str, Depends(current_user)]
 @app.post("/api/chats/{id}")
 async def chat(request: Request, id: str, user: User) -> Any:
     name = ["users", user, id]
-    return await chats.handle(request, name, lambda turn: pydantic_answer(turn, agent))
+    return await chats.handle(request, name, partial(pydantic_answer, agent=agent, prompt=prompt))
 
 
 @app.get("/api/chats")

@@ -237,3 +237,30 @@ test("a removal does not enter a saved chat into the list", async () => {
     [listed.id],
   )
 })
+
+const QUEUE = { chatOptions: { experimental_queue: true } }
+
+test("a queued question waits for its tab's answer, and another tab's is refused", async (t) => {
+  const chat = app.chat()
+  const tabs = [await openTab(t, chat, QUEUE), await openTab(t, chat, QUEUE)]
+  tabs[0].ask("one #wait two")
+  await sees(tabs[1], "one")
+  await tabs[0].sdk.sendMessage({ text: "next" })
+  tabs[1].ask("other")
+  await becomes(tabs[1].takeRefusal, "busy")
+  await chat.release()
+  await chat.shows([tabs[0]], ["one #wait two", "one two", "next", "next"])
+})
+
+test("a stop pauses the queue until the user sends again", async (t) => {
+  const chat = app.chat()
+  const tab = await openTab(t, chat, QUEUE)
+  const asked = tab.sdk.sendMessage({ text: "one #wait two" })
+  await sees(tab, "one")
+  await tab.sdk.sendMessage({ text: "next" })
+  await tab.stop()
+  await asked
+  assert.equal(tab.sdk.experimental_queuedMessages.length, 1)
+  tab.ask("last")
+  await chat.shows([tab], ["one #wait two", "one", "next", "next", "last", "last"])
+})

@@ -1,16 +1,20 @@
 """Refused, failed and cut answers in each guide to chats, with a local provider."""
 
+import asyncio
 import runpy
 import shutil
 
 import pytest
 from fastapi import FastAPI, Request
+from langchain_core.messages import AIMessage
+from langgraph.graph import START, MessagesState, StateGraph
 
 from apps.provider import Provider
 from chat_kit import ChatClient, write_guide
 from kit import ROOT
 from site_kit import Site
-from streamkeeper.chats import Chats
+from streamkeeper.chats import Chats, Turn
+from streamkeeper.convert import langgraph_answer, to_prompt
 
 GUIDES = {
     "openai": "with_openai.py",
@@ -69,7 +73,7 @@ def test_the_stored_answer_says_whether_it_was_cut(url, reason):
     assert (end["how"], marks(end)) == ("done", (reason != "stop", reason.replace("_", "-")))
 
 
-@pytest.mark.parametrize("text", ["oversized", "filtered"])
+@pytest.mark.parametrize("text", ["oversized", "filtered", "event-400"])
 def test_a_refused_question_is_sent_again_only_by_a_regeneration(url, provider, text):
     chat = ChatClient(url)
     end = chat.ask(text, id="q")
@@ -88,3 +92,31 @@ def test_a_question_that_has_failed_still_reaches_the_model(url, provider):
     assert chat.ask("again")["how"] == "done"
     (message,) = provider.prompts[-1]
     assert "busy" in str(message["content"])
+
+
+@pytest.mark.parametrize(("text", "last"), [("event-bare", "done"), ("event-429", "failed")])
+def test_two_failures_drop_a_question_only_if_their_cause_is_unknown(url, provider, text, last):
+    chat = ChatClient(url)
+    assert [chat.ask(it)["how"] for it in (text, "second", "third")] == ["failed", "failed", last]
+    assert "second" in str(provider.prompts[-1])
+
+
+def test_a_long_chat_loses_its_oldest_turns(url, provider):
+    chat = ChatClient(url)
+    for letter in "abc":
+        chat.ask(letter * 5000)
+    assert [it["content"][0] for it in provider.prompts[-1] if it["role"] == "user"] == ["b", "c"]
+
+
+@pytest.mark.parametrize(("block", "reason"), [("PROHIBITED_CONTENT", "refused"), (0, "other")])
+def test_a_prompt_that_gemini_blocks_is_refused_in_a_graph(block, reason):
+    def agent(state):
+        metadata = {"prompt_feedback": {"block_reason": block}}
+        return {"messages": [AIMessage("", response_metadata=metadata)]}
+
+    async def read():
+        return [chunk async for chunk in langgraph_answer(turn, graph, prompt=to_prompt)]
+
+    graph = StateGraph(MessagesState).add_node(agent).add_edge(START, "agent").compile()
+    turn = Turn("ask", [{"id": "q", "role": "user", "parts": [{"type": "text", "text": "Hi"}]}], {})
+    assert asyncio.run(read())[-1]["messageMetadata"]["finishReason"] == reason

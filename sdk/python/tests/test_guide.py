@@ -19,7 +19,11 @@ import streamkeeper
 from kit import ROOT, Chat, fetch, install
 from site_kit import RawTab, Site, events, silent_after
 
-PAGES = [*ROOT.glob("docs/ai/answers-python*.md"), ROOT / "docs/ai/answers-existing.md"]
+PAGES = [
+    *ROOT.glob("docs/ai/answers-python*.md"),
+    ROOT / "docs/ai/answers-existing.md",
+    ROOT / "docs/ai/answers-devices.md",
+]
 BLOCKS = re.findall(
     r"^```(\w+)\n(.*?)^```$",
     "".join(page.read_text() for page in PAGES),
@@ -89,10 +93,9 @@ def test_the_first_application_prints_what_the_guide_shows(folder, server):
 
 
 def test_the_complete_chat_works_with_the_key_of_the_guide(folder):
-    shell(folder, block("cp ").splitlines()[0])
-    key = shell(
-        folder, block("export STREAM_AUTH").splitlines()[0] + '\necho "$STREAM_AUTH"'
-    ).strip()
+    shell(folder, block('cp "$CLONE"/examples/answers-fastapi').splitlines()[0])
+    create_key = block("export STREAM_AUTH").splitlines()[0].replace("chats/", "users/")
+    key = shell(folder, create_key + '\necho "$STREAM_AUTH"').strip()
     with (
         streamkeeper.TestServer("--keys", folder / "keys.json") as server,
         uvicorn(folder, "app:app", STREAM_URL=server.url, STREAM_AUTH=key) as worker,

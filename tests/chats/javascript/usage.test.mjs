@@ -22,7 +22,7 @@ test("the recipe reports the usage of a call without any output", async () => {
   })
   const { convertToModelMessages, streamText, toUIMessageStream } = ai
   const functions = { convertToModelMessages, streamText, toUIMessageStream, markEnding, toPrompt }
-  const scope = { ...functions, model, tools: {} }
+  const scope = { ...functions, model, tools: {}, measure: () => 1 }
   const answer = new Function(...Object.keys(scope), `return ${recipe}`)(...Object.values(scope))
 
   const server = await Program.server().start()

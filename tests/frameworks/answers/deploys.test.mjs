@@ -12,8 +12,8 @@ import { freePort } from "../../../sdk/suite/kit/programs.js"
 import { Chat, blockOf, eventually, isLong } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
-const guides = ["typescript", "python"].map((name) => readFileSync(join(root, `docs/ai/answers-${name}.md`), "utf8")).join("")
-const line = (pattern) => guides.split("\n").find((text) => pattern.test(text))
+const guide = readFileSync(join(root, "docs/ai/answers-devices.md"), "utf8")
+const line = (pattern) => guide.split("\n").find((text) => pattern.test(text))
 const ANSWER_MS = isLong ? 60_000 : 3000
 const folders = []
 

@@ -1,4 +1,4 @@
-// The files of docs/ai/answers-typescript.md work outside the checkout, with the package as `npm pack` makes it.
+// The files of docs/ai/answers-devices.md work outside the checkout, with the package as `npm pack` makes it.
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
@@ -13,7 +13,7 @@ import { Chat, eventually, example } from "./kit.mjs"
 import { outageRows } from "./outages.mjs"
 
 const root = join(import.meta.dirname, "../../..")
-const guide = readFileSync(join(root, "docs/ai/answers-typescript.md"), "utf8")
+const guide = readFileSync(join(root, "docs/ai/answers-devices.md"), "utf8")
 const sources = join(root, "examples/answers-aisdk")
 const [, chatJs] = /^## The routes$[^]*?^```js\n([^]*?)^```$/m.exec(guide)
 const [copyCommand] = /^cp .*$/m.exec(guide)

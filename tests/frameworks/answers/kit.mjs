@@ -20,9 +20,9 @@ export function startApplication(env) {
   return new Program((address) => ["env", [...variables, `PORT=${address.split(":")[1]}`, ...node]]).start()
 }
 
-/** The block of code in the TypeScript guide that contains a text. */
-export function blockOf(text) {
-  const guide = readFileSync(join(import.meta.dirname, "../../../docs/ai/answers-typescript.md"), "utf8")
+/** The block of code in a guide to answers that contains a text. */
+export function blockOf(text, page = "devices") {
+  const guide = readFileSync(join(import.meta.dirname, `../../../docs/ai/answers-${page}.md`), "utf8")
   const blocks = [...guide.matchAll(/^```\w+\n([^]*?)^```$/gm)].map(([, block]) => block)
   return blocks.find((block) => block.includes(text)) ?? assert.fail(`the guide has no block with ${text}`)
 }

@@ -273,7 +273,7 @@ test("routes without `originalMessages` log the option", async (context) => {
 
 test("with the three calls of the guide, an existing route survives its client, and stops", async () => {
   const folder = mkdtempSync(join(scratch, "app-"))
-  writeFileSync(join(folder, "routes.js"), blockOf("// routes.js"))
+  writeFileSync(join(folder, "routes.js"), blockOf("// routes.js", "typescript"))
   writeFileSync(join(folder, "your-route.js"), `
     import { convertToModelMessages, createUIMessageStreamResponse, streamText, toUIMessageStream } from "ai"
     import { model } from "./model.js"
