@@ -41,6 +41,7 @@ jobs:
           - tools crates platforms
           - tools arm
           - tools newest
+          - tools build newest-packages
           - tools client
           - tools build released
           - tools build upgrade connections
