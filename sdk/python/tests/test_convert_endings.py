@@ -3,18 +3,21 @@
 import asyncio
 import runpy
 import shutil
+from types import SimpleNamespace
 
 import pytest
 from fastapi import FastAPI, Request
 from langchain_core.messages import AIMessage
 from langgraph.graph import START, MessagesState, StateGraph
+from openai import APIError
+from openai.types.chat.chat_completion_chunk import Choice
 
 from apps.provider import Provider
 from chat_kit import ChatClient, write_guide
 from kit import ROOT
 from site_kit import Site
 from streamkeeper.chats import Chats, Turn
-from streamkeeper.convert import langgraph_answer, to_prompt
+from streamkeeper.convert import langgraph_answer, openai_answer, to_prompt
 
 GUIDES = {
     "openai": "with_openai.py",
@@ -120,3 +123,22 @@ def test_a_prompt_that_gemini_blocks_is_refused_in_a_graph(block, reason):
     graph = StateGraph(MessagesState).add_node(agent).add_edge(START, "agent").compile()
     turn = Turn("ask", [{"id": "q", "role": "user", "parts": [{"type": "text", "text": "Hi"}]}], {})
     assert asyncio.run(read())[-1]["messageMetadata"]["finishReason"] == reason
+
+
+@pytest.mark.parametrize(("texts", "calls"), [([], 2), (["Half"], 1)])
+def test_a_refusal_inside_a_stream_is_retried_without_files_only_before_any_text(texts, calls):
+    async def call_model(messages):
+        prompts.append(messages)
+        for text in texts:
+            yield SimpleNamespace(choices=[Choice(index=0, delta={"content": text})])
+        raise APIError("No.", None, body={"code": 400})
+
+    async def read():
+        return [chunk async for chunk in openai_answer(Turn("ask", history, {}), call_model)]
+
+    prompts = []
+    photo = {"type": "file", "mediaType": "image/png", "url": "http://127.0.0.1/photo.png"}
+    history = [{"id": id, "role": "user", "parts": [photo]} for id in "12"]
+    with pytest.raises(APIError):
+        asyncio.run(read())
+    assert len(prompts) == calls

@@ -24,7 +24,8 @@ from ..chats import AiSdk, Turn
 from . import _chunks as chunks
 from ._chunks import Chunk, Part, aclosing
 from ._completion import Completion
-from ._ending import continued_answer, finish_chunk, is_refusal, mark_ending
+from ._ending import continued_answer, finish_chunk, mark_ending
+from ._errors import is_refusal
 from ._files import MEDIA_TYPES
 from ._prompt import calls_of, to_openai, tool_name, without_files, without_provider_members
 from ._turns import Prompt
@@ -118,12 +119,15 @@ class _Answer:
                 yield {"type": "error", "errorText": text}
                 return
             known = len(self._calls())
+            has_text = False
             try:
                 async with aclosing(self._step()) as output:
                     async for chunk in output:
+                        has_text = has_text or chunk["type"] == "text-delta"
                         yield chunk
             except Exception as error:
-                if not is_refusal(error) or not self._reduce():
+                # An error event can follow text, which a second call would repeat.
+                if has_text or not is_refusal(error) or not self._reduce():
                     raise
                 logger.warning("the provider has refused a prompt, which is now reduced: %s", error)
                 continue
