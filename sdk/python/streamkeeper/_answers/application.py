@@ -21,7 +21,7 @@ import threading
 from contextlib import contextmanager, suppress
 from typing import Any, AsyncGenerator, Awaitable, Callable, Iterator, TypeVar
 
-from .._client.tasks import logger, thread_pool
+from .._client.tasks import logger, run_in_pool
 
 T = TypeVar("T")
 
@@ -72,7 +72,7 @@ async def finish_hook(result: Awaitable[object]) -> None:
 async def in_thread(function: Callable[..., T], *arguments: object, pool: str = "hooks") -> T:
     """Runs a blocking function of the application, with the caller's context variables."""
     work = _closing_connections(function, *arguments)
-    return await asyncio.get_running_loop().run_in_executor(thread_pool(pool), work)
+    return await run_in_pool(pool, work)
 
 
 def start_thread(function: Callable[[], object]) -> None:

@@ -13,7 +13,7 @@ from typing import Any, cast
 
 import httpcore
 
-from .tasks import spawn, thread_pool
+from .tasks import run_in_pool, spawn
 
 _BUFFER_BYTES = 1 << 16
 """Unread input from which on the server has to wait."""
@@ -90,8 +90,8 @@ async def _look_up(host: str, port: int) -> list[str]:
     """The addresses of a host. asyncio's own lookup would wait for the default executor."""
     with suppress(ValueError):
         return [str(ipaddress.ip_address(host))]
-    found: list[Any] = await asyncio.get_running_loop().run_in_executor(
-        thread_pool("lookups"), sockets.getaddrinfo, host, port, 0, sockets.SOCK_STREAM
+    found: list[Any] = await run_in_pool(
+        "lookups", lambda: sockets.getaddrinfo(host, port, 0, sockets.SOCK_STREAM)
     )
     return [_host_of(*address) for *_, address in found]
 

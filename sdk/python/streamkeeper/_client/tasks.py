@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Callable, Coroutine, TypeVar
 from weakref import WeakKeyDictionary
@@ -42,7 +43,23 @@ def spawn(
     return task
 
 
-def thread_pool(purpose: str) -> ThreadPoolExecutor:
+def run_in_pool(purpose: str, work: Callable[[], T]) -> asyncio.Future[T]:
+    """Runs a blocking function in one of the threads for that purpose."""
+    loop = asyncio.get_running_loop()
+    monkey = sys.modules.get("gevent.monkey")
+    if not (monkey and monkey.is_module_patched("threading")):
+        return loop.run_in_executor(_thread_pool(purpose), work)
+    # The thread is a greenlet in the loop's own thread. Python 3.13 therefore does not wake the
+    # loop for its result, and cannot join it at exit unless it has ended.
+    pool = ThreadPoolExecutor(1)
+    done = pool.submit(work)
+    pool.shutdown(wait=False)
+    result = asyncio.wrap_future(done)
+    done.add_done_callback(lambda _: loop.is_closed() or loop.call_soon_threadsafe(lambda: None))
+    return result
+
+
+def _thread_pool(purpose: str) -> ThreadPoolExecutor:
     """This event loop's threads for one purpose. The application may fill the default executor."""
     pools = _pools.setdefault(asyncio.get_running_loop(), {})
     if purpose not in pools:
