@@ -5,6 +5,7 @@ import runpy
 import shutil
 from types import SimpleNamespace
 
+import httpx
 import pytest
 from fastapi import FastAPI, Request
 from langchain_core.messages import AIMessage
@@ -131,7 +132,7 @@ def test_a_refusal_inside_a_stream_is_retried_without_files_only_before_any_text
         prompts.append(messages)
         for text in texts:
             yield SimpleNamespace(choices=[Choice(index=0, delta={"content": text})])
-        raise APIError("No.", None, body={"code": 400})
+        raise APIError("No.", httpx.Request("POST", "http://127.0.0.1"), body={"code": 400})
 
     async def read():
         return [chunk async for chunk in openai_answer(Turn("ask", history, {}), call_model)]
