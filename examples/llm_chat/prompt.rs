@@ -19,9 +19,7 @@ impl Notice {
 
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Self::Refused => {
-                "[The model refused this question. The question or the whole chat may be too long.]"
-            }
+            Self::Refused => "[The model refused this question.]",
             Self::Cut => "[Incomplete: the token limit or a content filter has ended the answer.]",
             Self::Failed => "[The answer has failed. The terminal of the chat shows why.]",
             Self::Restarted => "[The server was restarted.]",
@@ -67,7 +65,8 @@ pub(crate) fn to_prompt(history: &[Exchange], budget: usize) -> Vec<Turn> {
 fn without_refused(history: &[Exchange]) -> Vec<Exchange> {
     let mut usable: Vec<Exchange> = Vec::new();
     for Exchange { question, answer } in history {
-        if answer.starts_with(Notice::Refused.text()) {
+        // In chats that 0.1.9 has stored, the notice has a second sentence.
+        if answer.starts_with(Notice::Refused.text().trim_end_matches(']')) {
             // Earlier questions without an answer were part of the refused message.
             while usable.pop_if(|last| last.answer.is_empty()).is_some() {}
             continue;
