@@ -93,6 +93,24 @@ function scenarios(name, command) {
     assert.deepEqual(await textsOf(other, "user"), ["first"])
   })
 
+  if (name.startsWith("answers")) {
+    test("an EventSource receives the running answer from its start", async (context) => {
+      const page = await openTab(app.url)
+      context.after(() => page.context().close())
+      await ask(page, "first")
+      const firstWord = () =>
+        new Promise((resolve, reject) => {
+          const source = new EventSource(`/api/chat${location.pathname}/stream`)
+          source.onerror = () => reject(new Error("no text was dispatched"))
+          source.onmessage = ({ data }) => {
+            const chunk = JSON.parse(data)
+            if (chunk.type === "text-delta") resolve(chunk.delta)
+          }
+        })
+      assert.equal(await page.evaluate(firstWord), "A ")
+    })
+  }
+
   test("a stop in a second tab ends the answer in both", async (context) => {
     const page = await openTab(app.url)
     context.after(() => page.context().close())
