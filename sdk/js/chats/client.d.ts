@@ -42,6 +42,7 @@ export interface ChatState<Message> {
   readonly refusal?: Error
 }
 
+/** The live state of a chat, and the functions that all its clients share. */
 export interface ChatFollower<Message> {
   getState(this: void): ChatState<Message>
   /**
@@ -119,6 +120,7 @@ export interface TransportCall {
   metadata?: unknown
 }
 
+/** A transport for the AI SDK that also follows the stored chat. */
 export interface FollowingTransport extends ChatFollower<PartsMessage> {
   /**
    * Keeps the messages of a `Chat` equal to the stored ones, until the returned function is called.

@@ -122,6 +122,7 @@ export type Admission<Message> = Response | { message: Message } | void
 /** The chat of an error, and its run if there is one. */
 export type ChatErrorContext = Pick<ChatIds, "name"> & Partial<ChatIds>
 
+/** A request for an answer. */
 export interface ChatTurn<Message> {
   readonly kind: TurnKind
   /**
@@ -132,6 +133,7 @@ export interface ChatTurn<Message> {
   readonly body: Record<string, unknown>
 }
 
+/** A turn whose answer is being written. */
 export interface ChatRun<Message> extends ChatTurn<Message> {
   /** Aborted by a stop, a deletion or a shutdown. A tab that leaves does not abort it. */
   readonly signal: AbortSignal
@@ -168,6 +170,7 @@ export interface ChatHandlers<Message> {
   admit?: (turn: ChatTurn<Message> & ChatIds) => Admission<Message> | Promise<Admission<Message>>
 }
 
+/** Options of {@link Chats.list}. */
 export interface ListOptions {
   /** From 1 to 1000. Default: 50. */
   limit?: number
@@ -175,6 +178,7 @@ export interface ListOptions {
   after?: string | null
 }
 
+/** A part of a list of chats. Pass `next` as `after` to receive the following part. */
 export interface ChatPage {
   /** `at` is the time of the last question, in milliseconds since 1970. */
   chats: { id: string; title: string; at: number }[]

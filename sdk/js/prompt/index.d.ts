@@ -8,6 +8,7 @@ export interface PromptMessage {
   metadata?: unknown
 }
 
+/** Options of {@link toPrompt}. */
 export interface PromptOptions<Message> {
   /** The largest sum of `measure` over the prompt. Leave room for the answer and for your tools. */
   budget?: number

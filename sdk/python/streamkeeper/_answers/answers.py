@@ -41,6 +41,7 @@ from .sync.wsgi import Keeper, Source, iterate, response_body
 from .writer import Run, Writer
 
 Status = Literal["running", Reason]
+"""The state of an answer: `running`, or the reason for its end."""
 
 _DEFAULT_URL = "http://localhost:4437/v1/stream"
 
@@ -75,7 +76,7 @@ class Answers:
     thread.
 
     All times are in seconds. All operations raise `AnswerError`. The options behave as in the npm
-    package, whose `answers.d.ts` describes the rare cases.
+    package, whose reference of `AnswersOptions` describes the rare cases.
 
     Args:
         url: The base of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`.

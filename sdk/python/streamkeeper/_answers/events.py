@@ -16,6 +16,7 @@ from .values import encode
 
 Ending = Literal["stopped", "replaced", "failed", "interrupted", "lost", "unavailable"]
 Reason = Literal["done", Ending]
+"""The reason for the end of an answer. Only `done` means that it is complete."""
 
 CONTENT_TYPE = "text/event-stream"
 OPENING = b": streamkeeper\n\n"

@@ -15,6 +15,7 @@ ErrorCode = Literal[
     "event_too_large",
     "replaced",
 ]
+"""The `code` of an `AnswerError`."""
 
 
 class AnswerError(Exception):

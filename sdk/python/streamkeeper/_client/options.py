@@ -15,6 +15,7 @@ from .errors import AnswerError
 from .tasks import log, logger, spawn
 
 Format = Literal["ai-sdk", "ai-sdk-tools", "openai", "anthropic", "ag-ui", "plain"]
+"""The format of the last event of an incomplete answer."""
 
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(r"([!-~]+([ \t]+[!-~]+)*)?")

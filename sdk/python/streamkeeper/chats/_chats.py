@@ -184,7 +184,7 @@ class Chats:
             write_job(self._address(member(job, "name")), job, answer), is_job=True
         )
 
-    async def load(self, name: Name) -> list[Message]:
+    async def load(self, name: Name) -> builtins.list[Message]:
         """The messages, with the answer that is being written."""
         # The cache shares the stored messages, and the caller may change the result.
         messages = await manage.load(self._address(name))

@@ -16,6 +16,7 @@ ChatErrorCode = Literal[
     "storage_refused",
     "unavailable",
 ]
+"""The `code` of a `ChatError`."""
 
 _STATUSES = {
     "method_not_allowed": 405,

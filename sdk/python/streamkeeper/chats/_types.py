@@ -19,6 +19,7 @@ Message = Dict[str, Any]
 """A JSON object with `id` and `role`. The format defines its other members."""
 
 Ending = Literal["done", "stopped", "failed", "interrupted", "lost"]
+"""The reason for the end of a run."""
 
 
 @dataclass(frozen=True)
