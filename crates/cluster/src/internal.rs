@@ -116,16 +116,19 @@ impl Node {
         Ok(reports)
     }
 
-    /// Asks the other nodes for the usage of quotas. Their answers cover all their shards.
+    /// Asks the other owners for the usage of quotas. Their answers cover all their shards.
     pub(crate) async fn usage_of_others(&self, question: Value) -> Result<Vec<Value>, Unanswered> {
         let question = &Question::Usage(question);
-        let reports = self.ask_all(|node| async move {
+        let shards = self.storage.all_shards();
+        let reports = self.ask_owners(&shards, |node| async move {
             if node == self.name {
-                return Ok(self.with_terms(async { Value::Null }).await);
+                return Ok(self.with_terms(async { None }).await);
             }
-            self.ask(&node, None, question).await
+            let answer = self.ask::<ShardReport<Value>>(&node, None, question).await;
+            answer
+                .map(|ShardReport { terms, streams }| ShardReport { terms, streams: Some(streams) })
         });
-        Ok(reports.await?.into_iter().skip(1).map(|report| report.streams).collect())
+        Ok(reports.await?.into_iter().filter_map(|report| report.streams).collect())
     }
 
     /// Reports the result of some work, for the shards that this node certainly owned all the time.

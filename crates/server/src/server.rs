@@ -246,11 +246,17 @@ impl Server {
         let operators = operators.serve(sockets, reloader.clone(), limits, ended);
 
         let mut tree_ended = None;
-        let stop = async {
+        let drained = async {
             tokio::select! {
                 _ = stopped => shutdown.drain(&health).await,
-                () = background.run(reloader, tls, &health.backend) => unreachable!("background tasks do not end"),
                 reason = keeper.stopped() => tree_ended = Some(reason),
+            }
+        };
+        // Requests during the drain still need the background tasks, such as the count of quotas.
+        let stop = async {
+            tokio::select! {
+                () = drained => {}
+                () = background.run(reloader, tls, &health.backend) => unreachable!("background tasks do not end"),
             }
         };
         let clients = async {

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper_testkit::rig::Signal;
-use streamkeeper_testkit::{DEADLINE, until};
+use streamkeeper_testkit::{DEADLINE, eventually, until};
+use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 use crate::cluster::moves::stream;
+use crate::cluster::operators::cluster_command;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_holds_for_all_nodes_together() {
@@ -101,4 +103,31 @@ async fn an_idle_node_does_not_use_up_its_allowance_after_another_has_filled_the
         sleep(Duration::from_millis(250)).await;
     }
     panic!("the full quota has accepted {:?}", late.text().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_node_still_counts_its_usage() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [node] = cluster.nodes_with(&["--quota=streams=1:*", "--drain-delay=5m"]).await;
+    let first = node.create("first").await;
+    let second = node.fresh("second", "text/plain").await;
+    node.signal(Signal::TERM);
+    eventually("the drain begins", async || node.server.log().contains("draining")).await;
+    second.send(&second.put()).await.expect_problem(507, "quota_exceeded");
+    first.delete().await.expect(204);
+    eventually("the room is free", async || second.send(&second.put()).await.status == 201).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quota_holds_while_a_node_without_shards_is_silent() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second, drained] = cluster.nodes_with(&["--quota=streams=1:*"]).await;
+    assert!(block_in_place(|| cluster_command(&cluster, &["drain", "n3"])).status.success());
+    for node in [&first, &second] {
+        node.until_shards(&[("n1", SHARDS / 2), ("n2", SHARDS / 2), ("n3", 0)]).await;
+    }
+    drained.signal(Signal::STOP);
+    first.create("only").await;
+    let excess = second.fresh("excess", "text/plain").await;
+    excess.send(&excess.put()).await.expect_problem(507, "quota_exceeded");
 }
