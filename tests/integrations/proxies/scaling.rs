@@ -4,7 +4,7 @@ use futures::future::join_all;
 use streamkeeper_testkit::proxy::nodes_in;
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::shared::start;
-use streamkeeper_testkit::{Connection, Request, Stream, eventually};
+use streamkeeper_testkit::{Connection, DEADLINE, Request, Stream, eventually, until};
 use tokio::process::Command;
 
 use super::shipped::nginx_with;
@@ -69,4 +69,32 @@ async fn the_long_polls_of_many_readers_become_one_request() {
     stream.delete().await.expect(204);
     eventually("the log is complete", async || server.log().contains("method=DELETE")).await;
     assert_eq!(server.log().matches("method=GET").count(), MESSAGES.len());
+}
+
+#[tokio::test]
+async fn readers_that_begin_now_miss_nothing_behind_the_cache() {
+    if !rig::require(Tool::Program("nginx")) {
+        return;
+    }
+    let server = start(&["--admin-listen=127.0.0.1:0"]);
+    let logged =
+        async || server.log().split_once("operators at http://")?.1.split_once('/')?.0.parse().ok();
+    let admin = until(DEADLINE, "the address for operators", logged).await;
+    let changes = [("127.0.0.1:4437", server.authority()), ("/var/lib/nginx/", "")];
+    let cache = nginx_with(include_str!("../../../deploy/scaling/cache.conf"), &changes).await;
+    let stream = Stream::create(server.address(), "text/plain").await;
+    let mut readers = Vec::new();
+    for offset in ["now", "now", "now-1", "now-1"] {
+        let mut reader = Connection::open(cache.address).await;
+        reader.write(&stream.get(&format!("offset={offset}&live=long-poll")).encode()).await;
+        readers.push(reader);
+    }
+    let metrics =
+        async || Connection::open(admin).await.send(&Request::new("GET", "/metrics")).await.text();
+    let all_wait = async || metrics().await.contains("streamkeeper_live_readers 4\n");
+    eventually("all readers wait at the server", all_wait).await;
+    stream.append("first").await;
+    for reader in &mut readers {
+        assert_eq!(reader.response("GET").await.expect(200).text(), "first");
+    }
 }
