@@ -25,12 +25,19 @@ export interface WithAnswers extends Pick<AnswerState, "isLoaded" | "ending"> {
   stop: () => Promise<void>
 }
 
+/** Options of {@link useAnswers}. */
+export interface UseAnswersOptions {
+  /**
+   * Set it together with `experimental_queue`, which the result of `useChat` does not reveal. A new
+   * question then waits for the answer that the page reads. A stop pauses the queue only if the
+   * route has the format `ai-sdk-tools`. Default: false.
+   */
+  queue?: boolean
+}
+
 /**
  * Keeps the result of `useChat({ id, transport })` equal to the history. During an answer,
  * `sendMessage` and `regenerate` replace that answer.
- *
- * With the SDK's `experimental_queue`, a new question instead waits for the answer that the page
- * reads. A stop pauses that queue only if the route has the format `ai-sdk-tools`.
  *
  * The transport must be stable, so create it with `useMemo`. A new one for each render reloads the
  * history endlessly.
@@ -38,4 +45,5 @@ export interface WithAnswers extends Pick<AnswerState, "isLoaded" | "ending"> {
 export function useAnswers<Chat extends UseChatResult>(
   transport: AnswerTransport,
   chat: Chat,
+  options?: UseAnswersOptions,
 ): Omit<Chat, keyof WithAnswers> & WithAnswers

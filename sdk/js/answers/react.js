@@ -31,12 +31,9 @@ function chatOf({ setMessages, resumeStream, clearError }) {
 /**
  * @param {import("./transport").AnswerTransport} transport
  * @param {UseChatResult} chat
+ * @param {boolean} queue
  */
-function controlsOf(transport, chat) {
-  const { sendMessage, regenerate, stop: leave } = chat
-  const mayQueue = "experimental_queuedMessages" in chat
-  let asking = 0
-
+function actionsOf(transport, { sendMessage, regenerate, stop: leave }, queue) {
   /**
    * Stops reading a running answer before `send` starts a new one. Otherwise the SDK would write
    * both answers into the list.
@@ -49,56 +46,43 @@ function controlsOf(transport, chat) {
       return send(...parameters)
     }
   }
-
-  /**
-   * `useChat` does not reveal whether its queue is on, so the SDK decides about a new question. If it
-   * sends the question at once, the transport ends the old answer's stream.
-   * @type {UseChatResult["sendMessage"]}
-   */
-  async function ask(message, ...rest) {
-    if (!mayQueue || !message || message.messageId)
-      return afterLeaving(sendMessage)(message, ...rest)
-    asking++
-    try {
-      return await sendMessage(message, ...rest)
-    } finally {
-      asking--
-    }
-  }
-
-  const actions = {
-    sendMessage: ask,
+  return {
+    /** @type {UseChatResult["sendMessage"]} */
+    sendMessage(message, ...rest) {
+      // The SDK queues neither edits nor continuations.
+      const mayWait = queue && message && !message.messageId
+      return (mayWait ? sendMessage : afterLeaving(sendMessage))(message, ...rest)
+    },
     regenerate: afterLeaving(regenerate),
     stop: async () => void (await transport.stop()),
     clearError: transport.clearError,
   }
-  return { actions, isAsking: () => asking > 0 }
 }
 
 /** @type {typeof import("./react").useAnswers} */
-function useAnswers(transport, chat) {
+function useAnswers(transport, chat, { queue = false } = {}) {
   // The functions of `useChat` change only with its id.
   const attached = useMemo(() => chatOf(chat), [chat.sendMessage])
-  const controls = useMemo(() => controlsOf(transport, chat), [transport, chat.sendMessage])
+  const actions = useMemo(
+    () => actionsOf(transport, chat, queue),
+    [transport, chat.sendMessage, queue],
+  )
   useEffect(() => transport.attach(attached), [transport, attached])
   const state = useSyncExternalStore(transport.subscribe, transport.getState, transport.getState)
 
   const error = state.error ?? chat.error
   const { isLoaded, ending } = state
-  const status = statusOf(chat, state, controls.isAsking(), error)
-  return { ...chat, ...controls.actions, status, error, isLoaded, ending }
+  return { ...chat, ...actions, status: statusOf(chat, state, error), error, isLoaded, ending }
 }
 
 /**
  * @param {UseChatResult} chat
  * @param {import("./transport").AnswerState} state
- * @param {boolean} isAsking
  * @param {Error} [error]
  */
-function statusOf({ status }, { isRunning }, isAsking, error) {
+function statusOf({ status }, { isRunning }, error) {
   if (status === "submitted" || status === "streaming") return status
-  // The end of a replaced answer resets the SDK's status, although the new question is waiting.
-  if (isRunning) return isAsking ? "submitted" : "streaming"
+  if (isRunning) return "streaming"
   return error ? "error" : "ready"
 }
 
