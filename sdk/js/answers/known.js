@@ -141,6 +141,8 @@ class KnownMessages {
    */
   #withdrawRefused(shown) {
     if (this.#isRefused(shown[shown.length - 1])) return [...shown]
+    const last = shown.find(({ id }) => id === this.#lastRefused)
+    if (last && this.#isRefused(last)) this.#undoEdit(last, shown)
     // Only the request's own question counts as removed, and only while it has no answer. If the
     // history has another one, the next load restores its stored text.
     for (const [at, message] of shown.entries()) {
@@ -148,6 +150,21 @@ class KnownMessages {
       if (this.#isRefused(message) && !isRemoved) this.#outlines.delete(message.id)
     }
     return shown.filter((message) => !this.#isRefused(message))
+  }
+
+  /**
+   * A refused edit must not remove its original or the later turns. The page forgets them, so the
+   * next load restores them.
+   * @param {Message} question
+   * @param {readonly Message[]} shown
+   */
+  #undoEdit(question, shown) {
+    const original = this.#outlines.get(question.id)
+    if (!original || original === outlineOf(question)) return
+    const ids = [...this.#outlines.keys()]
+    const others = new Set(shown.filter((it) => it !== question).map(({ id }) => id))
+    for (const id of ids.slice(ids.indexOf(question.id)))
+      if (!others.has(id)) this.#outlines.delete(id)
   }
 
   /**

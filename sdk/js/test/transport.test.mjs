@@ -392,7 +392,8 @@ for (const onlyChanges of [false, true]) {
 
   for (const [what, refused, expected] of [
     ["a regeneration", TURNS.slice(0, 3), ["q1", "q2", "q3"]],
-    ["an edit", [...TURNS.slice(0, 2), question("q2", "card")], ["q1", "q3"]],
+    ["an edit", [...TURNS.slice(0, 2), question("q2", "card")], ["q1", "q2", "q3"]],
+    ["an edit of the first question", [question("q1", "card")], ["q1", "q2", "q3"]],
     [
       "a change of an earlier turn",
       [question("q1", "card"), ...TURNS.slice(1), question("x")],
