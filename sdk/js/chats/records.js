@@ -2,6 +2,8 @@
 // The records of a chat's log, and the state that they add up to. FORMAT.md describes them.
 "use strict"
 
+const { isObject } = require("./json.js")
+
 /** @typedef {import("./types").ChatMessage} Message */
 /** @typedef {import("./json.js").Members} Answer An approval or a tool result of a browser. */
 
@@ -55,6 +57,7 @@
  * @property {string} [error]
  * @property {unknown[]} [unknown]
  * @property {unknown} [metadata] of the run, while its answer waits for the browser
+ * @property {string[]} [unexplained] see `Chat`
  */
 
 /** @typedef {Change & Claim & TurnMembers} Turn */
@@ -74,6 +77,8 @@
  * @property {LogRecord} last
  * @property {Map<string, KnownClaim>} claims by key
  * @property {Set<string>} ids of all messages that the chat contains or has contained
+ * @property {Set<string>} unexplained the ids of the questions whose run has ended without output,
+ *   for an unknown cause
  * @property {number} [gap] the index from which the messages are unknown, because records are
  *   missing
  */
@@ -112,6 +117,12 @@ const isCheckpoint = (record) => record?.claims !== undefined && record.from ===
 const runOf = (record) => (namesRun(record) && (record.run ?? record.end)) || null
 
 /**
+ * The id of the question that a turn answers, or of the answer that it continues.
+ * @param {Turn} turn
+ */
+const subjectOf = ({ key }) => String(key).split(" ")[1]
+
+/**
  * The ids of messages. Saved messages may lack one.
  * @param {Message[]} messages
  */
@@ -141,6 +152,7 @@ function replay(records, base) {
     last: base?.last ?? EMPTY,
     claims: new Map(base?.claims),
     ids: new Set(base?.ids),
+    unexplained: new Set(base?.unexplained),
     gap: base?.gap,
   }
   for (const [index, record] of records.entries()) {
@@ -149,12 +161,14 @@ function replay(records, base) {
     chat.gap = gapAfter(chat, record, records[index - 1] === null)
     apply(chat.messages, record)
     for (const id of [...(record.dropped ?? []), ...idsOf(record.messages)]) chat.ids.add(id)
+    for (const id of record.unexplained ?? []) chat.unexplained.add(id)
     if (record.claims) chat.claims = new Map(record.claims.map((claim) => [claim.key, claim]))
     if (isTurn(record)) {
       const { key, run, reply, tab } = record
       const after = record.rewritten ? undefined : chat.messages.at(-1)
       const details = { before, pending: chat.last.answers, after }
       chat.claims.set(key, { key, run, reply, tab, ...details })
+      if (record.place === chat.messages.length) chat.unexplained.delete(subjectOf(record))
     }
     chat.last = record
   }
@@ -190,6 +204,22 @@ function promptOf({ forModel }, messages, turn) {
 }
 
 /**
+ * Tells `toPrompt` which questions lack an answer for an unknown cause. An empty answer could carry
+ * that mark too, but pages would show it, and providers would refuse it without `toPrompt`.
+ * @param {any[]} prompt
+ * @param {Chat} chat
+ * @returns {Message[]}
+ */
+function markUnexplained(prompt, { unexplained }) {
+  return prompt.map((message, index) => {
+    if (!unexplained.has(message?.id) || prompt[index + 1]?.role !== "user") return message
+    const metadata = message.metadata ?? {}
+    if (!isObject(metadata)) return message
+    return { ...message, metadata: { ...metadata, isUnexplained: true } }
+  })
+}
+
+/**
  * The answer of a turn before its first event.
  * @param {Format} format
  * @param {Turn} turn
@@ -204,8 +234,10 @@ module.exports = {
   idsOf,
   isCheckpoint,
   isTurn,
+  markUnexplained,
   namesRun,
   promptOf,
   replay,
   runOf,
+  subjectOf,
 }

@@ -4,10 +4,11 @@
 "use strict"
 
 const { ChatError, busy, invalid, stale } = require("./error.js")
+const { isUnexplained } = require("./formats/ai-sdk-marks.js")
 const { isEqual, omit, pick } = require("./json.js")
 const { metadataOf } = require("./metadata.js")
 const { withAnswers } = require("./pending.js")
-const { apply, draftOf, idsOf, isTurn, replay, runOf } = require("./records.js")
+const { apply, draftOf, idsOf, isTurn, replay, runOf, subjectOf } = require("./records.js")
 
 /** @typedef {import("./records.js").Chat} Chat */
 /** @typedef {import("./records.js").Format} Format */
@@ -215,6 +216,7 @@ function decideEnd(format, turn, events, closedAs) {
   // A stop of a waiting answer calls `onEnd` again, when the run may be deleted.
   const isWaiting = how === "done" && messages.some((message) => format.isWaiting(message))
   const metadata = isWaiting ? metadataOf(events) : undefined
+  const lacksCause = length === turn.place && isUnexplained(metadataOf(events))
   return {
     from: messages.length ? turn.place : length,
     messages,
@@ -226,6 +228,7 @@ function decideEnd(format, turn, events, closedAs) {
     ...(error !== undefined && { error }),
     ...(unknown.length > 0 && { unknown }),
     ...(metadata !== undefined && { metadata }),
+    ...(lacksCause && { unexplained: [subjectOf(turn)] }),
     ...(!messages.length && pick(turn, "answers")),
   }
 }
@@ -263,6 +266,7 @@ function checkpointOf(chat, record) {
     from: 0,
     messages,
     claims: claimsOf(chat, messages),
+    ...unexplainedOf(replay([record], chat), messages),
     ...droppedOf(chat, messages),
   }
 }
@@ -276,6 +280,16 @@ function droppedOf({ ids }, messages) {
   const remaining = new Set(idsOf(messages))
   const dropped = [...ids].filter((id) => !remaining.has(id)).sort()
   return dropped.length ? { dropped } : {}
+}
+
+/**
+ * The member by which a checkpoint retains the unexplained failures.
+ * @param {Chat} chat
+ * @param {Message[]} messages that remain
+ */
+function unexplainedOf(chat, messages) {
+  const unexplained = idsOf(messages).filter((id) => chat.unexplained.has(id))
+  return unexplained.length ? { unexplained } : {}
 }
 
 /**
@@ -311,6 +325,7 @@ function decideRemoval(chat, id) {
     from: 0,
     messages,
     claims: claimsOf(chat, chat.messages),
+    ...unexplainedOf(chat, messages),
     ...droppedOf(chat, messages),
   }
 }

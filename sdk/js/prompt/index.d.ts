@@ -30,6 +30,7 @@ export interface PromptOptions<Message> {
  * * An earlier answer that {@link markEnding} has marked as refused is left out, with the questions
  *   that it answers. The newest question always remains, so a regeneration sends it again.
  * * If two answers in a row are empty and marked `isUnexplained`, the first counts as refused.
+ *   A chat stores no such answers, and passes the mark in the metadata of their questions.
  * * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and
  *   the newest turn remain, even if they exceed it.
  *

@@ -29,9 +29,20 @@ function toPrompt(messages, { budget, measure } = {}) {
   if (!Array.isArray(messages) || !messages.every((it) => isObject(it) && ROLES.includes(it.role)))
     throw invalid("`messages` must be an array of objects with the role system, user or assistant")
   const instructions = joinInstructions(messages.filter(({ role }) => role === "system"))
-  const turns = turnsOf(messages.filter(({ role }) => role !== "system"))
+  const turns = turnsOf(messages.filter(({ role }) => role !== "system").flatMap(withFailure))
   const selected = budget === undefined ? turns : withinBudget(instructions, turns, budget, measure)
   return [...instructions, ...alternating(selected)]
+}
+
+/**
+ * A chat stores no answer after an unexplained failure, and marks the question instead.
+ * @param {Message} message
+ * @returns {Message[]}
+ */
+function withFailure(message) {
+  if (message.role !== "user" || Object(message.metadata).isUnexplained !== true) return [message]
+  const metadata = { isUnexplained: true, finishReason: "error" }
+  return [message, { role: "assistant", parts: [], metadata }]
 }
 
 /**

@@ -105,6 +105,12 @@ def test_two_failures_drop_a_question_only_if_their_cause_is_unknown(url, provid
     assert "second" in str(provider.prompts[-1])
 
 
+def test_an_unexplained_failure_stores_no_answer(url):
+    end = ChatClient(url).ask("event-bare")
+    assert end["how"] == "failed"
+    assert "assistant" not in [message["role"] for message in end["messages"]]
+
+
 def test_a_long_chat_loses_its_oldest_turns(url, provider):
     chat = ChatClient(url)
     for letter in "abc":

@@ -38,6 +38,9 @@ async function promptsWith(name, error) {
     await chats.handle(["ada", name], { method: "POST", headers, body }, answer)
     await eventually("the end", () => ends > at)
   }
+  // Only a recognized refusal adds an empty answer, which pages show.
+  const empty = (await chats.load(["ada", name])).filter(({ parts }) => !parts.length)
+  assert.equal(empty.length, error.code === 400 ? 1 : 0)
   return prompts
 }
 

@@ -23,10 +23,4 @@ const isCut = (metadata) => metadata?.isPartial === true && CUT.includes(metadat
 const isUnexplained = (metadata) =>
   metadata?.isUnexplained === true && VAGUE.includes(metadata.finishReason)
 
-/**
- * Whether `toPrompt` needs the marks of an answer, even if the answer is empty.
- * @param {unknown} metadata
- */
-const mayBeRefused = (metadata) => isRefused(metadata) || isUnexplained(metadata)
-
-module.exports = { CUT, VAGUE, isCut, isRefused, isUnexplained, mayBeRefused }
+module.exports = { CUT, VAGUE, isCut, isRefused, isUnexplained }

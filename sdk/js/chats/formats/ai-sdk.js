@@ -13,7 +13,7 @@ const {
   partsOf,
 } = require("./ai-sdk-calls.js")
 const { Draft } = require("./ai-sdk-draft.js")
-const { isCut, mayBeRefused } = require("./ai-sdk-marks.js")
+const { isCut, isRefused } = require("./ai-sdk-marks.js")
 const { closePart, isContent, partsForModel, repairParts } = require("./ai-sdk-repair.js")
 
 /**
@@ -81,13 +81,11 @@ const aiSdk = {
     partsOf(message).length ? { ...message, parts: repairParts(partsOf(message)) } : message,
   hasContent: (message) => partsOf(message).some(isContent),
   emptyAnswer: (id, metadata) =>
-    mayBeRefused(metadata) || isCut(metadata)
-      ? [{ id, role: "assistant", metadata, parts: [] }]
-      : [],
+    isRefused(metadata) || isCut(metadata) ? [{ id, role: "assistant", metadata, parts: [] }] : [],
   forModel(message) {
     if (message?.role !== "assistant") return [message]
-    if (mayBeRefused(message.metadata))
-      return [{ ...message, parts: partsForModel(partsOf(message)) }]
+    // `toPrompt` needs the mark, even if the answer is empty.
+    if (isRefused(message.metadata)) return [{ ...message, parts: partsForModel(partsOf(message)) }]
     if (!partsOf(message).length) return message.parts?.length === 0 ? [] : [message]
     const parts = partsForModel(partsOf(message))
     return parts.length ? [{ ...message, parts }] : []

@@ -44,7 +44,8 @@ const HEADERS = {
  * A record without the members that only workers need.
  * @param {LogRecord} record
  */
-const shown = (record) => omit(record, "claims", "dropped", "metadata", "unknown", "same")
+const shown = (record) =>
+  omit(record, "claims", "dropped", "metadata", "unexplained", "unknown", "same")
 
 class Feed {
   #chat

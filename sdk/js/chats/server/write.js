@@ -7,7 +7,7 @@ const { hasStatus } = require("../../client/error.js")
 const { find } = require("../../client/lives.js")
 const { isEqual } = require("../json.js")
 const { metadataOf } = require("../metadata.js")
-const { isTurn, promptOf } = require("../records.js")
+const { isTurn, markUnexplained, promptOf } = require("../records.js")
 const { readHistory } = require("./history.js")
 const { FULL } = require("./http.js")
 const { readLog } = require("./log.js")
@@ -53,7 +53,8 @@ async function write(address, history, incarnation, body, answer) {
   if (!(await recording.begin(incarnation.retrying(retryMs)))) return null
 
   // The application may change its messages.
-  const messages = structuredClone(promptOf(chat.format, history.messages, turn))
+  const prompt = promptOf(chat.format, history.messages, turn)
+  const messages = structuredClone(markUnexplained(prompt, history))
   const { signal } = recording
   Promise.resolve({ kind: turn.kind, messages, body, signal, ...idsOf(chat, turn) })
     .then(answer)

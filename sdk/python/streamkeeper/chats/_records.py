@@ -27,6 +27,8 @@ class State(NamedTuple):
     """The ids of all messages that the chat contains or has contained."""
     gap: int | None = None
     """The index from which the messages are unknown, because records are missing."""
+    unexplained: AbstractSet[str] = frozenset()
+    """The ids of the questions whose run has ended without output, for an unknown cause."""
 
 
 NO_CHAT = State([], EMPTY, {}, frozenset())
@@ -58,6 +60,11 @@ def run_of(record: Record) -> str | None:
     return (record.get("run") or record.get("end")) if names_run(record) else None
 
 
+def subject_of(turn: Record) -> str:
+    """The id of the question that a turn answers, or of the answer that it continues."""
+    return str(turn["key"]).partition(" ")[2].partition(" ")[0]
+
+
 def ids_of(messages: Sequence[Message]) -> list[str]:
     """The ids of messages. Saved messages may lack one."""
     ids = (member(message, "id") for message in messages)
@@ -69,6 +76,7 @@ def replay(records: Sequence[Record | None], base: State = NO_CHAT) -> State:
     messages = list(base.messages)
     claims = dict(base.claims)
     ids = set(base.ids)
+    unexplained = set(base.unexplained)
     last = base.last
     gap = base.gap
     for index, record in enumerate(records):
@@ -79,6 +87,7 @@ def replay(records: Sequence[Record | None], base: State = NO_CHAT) -> State:
         gap = _gap_after(len(messages) if gap is None else gap, last, record, follows_erased)
         messages[record["from"] :] = record["messages"]
         ids.update(record.get("dropped", ()), ids_of(record["messages"]))
+        unexplained.update(record.get("unexplained", ()))
         if "claims" in record:
             claims = {claim["key"]: claim for claim in record["claims"]}
         if is_turn(record):
@@ -88,8 +97,10 @@ def replay(records: Sequence[Record | None], base: State = NO_CHAT) -> State:
                 "pending": last.get("answers"),
                 "after": messages[-1] if messages and not record.get("rewritten") else None,
             }
+            if record.get("place") == len(messages):
+                unexplained.discard(subject_of(record))
         last = record
-    return State(messages, last, claims, ids, gap)
+    return State(messages, last, claims, ids, gap, unexplained)
 
 
 def _gap_after(known: int, last: Record, record: Record, follows_erased: bool) -> int | None:
@@ -104,6 +115,21 @@ def prompt_of(format: ChatFormat, messages: list[Message], turn: Record) -> list
     """The messages that the model receives, of those after the turn."""
     prompt = messages if turn["kind"] == "continue" else messages[: turn["place"]]
     return [kept for message in prompt for kept in for_model(format, message)]
+
+
+def mark_unexplained(prompt: list[Message], chat: State) -> list[Message]:
+    """Tells `to_prompt` which questions lack an answer for an unknown cause.
+
+    An empty answer could carry that mark too, but pages would show it, and providers would refuse
+    it without `to_prompt`.
+    """
+    marked = list(prompt)
+    for index, (message, following) in enumerate(zip(prompt, prompt[1:])):
+        has_failed = str(member(message, "id")) in chat.unexplained
+        metadata = member(message, "metadata", {})
+        if has_failed and member(following, "role") == "user" and isinstance(metadata, dict):
+            marked[index] = {**message, "metadata": {**metadata, "isUnexplained": True}}
+    return marked
 
 
 def draft_of(format: ChatFormat, turn: Record) -> Draft:

@@ -7,9 +7,10 @@ from typing import Any
 
 from ._errors import ChatError, busy, invalid, stale
 from ._extensions import collector_of, empty_answer, has_content, with_answers
+from ._formats.marks import is_unexplained
 from ._json import Members, is_equal, member, omit, pick
 from ._metadata import metadata_of
-from ._records import Record, State, draft_of, ids_of, is_turn, replay, run_of
+from ._records import Record, State, draft_of, ids_of, is_turn, replay, run_of, subject_of
 from ._requests import Request
 from ._types import ChatFormat, Ending, Message
 
@@ -170,6 +171,7 @@ def decide_end(format: ChatFormat, turn: Record, events: list[Any], closed_as: E
         messages = [format.repair(message) for message in messages]
     # A stop of a waiting answer calls `on_end` again, when the run may be deleted.
     is_waiting = how == "done" and any(map(format.is_waiting, messages))
+    lacks_cause = length == turn["place"] and is_unexplained(metadata_of(events))
     record = {
         "from": turn["place"] if messages else length,
         "messages": messages,
@@ -180,6 +182,7 @@ def decide_end(format: ChatFormat, turn: Record, events: list[Any], closed_as: E
         "error": error,
         "unknown": unknown or None,
         "metadata": metadata_of(events) if is_waiting else None,
+        "unexplained": [subject_of(turn)] if lacks_cause else None,
         "answers": None if messages else turn.get("answers"),
     }
     return pick(record, *record)
@@ -203,13 +206,20 @@ def checkpoint_of(chat: State, record: Record) -> Record:
     """A record that has the effect of `record`, and replaces all earlier records."""
     messages = chat.messages[: record["from"]] + record["messages"]
     retained = {"claims": _claims_of(chat, messages), **_dropped_of(chat, messages)}
-    return {**record, "from": 0, "messages": messages, **retained}
+    unexplained = _unexplained_of(replay([record], chat), messages)
+    return {**record, "from": 0, "messages": messages, **retained, **unexplained}
 
 
 def _dropped_of(chat: State, messages: list[Message]) -> Members:
     """The member by which a checkpoint retains the ids of messages that are gone."""
     dropped = sorted(chat.ids - set(ids_of(messages)))
     return {"dropped": dropped} if dropped else {}
+
+
+def _unexplained_of(chat: State, messages: list[Message]) -> Members:
+    """The member by which a checkpoint retains the unexplained failures."""
+    unexplained = [id for id in ids_of(messages) if id in chat.unexplained]
+    return {"unexplained": unexplained} if unexplained else {}
 
 
 def _claims_of(chat: State, messages: list[Message]) -> list[Members]:
@@ -235,6 +245,7 @@ def decide_removal(chat: State, id: str) -> Record:
         "from": 0,
         "messages": messages,
         "claims": _claims_of(chat, chat.messages),
+        **_unexplained_of(chat, messages),
         **_dropped_of(chat, messages),
     }
 

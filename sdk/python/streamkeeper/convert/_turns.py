@@ -58,6 +58,7 @@ def to_prompt(
     * An earlier answer that `mark_ending` has marked as refused is left out, with the questions
       that it answers. The newest question always remains, so a regeneration sends it again.
     * If two answers in a row are empty and marked `isUnexplained`, the first counts as refused.
+      A chat stores no such answers, and passes the mark in the metadata of their questions.
     * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and
       the newest turn remain, even if they exceed it.
 
@@ -72,13 +73,24 @@ def to_prompt(
         "messages must be a list of dictionaries with the role system, user or assistant",
     )
     instructions = join_instructions([it for it in messages if it["role"] == "system"])
-    exchanges = _exchanges_of([it for it in messages if it["role"] != "system"])
+    exchanges = _exchanges_of(_with_failures([it for it in messages if it["role"] != "system"]))
     if budget is not None:
         if not _is_size(budget) or not callable(measure):
             problem = "budget must be a number of at least 0, and needs the function measure"
             raise AnswerError("invalid_option", problem)
         exchanges = _within_budget(exchanges, budget - _size_of(instructions, measure), measure)
     return [*instructions, *_alternating(exchanges)]
+
+
+def _with_failures(messages: list[Message]) -> list[Message]:
+    """A chat stores no answer after an unexplained failure, and marks the question instead."""
+    metadata = {"isUnexplained": True, "finishReason": "error"}
+    result = []
+    for message in messages:
+        result.append(message)
+        if message["role"] == "user" and member(message.get("metadata"), "isUnexplained") is True:
+            result.append({"role": "assistant", "parts": [], "metadata": metadata})
+    return result
 
 
 def _exchanges_of(messages: list[Message]) -> list[_Exchange]:

@@ -12,7 +12,7 @@ from .._json import Members, are_texts, member, pick
 from .._types import Draft, Message
 from .calls import answer_calls, collect_answers, is_call, last_step, needs_answer, parts_of
 from .draft import PartsDraft
-from .marks import is_cut, may_be_refused
+from .marks import is_cut, is_refused
 from .repair import close_part, is_content, parts_for_model, repair_parts
 
 
@@ -61,14 +61,15 @@ class AiSdk:
         return any(map(is_content, parts_of(message)))
 
     def _empty_answer(self, id: str, metadata: object) -> list[Message]:
-        if not (may_be_refused(metadata) or is_cut(metadata)):
+        if not (is_refused(metadata) or is_cut(metadata)):
             return []
         return [{"id": id, "role": "assistant", "metadata": metadata, "parts": []}]
 
     def _for_model(self, message: Message) -> list[Message]:
         if member(message, "role") != "assistant":
             return [message]
-        if may_be_refused(message.get("metadata")):
+        # `to_prompt` needs the mark, even if the answer is empty.
+        if is_refused(message.get("metadata")):
             return [{**message, "parts": parts_for_model(parts_of(message))}]
         if not parts_of(message):
             return [] if message.get("parts") == [] else [message]

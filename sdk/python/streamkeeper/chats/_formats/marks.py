@@ -30,8 +30,3 @@ def is_unexplained(metadata: object) -> bool:
     The mark outlasts a continuation, but the finish reason does not.
     """
     return member(metadata, "isUnexplained") is True and member(metadata, "finishReason") in VAGUE
-
-
-def may_be_refused(metadata: object) -> bool:
-    """Whether `to_prompt` needs the marks of an answer, even if the answer is empty."""
-    return is_refused(metadata) or is_unexplained(metadata)

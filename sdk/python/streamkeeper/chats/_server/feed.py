@@ -218,4 +218,4 @@ class Feed:
 
 def _shown(record: Record) -> Record:
     """A record without the members that only workers need."""
-    return omit(record, "claims", "dropped", "metadata", "unknown", "same")
+    return omit(record, "claims", "dropped", "metadata", "unexplained", "unknown", "same")

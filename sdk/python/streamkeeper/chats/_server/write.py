@@ -12,7 +12,7 @@ from ..._client.errors import AnswerError
 from ..._client.stream import Incarnation
 from ..._client.tasks import spawn
 from .._json import Members, is_equal, serialize
-from .._records import Record, is_turn, prompt_of
+from .._records import Record, is_turn, mark_unexplained, prompt_of
 from .._types import Answer, Ending, Job, Message, Turn
 from .address import Address
 from .cache import History
@@ -53,7 +53,8 @@ async def write(
         await recorder.close()
         return None
     recorder.track(is_job=is_job)
-    given = turn_of(chat, turn, prompt_of(chat.format, history.state.messages, turn), body)
+    prompt = prompt_of(chat.format, history.state.messages, turn)
+    given = turn_of(chat, turn, mark_unexplained(prompt, history.state), body)
     output = Output(recorder)
     model = spawn(_call(chat, output, answer, given), chat.options.report)
     try:
