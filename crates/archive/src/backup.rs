@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_storage_log::{HeldFiled, HeldJournal, HeldLog, History};
+use tokio::time::Instant;
 
 use crate::bucket::{Bucket, Creation, PART_BYTES, SENDING, UploadSource, checksum_of, read_part};
 use crate::format::{
@@ -72,6 +73,7 @@ pub async fn back_up_as(
     time: Timestamp,
     progress: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<Uploaded, ArchiveError> {
+    let started = Instant::now();
     let survey = Survey::take(bucket).await?;
     if survey.step.as_ref().is_some_and(|(_, step)| step.writer == WriterKind::Server) {
         return Err(ArchiveError::Followed(bucket.url().to_owned()));
@@ -116,6 +118,8 @@ pub async fn back_up_as(
         identity: log.history.as_ref().map(Identity::from),
     };
     create_own(bucket, Name::Cut(survey.next_manifest), manifest.encode()).await?;
+    // An earlier backup that is still running can no longer write its manifest.
+    bucket.remove_unfinished(started.elapsed()).await;
     Ok(uploaded)
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod journal;
 pub(crate) mod manifest;
 pub(crate) mod staging;
 pub(crate) mod unstored_use;
+pub(crate) mod workspace;
 
 /// The version of a segment, if it is not that in `ours`: seven bytes for the type, and the
 /// version. `is_intact`: whether a checksum confirms it. Without that, a version that differs in

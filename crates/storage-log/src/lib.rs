@@ -21,7 +21,9 @@ pub use files::history::History;
 pub use files::inventory::{has_inventory, write_inventory};
 pub use files::journal::{JournalPosition, JournalRange};
 #[doc(hidden)]
-pub use files::staging::{LOST_AND_FOUND, RESTORING, check_complete};
+pub use files::staging::{LOST_AND_FOUND, RESTORING, SNAPSHOT, check_complete};
+#[doc(hidden)]
+pub use files::workspace::{Workspace, expect_leftover};
 pub use storage::LogStorage;
 pub use storage::follow::{FiledFile, JournalFollower};
 #[cfg(any(test, feature = "simulation"))]
@@ -34,7 +36,11 @@ pub use tools::check::{CheckReport, Finding, Repair, Repaired, check, check_in};
 pub use tools::export::{ExportError, ExportReport, ExportTarget, export, export_for, export_in};
 pub use tools::import::{ImportReport, import};
 #[doc(hidden)]
-pub use tools::{backup::read_keys, lines};
+pub use tools::{
+    backup::{backup_with_progress, read_keys},
+    import::import_with_check_progress,
+    lines,
+};
 
 /// The simulated disks are large. The system's allocator returns their memory each time, which
 /// takes half of the tests' time.

@@ -112,7 +112,11 @@ impl LogStorage {
         dir: &Path,
         options: LogOptions,
     ) -> Result<(Self, OpenReport), OpenError> {
+        let is_complete = staging::check_complete(dir).is_ok();
         let (engine, report) = Engine::open(env, dir, options)?;
+        if is_complete {
+            staging::remove_leftovers(dir);
+        }
         Ok((Self::start(Arc::new(engine))?, report))
     }
 

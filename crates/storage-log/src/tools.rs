@@ -5,3 +5,4 @@ pub(crate) mod check;
 pub(crate) mod export;
 pub(crate) mod import;
 pub mod lines;
+mod series;

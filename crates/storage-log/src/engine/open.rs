@@ -151,6 +151,28 @@ fn lock(env: &dyn Env, dir: &Path) -> Result<Box<dyn LockGuard>, OpenError> {
     })
 }
 
+/// The sizes of compacted segments that a server with default options writes to a disk, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FileBounds {
+    /// The size of a new segment.
+    pub(crate) segment_bytes: u64,
+    /// The space for the entries of streams in a new segment.
+    pub(crate) entry_bytes: u64,
+    /// The size up to which segments are merged.
+    pub(crate) merged_bytes: u64,
+}
+
+impl FileBounds {
+    pub(crate) fn of(env: &dyn Env, dir: &Path) -> Self {
+        let (options, _) = fit_to_disk(env, dir, LogOptions::default());
+        Self {
+            segment_bytes: options.segment_bytes,
+            entry_bytes: reserve::largest_entries(env, dir),
+            merged_bytes: options.max_filed_bytes,
+        }
+    }
+}
+
 /// Reduces the sizes of segments on a small disk. Also returns the size of the reserve, or 0.
 fn fit_to_disk(env: &dyn Env, dir: &Path, mut options: LogOptions) -> (LogOptions, u64) {
     let mut reserve = 0;

@@ -91,7 +91,8 @@ pub(crate) fn shortfalls(dir: &Path) -> Result<Vec<Shortfall>, OpenError> {
             },
         }
     }
-    for (name, had) in files {
+    // Some ways to copy a directory omit empty files, and a log needs none of them.
+    for (name, had) in files.into_iter().filter(|(_, had)| *had > 0) {
         match unless_missing(fs::metadata(dir.join(&name)))? {
             None => found.push(Shortfall::missing(&name)),
             Some(file) if file.len() < had => {

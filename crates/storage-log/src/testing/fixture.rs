@@ -16,6 +16,7 @@ use streamkeeper_storage::{Entry, Range, Storage, StorageError};
 use tempfile::TempDir;
 use uuid::Uuid;
 
+use crate::engine::FileBounds;
 use crate::env::{Env, RealEnv};
 use crate::tools::check::start;
 use crate::{CheckReport, LogOptions, LogStorage, Repair, check};
@@ -282,14 +283,26 @@ pub(crate) fn flip(file: &Path, at: usize) {
     fs::write(file, bytes).unwrap();
 }
 
-/// The content of every stream in a log.
+/// Asserts that a server can rewrite each compacted segment of a log. Returns their number.
+pub(crate) fn assert_bounded_files(env: &dyn Env, dir: &Path) -> usize {
+    let limit = FileBounds::of(env, dir).merged_bytes;
+    let folder = dir.join("filed");
+    let names = env.list(&folder).unwrap();
+    for name in &names {
+        let size = env.open_to_read(&folder.join(name)).unwrap().len().unwrap();
+        assert!(size <= limit, "{name} has {size} bytes, and the limit is {limit}");
+    }
+    names.len()
+}
+
+/// The content of every stream in a log. Also asserts the bounds on its files.
 pub(crate) fn contents(dir: &Path) -> BTreeMap<String, Content> {
     contents_in(Arc::new(RealEnv), dir)
 }
 
 /// Runs [`contents`] on another file system.
 pub(crate) fn contents_in(env: Arc<dyn Env>, dir: &Path) -> BTreeMap<String, Content> {
-    let (log, _) = LogStorage::open_in(env, dir, options()).unwrap();
+    let (log, _) = LogStorage::open_in(env.clone(), dir, options()).unwrap();
     let names = wait(log.list("", None, usize::MAX)).unwrap();
     let content = |name: &StreamName| -> Result<String, StorageError> {
         let state = wait(log.load(name))?.ok_or(StorageError::NotFound)?;
@@ -314,5 +327,8 @@ pub(crate) fn contents_in(env: Arc<dyn Env>, dir: &Path) -> BTreeMap<String, Con
         let content = content(&name).map_err(|error| error.to_string());
         (name.to_string(), content)
     };
-    names.into_iter().map(content).collect()
+    let contents = names.into_iter().map(content).collect();
+    drop(log);
+    assert_bounded_files(&*env, dir);
+    contents
 }

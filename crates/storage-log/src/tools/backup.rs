@@ -10,7 +10,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use streamkeeper_storage::durable::{self, Draft, PRIVATE};
+use streamkeeper_storage::durable::{self, PRIVATE};
 
 pub use self::held::{HeldFile, HeldFiled, HeldJournal, HeldLog, hold, read_keys};
 use crate::OpenError;
@@ -21,6 +21,7 @@ use crate::files::history::History;
 use crate::files::inventory::write_inventory;
 use crate::files::journal;
 use crate::files::manifest::Manifest;
+use crate::files::workspace::Workspace;
 
 /// Maximum number of attempts. Compaction can interrupt each one, but files segments only about
 /// once a second.
@@ -106,18 +107,41 @@ impl BackupError {
 ///
 /// See [`BackupError`]. A partial copy is removed.
 pub fn backup(log: &Path, target: &Path) -> Result<BackupReport, BackupError> {
+    backup_with_progress(log, target, &mut |_, _| {})
+}
+
+/// Runs [`backup`], and reports the bytes that are copied or linked, and their total.
+#[doc(hidden)]
+pub fn backup_with_progress(
+    log: &Path,
+    target: &Path,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<BackupReport, BackupError> {
     let held = hold(log)?;
     if fs::symlink_metadata(target).is_ok() {
         return Err(BackupError::Exists(target.to_owned()));
     }
-    let written = Draft::directory(target).and_then(|draft| {
-        let report = copy(held, log, draft.path())?;
+    let compacted = held.filed.iter().map(|segment| &segment.file);
+    let files = compacted.chain(held.journal.iter().map(|segment| &segment.file));
+    let total = files.map(HeldFile::length).sum();
+    let mut done = 0;
+    let mut advance = |bytes| {
+        done += bytes;
+        progress(done, total);
+    };
+    let written = Workspace::create(target).and_then(|draft| {
+        let report = copy(held, log, &draft.path(), &mut advance)?;
         draft.finish().map(|()| report)
     });
     written.map_err(BackupError::on(target))
 }
 
-fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
+fn copy(
+    held: HeldLog,
+    log: &Path,
+    target: &Path,
+    advance: &mut dyn FnMut(u64),
+) -> io::Result<BackupReport> {
     let journal = target.join(JOURNAL);
     let compacted = target.join(COMPACTED);
     let keys = target.join(KEYS);
@@ -135,15 +159,16 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
         let link = link.and_then(|()| held::open_compacted(&compacted, cover));
         if link.is_ok_and(|link| (link.salt, link.file.length()) == (salt, file.length())) {
             report.linked_bytes += file.length();
+            advance(file.length());
         } else {
             // If a wrong link stays, creating the file fails.
             drop(fs::remove_file(&path));
-            report.copied_bytes += write(&file, &path)?;
+            report.copied_bytes += write(&file, &path, advance)?;
         }
     }
     for HeldJournal { number, file, .. } in held.journal {
         manifest.journals.insert(number, Some(file.length()));
-        report.copied_bytes += write(&file, &journal::path(&journal, number))?;
+        report.copied_bytes += write(&file, &journal::path(&journal, number), advance)?;
     }
     // The manifest reveals a missing segment to servers and older releases, which do not check the
     // inventory.
@@ -169,10 +194,12 @@ fn copy(held: HeldLog, log: &Path, target: &Path) -> io::Result<BackupReport> {
 }
 
 /// Copies a file. Returns its length.
-fn write(file: &HeldFile, path: &Path) -> io::Result<u64> {
+fn write(file: &HeldFile, path: &Path, advance: &mut dyn FnMut(u64)) -> io::Result<u64> {
     let mut copy = fs::File::create_new(path)?;
     for at in (0..file.length()).step_by(CHUNK as usize) {
-        copy.write_all(&file.read(at, CHUNK.min(file.length() - at) as usize)?)?;
+        let length = CHUNK.min(file.length() - at);
+        copy.write_all(&file.read(at, length as usize)?)?;
+        advance(length);
     }
     Ok(file.length())
 }

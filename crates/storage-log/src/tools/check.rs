@@ -23,26 +23,26 @@ mod format;
 mod journal_segment;
 mod notes;
 mod outcome;
+mod ranges;
 mod repair;
 mod report;
 mod segment;
+mod stream;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::StreamSize;
 use streamkeeper_storage::forks::{self, ForkFacts};
 
 pub(crate) use self::catalog::{Catalog, Depth};
-pub(crate) use self::coverage::{Coverage, holes, start};
-pub(crate) use self::fold::Stream;
+pub(crate) use self::coverage::{holes, intact, start};
 pub(crate) use self::repair::QUARANTINE;
 pub use self::report::{CheckReport, Finding, Repair, Repaired};
+pub(crate) use self::stream::Stream;
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::files::inventory::{self, Shortfall};
@@ -93,7 +93,7 @@ pub fn check_in(
     let chooses = matches!(repair, Repair::Truncate | Repair::Drop) && !report.marked.is_empty();
     // Repairs of 0.1.6 have marked notes, which the server cannot replace.
     let has_marked_note =
-        catalog.fold.streams.values().any(|it| it.is_note() && it.marked.is_some());
+        catalog.fold.streams.values().any(|it| it.is_note() && it.marked().is_some());
     if repair == Repair::Nothing || (report.is_clean() && !chooses && !has_marked_note) {
         return Ok(report);
     }
@@ -114,38 +114,38 @@ pub fn check_in(
 }
 
 /// Checks a log that is already loaded.
-pub(crate) fn check_loaded(catalog: &mut Catalog) -> (BTreeMap<StreamId, Coverage>, CheckReport) {
-    let coverage = coverage::measure(catalog);
-    let report = report(catalog);
-    (coverage, report)
+pub(crate) fn check_loaded(catalog: &mut Catalog) -> &[Finding] {
+    coverage::measure(catalog);
+    &catalog.fold.findings
 }
 
 fn report(catalog: &Catalog) -> CheckReport {
     let streams = &catalog.fold.streams;
-    let facts = |id| streams.get(&id)?.state.as_ref().map(ForkFacts::from);
-    let counted = || streams.values().filter(|stream| !stream.is_note());
-    let states = counted().filter_map(|stream| stream.state.as_ref());
-    let sizes = states.map(|it| StreamSize::without_unread(it, || forks::unread(it.id, facts)));
-    let sizes: Vec<StreamSize> = sizes.collect();
-    let ranges = streams.values().flat_map(|stream| &stream.ranges);
-    let used: u64 = ranges.map(fold::StoredRange::compacted_bytes).sum();
+    let facts = |id| streams.get(&id)?.outline().as_deref().map(ForkFacts::from);
+    let mut totals = CheckReport::default();
+    let mut used = 0;
+    for (id, stream) in streams {
+        used += stream.ranges.iter().map(|range| range.compacted_bytes()).sum::<u64>();
+        if let Some(reason) = stream.marked() {
+            totals.marked.push(format!("`{}`: {reason}", stream.label(*id)));
+        }
+        if stream.is_note() {
+            continue;
+        }
+        totals.streams += 1;
+        if let Some(state) = stream.outline() {
+            let size = StreamSize::without_unread(&state, || forks::unread(state.id, facts));
+            totals.messages += size.messages;
+            totals.message_bytes += size.bytes;
+        }
+    }
     CheckReport {
-        streams: counted().count() as u64,
-        messages: sizes.iter().map(|size| size.messages).sum(),
-        message_bytes: sizes.iter().map(|size| size.bytes).sum(),
         journal_segments: catalog.journals.len() as u64,
         filed_segments: (catalog.compacted.len()) as u64,
         file_bytes: catalog.file_bytes,
         garbage_bytes: catalog.run_bytes.saturating_sub(used) + catalog.fold.dead_entry_bytes,
         findings: catalog.fold.findings.clone(),
-        marked: {
-            let marked = streams.iter().filter_map(|(id, stream)| {
-                let reason = stream.marked.as_ref()?;
-                Some(format!("`{}`: {reason}", stream.label(*id)))
-            });
-            marked.collect()
-        },
         notes: catalog.notes.clone(),
-        repaired: None,
+        ..totals
     }
 }

@@ -58,7 +58,7 @@
 //! that messages are omitted only once compaction has dropped them. The export of a backup differs
 //! each time, because it adds a restore point to each stream.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -69,9 +69,7 @@ use streamkeeper_storage::{CLOCK_NOTE, Chunk, NOTES_PREFIX, StorageError, Totals
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::files::history::History;
-use crate::tools::check::{
-    Catalog, CheckReport, Coverage, Depth, Stream, check_loaded, holes, start,
-};
+use crate::tools::check::{Catalog, Depth, Stream, check_loaded, holes, intact, start};
 use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_OMITTED, take_blanks};
 
 /// The oldest release that must be able to import an export.
@@ -171,33 +169,38 @@ fn write(
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<ExportReport, ExportError> {
     let mut catalog = Catalog::load(env, dir, Depth::Shallow, &mut |_, _| {})?;
-    let (coverage, CheckReport { findings, .. }) = check_loaded(&mut catalog);
+    let findings = check_loaded(&mut catalog);
     if let Some(first) = findings.first() {
         return Err(ExportError::Damaged { count: findings.len(), first: first.to_string() });
     }
     let (chosen, ancestors) = choose(&catalog, prefix);
     let streams = || chosen.iter().filter_map(|id| catalog.stream(*id));
-    let omitted_bytes: u64 = streams().flat_map(omitted).map(|gap| gap.until - gap.from).sum();
+    let mut omitted_bytes = 0;
+    let mut stored_bytes = 0;
+    let mut needs_version_2 = false;
+    for stream in streams() {
+        let Some(state) = &stream.outline() else { continue };
+        omitted_bytes += omitted(stream, state).iter().map(|gap| gap.until - gap.from).sum::<u64>();
+        stored_bytes += size(&catalog, stream, state);
+        needs_version_2 |= state.config.folded || state.restore_points().next().is_some();
+    }
     let may_omit = release == ExportTarget::Current;
-    let stored_bytes: u64 = chosen.iter().map(|id| size(&catalog, &coverage, *id)).sum();
     let bytes = stored_bytes + if may_omit { 0 } else { omitted_bytes };
     let has_version_2 = matches!(release, ExportTarget::Current | ExportTarget::V0_1_4);
     // An import has no history, so streams without an append since the last restore note it here.
     let history = History::for_use(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
     let restore = history.restore.map(RestoreId::new);
-    let mut states = chosen.iter().filter_map(|id| catalog.stream(*id)?.state.as_ref());
-    let is_newer = restore.is_some()
-        || states.any(|state| state.config.folded || state.restore_points().next().is_some());
+    let is_newer = restore.is_some() || needs_version_2;
     let version = if is_newer && has_version_2 { 2 } else { 1 };
     let version = if may_omit && omitted_bytes > 0 { WITH_OMITTED } else { version };
     let mut writer = ExportWriter::new(output, version, chosen.len() as u64, bytes)?;
     let mut done = 0;
     let mut totals = Totals::default();
     for stream in streams() {
-        let (Some(name), Some(stored)) = (&stream.name, &stream.state) else { continue };
-        let mut state = stored.clone();
-        let gaps = gaps(&coverage, stream, stored);
-        if !omitted(stream).is_empty() {
+        let (Some(name), Some(stored)) = (&stream.name, &stream.state()) else { continue };
+        let mut state = StreamState::clone(stored);
+        let gaps = gaps(&catalog, stream, stored);
+        if !omitted(stream, stored).is_empty() {
             trim_if_deleted(&mut state);
         }
         state.config.folded &= release != ExportTarget::V0_1_0;
@@ -206,8 +209,8 @@ fn write(
         } else if let Some(restore) = restore {
             state.note_restore(restore);
         }
-        let damaged = stream.marked.clone();
-        let omitted = if may_omit { omitted(stream) } else { Vec::new() };
+        let damaged = stream.marked().map(str::to_owned);
+        let omitted = if may_omit { omitted(stream, stored) } else { Vec::new() };
         writer.stream(&Exported { name: name.clone(), state, damaged, gaps, omitted })?;
         let done_before = done;
         let read = read(&catalog, stream, stored, !may_omit, |chunk| {
@@ -224,8 +227,6 @@ fn write(
     writer.finish()?;
     Ok(ExportReport { streams: totals.streams, bytes: totals.bytes, ancestors })
 }
-
-type AllCoverage = BTreeMap<StreamId, Coverage>;
 
 /// Trims a deleted source up to its tail, so that its forks number their messages from there.
 ///
@@ -247,9 +248,9 @@ fn read(
     with_blanks: bool,
     mut take: impl FnMut(Chunk) -> Result<(), Stopped>,
 ) -> Result<(), Stopped> {
-    let ranges = || stream.ranges.iter().copied();
+    let ranges = || stream.ranges.iter();
     let mut at = start(state);
-    for mut gap in omitted(stream).into_iter().filter(|_| with_blanks) {
+    for mut gap in omitted(stream, state).into_iter().filter(|_| with_blanks) {
         catalog.read(ranges(), (at, gap.from), &mut take)?;
         at = gap.until;
         std::iter::from_fn(|| take_blanks(&mut gap)).try_for_each(&mut take)?;
@@ -258,30 +259,26 @@ fn read(
 }
 
 /// The messages that a stream omits, from its first kept one on.
-fn omitted(stream: &Stream) -> Vec<Gap> {
-    let Some(state) = &stream.state else { return Vec::new() };
+fn omitted(stream: &Stream, state: &StreamState) -> Vec<Gap> {
     stream.gaps_from(start(state)).filter(|gap| gap.until <= state.tail).collect()
 }
 
 /// The missing ranges of a stream.
-fn gaps(coverage: &AllCoverage, stream: &Stream, state: &StreamState) -> Vec<(u64, u64)> {
-    let omitted: Vec<_> = omitted(stream).iter().map(|gap| (gap.from, gap.until)).collect();
-    absent(coverage, state).into_iter().flat_map(|range| holes(&omitted, range)).collect()
+fn gaps(catalog: &Catalog, stream: &Stream, state: &StreamState) -> Vec<(u64, u64)> {
+    let omitted: Vec<_> = omitted(stream, state).iter().map(|gap| (gap.from, gap.until)).collect();
+    absent(catalog, stream, state).into_iter().flat_map(|range| holes(&omitted, range)).collect()
 }
 
 /// The ranges of a stream that are missing or omitted.
-fn absent(coverage: &AllCoverage, state: &StreamState) -> Vec<(u64, u64)> {
-    let intact = coverage.get(&state.id).map_or(&[][..], |coverage| &coverage.intact);
-    holes(intact, (start(state), state.tail))
+fn absent(catalog: &Catalog, stream: &Stream, state: &StreamState) -> Vec<(u64, u64)> {
+    holes(&intact(catalog, state.id, stream.ranges.iter()), (start(state), state.tail))
 }
 
 /// Size in bytes of the existing messages of a stream.
-fn size(catalog: &Catalog, coverage: &AllCoverage, id: StreamId) -> u64 {
-    let state = catalog.stream(id).and_then(|stream| stream.state.as_ref());
-    state.map_or(0, |state| {
-        let missing: u64 = absent(coverage, state).iter().map(|(from, until)| until - from).sum();
-        state.tail.saturating_sub(start(state)) - missing
-    })
+fn size(catalog: &Catalog, stream: &Stream, state: &StreamState) -> u64 {
+    let missing: u64 =
+        absent(catalog, stream, state).iter().map(|(from, until)| until - from).sum();
+    state.tail.saturating_sub(start(state)) - missing
 }
 
 /// Selects the streams to export. Also returns the names of those that are only included as
@@ -291,15 +288,15 @@ fn choose(catalog: &Catalog, prefix: &str) -> (BTreeSet<StreamId>, Vec<String>) 
     // of other prefixes.
     let clock = format!("{NOTES_PREFIX}{CLOCK_NOTE}");
     let named = catalog.fold.streams.iter().filter(|(_, stream)| {
-        let named = stream.name.as_ref().filter(|_| stream.state.is_some());
+        let named = stream.name.as_ref().filter(|_| stream.outline().is_some());
         named.is_some_and(|name| name.as_str().starts_with(prefix) || name.as_str() == clock)
     });
     let mut chosen: BTreeSet<StreamId> = named.map(|(id, _)| *id).collect();
     let mut ancestors = Vec::new();
     let mut new: Vec<StreamId> = chosen.iter().copied().collect();
     while let Some(id) = new.pop() {
-        let state = catalog.stream(id).and_then(|stream| stream.state.as_ref());
-        let origin = state.and_then(|state| state.origin.as_ref());
+        let state = catalog.stream(id).and_then(Stream::outline);
+        let origin = state.as_ref().and_then(|state| state.origin.as_ref());
         for ancestor in origin.iter().flat_map(|origin| origin.lineage.iter()) {
             let Some(stream) = catalog.stream(ancestor.id) else { continue };
             if chosen.insert(ancestor.id) {

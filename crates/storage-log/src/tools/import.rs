@@ -1,6 +1,6 @@
 //! Import: creates a log from an [export](crate::export()), completely or not at all.
 //!
-//! The lines are written as one compacted segment to `DIR.importing`, beside the directory. This
+//! The lines are written as compacted segments to `DIR.importing`, beside the directory. This
 //! log is synced, checked and opened, and only then renamed to the directory. An existing
 //! directory, which may be a mount point, is filled from `DIR/importing` instead; the file `FORMAT`
 //! comes last. An error before that leaves nothing behind, and the directory unchanged.
@@ -58,9 +58,21 @@ pub fn import(
     replace: bool,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<ImportReport, ImportError> {
+    import_with_check_progress(input, dir, replace, progress, &mut |_, _| {})
+}
+
+/// Runs [`import`], and reports the progress of its final check to `checking`.
+#[doc(hidden)]
+pub fn import_with_check_progress(
+    input: &mut dyn BufRead,
+    dir: &Path,
+    replace: bool,
+    progress: &mut dyn FnMut(u64, u64),
+    checking: &mut dyn FnMut(u64, u64),
+) -> Result<ImportReport, ImportError> {
     let made = make_parents(dir).map_err(ImportError::Write)?;
     let dir = absolute(dir).map_err(ImportError::Write)?;
-    let imported = import_into(input, &dir, replace, progress);
+    let imported = import_into(input, &dir, replace, progress, checking);
     if imported.is_err() {
         // Removes only empty directories, the deepest first.
         made.iter().for_each(|parent| drop(fs::remove_dir(parent)));
@@ -73,11 +85,16 @@ fn import_into(
     dir: &Path,
     replace: bool,
     progress: &mut dyn FnMut(u64, u64),
+    checking: &mut dyn FnMut(u64, u64),
 ) -> Result<ImportReport, ImportError> {
     let target = Target::of(dir, replace)?;
     discard(&target.staging)?;
+    if target.fills {
+        // An interrupted import may have begun before the directory existed.
+        drop(discard(&beside(dir, IMPORTING)));
+    }
     let env: Arc<dyn Env> = Arc::new(RealEnv);
-    let staged = stage::stage(&env, input, &target.staging, progress);
+    let staged = stage::stage(&env, input, &target.staging, progress, checking);
     let put = staged.and_then(|report| {
         let replaced = target.put().map_err(ImportError::Write)?;
         Ok(ImportReport { replaced, ..report })
@@ -171,7 +188,7 @@ pub(crate) fn import_in(
     input: &mut dyn BufRead,
     dir: &Path,
 ) -> Result<ImportReport, ImportError> {
-    stage::stage(env, input, dir, &mut |_, _| {})
+    stage::stage(env, input, dir, &mut |_, _| {}, &mut |_, _| {})
 }
 
 /// Resolves the links in the path of a directory. The directory may be missing, its parent not.

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use streamkeeper_storage_log::SNAPSHOT;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 use tokio::task::JoinHandle;
 
@@ -18,9 +19,6 @@ use super::refusal::Refusal;
 use super::{ApiResult, Shared};
 use crate::operators::admin::Operator;
 
-/// The directory of the snapshot during the download. It is in the data directory, so that it can
-/// share immutable files.
-const STAGED: &str = "backup.tmp";
 /// Number of chunks that wait for the client, and their size.
 const CHUNKS: usize = 4;
 const CHUNK_BYTES: usize = 256 << 10;
@@ -31,7 +29,8 @@ pub(crate) struct Backups {
     running: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// A snapshot that is deleted on drop.
+/// A snapshot that is deleted on drop, or else when the log is opened again. It is in the data
+/// directory, so that it can share immutable files.
 struct Staged {
     dir: PathBuf,
     _running: OwnedMutexGuard<()>,
@@ -61,7 +60,7 @@ pub(super) async fn download(
     tracing::warn!(target: "streamkeeper::audit", act = "backup", operator = operator.name(), "backup started");
     let log = backups.dir.clone();
     let staged = tokio::task::spawn_blocking(move || {
-        let staged = Staged { dir: log.join(STAGED), _running: running };
+        let staged = Staged { dir: log.join(SNAPSHOT), _running: running };
         remove(&staged.dir).map_err(|error| error.to_string())?;
         let done = streamkeeper_storage_log::backup(&log, &staged.dir);
         done.map(|_| staged).map_err(|error| error.to_string())

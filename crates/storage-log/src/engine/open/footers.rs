@@ -122,7 +122,7 @@ fn salvage(
     damage.extend(descriptions);
     segment.damaged.store(true, Ordering::Relaxed);
     let mut all = Totals::default();
-    let entries = footer.entries.into_iter().map(|FooterEntry { id, live }| {
+    let entries = footer.entries.iter().map(|FooterEntry { id, live }| {
         let live = live.as_ref().map(|(name, state, runs)| (name.clone(), &**state, runs.clone()));
         decode_entry(cover, None, &mut all, id, live)
     });

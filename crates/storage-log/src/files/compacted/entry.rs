@@ -50,7 +50,51 @@ pub(crate) struct FooterEntry {
     pub(crate) live: Option<(StreamName, Box<[u8]>, Vec<Run>)>,
 }
 
+/// The entries of a footer. They remain encoded, because decoded ones need three times the memory.
+#[derive(Debug, Default)]
+pub(crate) struct Entries {
+    encoded: Bytes,
+    /// The streams whose entries are tombstones.
+    pub(crate) ended: Vec<StreamId>,
+}
+
+impl Entries {
+    /// Verifies that all entries in the body of a footer can be decoded.
+    pub(super) fn of(body: &Bytes) -> Option<Self> {
+        let mut ended = Vec::new();
+        entries(body, |id, live| ended.extend(live.is_none().then_some(id))).ok()?;
+        let mut r = Reader(body);
+        r.count().ok()?;
+        Some(Self { encoded: body.slice_ref(r.0), ended })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.encoded.is_empty()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = FooterEntry> {
+        let mut r = Reader(&self.encoded);
+        std::iter::from_fn(move || entry(&mut r, &mut FooterEntry::new).ok())
+    }
+}
+
+impl FromIterator<FooterEntry> for Entries {
+    fn from_iter<I: IntoIterator<Item = FooterEntry>>(entries: I) -> Self {
+        let mut encoded = Vec::new();
+        let mut ended = Vec::new();
+        for entry in entries {
+            entry.encode(&mut Writer(&mut encoded));
+            ended.extend(entry.live.is_none().then_some(entry.id));
+        }
+        Self { encoded: encoded.into(), ended }
+    }
+}
+
 impl FooterEntry {
+    pub(super) fn new(id: StreamId, live: Option<(StreamName, &[u8], Vec<Run>)>) -> Self {
+        Self { id, live: live.map(|(name, state, runs)| (name, state.into(), runs)) }
+    }
+
     /// Encodes the entry. Returns the length of the buffer after the state.
     pub(super) fn encode(&self, w: &mut Writer<'_>) -> usize {
         w.id(self.id);
@@ -220,10 +264,6 @@ pub(super) fn open_copy(salt: Salt, offset: u64, framed: &Bytes) -> Option<(u64,
     }
     let mut r = Reader(body.get(TAG_BYTES..)?);
     let ordinal = r.varint().ok()?;
-    let make = |id, live: Option<(StreamName, &[u8], Vec<Run>)>| FooterEntry {
-        id,
-        live: live.map(|(name, state, runs)| (name, state.into(), runs)),
-    };
-    let entry = entry(&mut r, &mut { make }).ok()?;
+    let entry = entry(&mut r, &mut FooterEntry::new).ok()?;
     r.0.is_empty().then_some((ordinal, entry))
 }

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Chunk, StorageError};
 
@@ -35,11 +34,7 @@ pub(crate) struct CompactedReader {
 impl CompactedReader {
     /// Reads and decodes the footer.
     pub(crate) fn footer(&self) -> Result<Vec<FooterEntry>, StorageError> {
-        let entry = |id, live: Option<(StreamName, &[u8], Vec<Run>)>| FooterEntry {
-            id,
-            live: live.map(|(name, state, runs)| (name, state.into(), runs)),
-        };
-        let entries = entries(&self.footer_body()?.1, entry);
+        let entries = entries(&self.footer_body()?.1, FooterEntry::new);
         entries.map_err(|error| self.corrupt(&error.to_string()))
     }
 
@@ -77,7 +72,7 @@ impl CompactedReader {
             return Ok(bytes.into());
         }
         let footer = read_footer(self.cover, &self.file, false).map_err(unavailable)?;
-        let entry = footer.entries.into_iter().find(|entry| entry.id == id);
+        let entry = footer.entries.iter().find(|entry| entry.id == id);
         let state = entry.and_then(|entry| entry.live).map(|(_, state, _)| state);
         state.filter(|state| at.is(state)).ok_or_else(|| self.damaged(at.offset))
     }

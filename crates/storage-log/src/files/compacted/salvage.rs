@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use streamkeeper_protocol::stream::StreamId;
 
-use super::entry::{self, DATA_OFFSET, FooterEntry, SALT_COPY_BYTES, entries};
+use super::entry::{self, DATA_OFFSET, Entries, FooterEntry, SALT_COPY_BYTES};
 use super::writer::trailer;
 use super::{Cover, HEADER_BYTES, MAGIC, TRAILER_BYTES};
 use crate::codec::Writer;
@@ -32,7 +32,7 @@ pub(crate) type Damage = (u64, String);
 #[derive(Debug)]
 pub(crate) struct Footer {
     /// The entries, in order.
-    pub(crate) entries: Vec<FooterEntry>,
+    pub(crate) entries: Entries,
     /// Whether no entry is missing.
     pub(crate) complete: bool,
     pub(crate) damage: Vec<Damage>,
@@ -110,7 +110,7 @@ pub(crate) fn read_footer(
             let what =
                 "the footer is damaged, and nothing is left to find out which streams it listed";
             damage.push((claimed.min(length), what.into()));
-            Footer { entries: Vec::new(), complete: false, damage }
+            Footer { entries: Entries::default(), complete: false, damage }
         }
     })
 }
@@ -139,12 +139,12 @@ fn read_salt(cover: Cover, file: &dyn File) -> io::Result<Option<Salt>> {
 }
 
 /// The entries of the footer between `offset` and `end`; `None` if it is damaged.
-fn footer_at(file: &dyn File, offset: u64, end: u64) -> io::Result<Option<Vec<FooterEntry>>> {
+fn footer_at(file: &dyn File, offset: u64, end: u64) -> io::Result<Option<Entries>> {
     if offset < HEADER_BYTES || offset >= end {
         return Ok(None);
     }
     let framed = Bytes::from(read(file, offset, end - offset)?);
-    Ok(frame::unseal(&framed).and_then(|body| decode(&body)))
+    Ok(frame::unseal(&framed).and_then(|body| Entries::of(&body)))
 }
 
 /// Like `footer_at`, for a segment without copies: corrects a single flipped bit.
@@ -152,7 +152,7 @@ fn older_footer(
     file: &dyn File,
     offset: u64,
     end: u64,
-) -> io::Result<Option<(Vec<FooterEntry>, &'static str)>> {
+) -> io::Result<Option<(Entries, &'static str)>> {
     if let Some(entries) = footer_at(file, offset, end)? {
         return Ok(Some((entries, "the trailer is damaged")));
     }
@@ -160,7 +160,8 @@ fn older_footer(
         return Ok(None);
     }
     let mut framed = read(file, offset, end - offset)?;
-    let entries = correct_bit(&mut framed).and_then(|()| decode(&framed[frame::HEADER_BYTES..]));
+    let entries = correct_bit(&mut framed)
+        .and_then(|()| Entries::of(&Bytes::from(framed).slice(frame::HEADER_BYTES..)));
     Ok(entries.map(|entries| (entries, "one bit of the footer is wrong")))
 }
 
@@ -202,23 +203,16 @@ fn correct_bit(framed: &mut [u8]) -> Option<()> {
     None
 }
 
-fn decode(body: &[u8]) -> Option<Vec<FooterEntry>> {
-    let entry = |id, live: Option<(_, &[u8], _)>| FooterEntry {
-        id,
-        live: live.map(|(name, state, runs)| (name, state.into(), runs)),
-    };
-    entries(body, entry).ok()
-}
-
 /// Checks that each entry has its copy. If an index is damaged, its size is unknown, and so are the
 /// locations of the copies up to the next stream with messages.
 fn check_copies(
     file: &dyn File,
     salt: Salt,
-    entries: &[FooterEntry],
+    entries: &Entries,
     footer: u64,
 ) -> io::Result<Option<Damage>> {
     let mut at = Some(DATA_OFFSET);
+    let mut encoded = Vec::new();
     for (ordinal, entry) in entries.iter().enumerate() {
         let runs = entry.live.as_ref().map_or(&[][..], |(.., runs)| runs);
         for run in runs.iter().filter(|run| !run.is_gap()) {
@@ -228,10 +222,10 @@ fn check_copies(
             };
         }
         let Some(offset) = at else { continue };
-        let mut encoded = Vec::new();
+        encoded.clear();
         entry.encode(&mut Writer(&mut encoded));
         let copy = entry::seal_copy(salt, offset, ordinal as u64, &encoded);
-        if read(file, offset, copy.len() as u64)? != copy {
+        if offset > footer || file.read(offset, copy.len())? != copy {
             return Ok(Some((offset, "the copy of an entry of the footer is damaged".into())));
         }
         at = Some(offset + copy.len() as u64);

@@ -264,6 +264,11 @@ impl<'a> CompactedWriter<'a> {
         self.file.sync()
     }
 
+    /// Approximate size in bytes that the segment would have if it ended now.
+    pub(crate) fn size(&self) -> u64 {
+        self.offset() + (self.messages.len() + self.footer.len()) as u64
+    }
+
     fn offset(&self) -> u64 {
         self.written + self.buffer.len() as u64
     }

@@ -54,7 +54,20 @@ fn notes_in(bytes: &[u8]) -> Vec<&'static str> {
 
 /// Reads a whole segment. `sealed`: another segment follows it, so that all of it was durable.
 pub(crate) fn scan(segment: &Segment, sealed: bool) -> io::Result<Scan> {
-    Ok(Scanner::read(segment)?.scan(sealed))
+    let mut records = Vec::new();
+    let mut scan = scan_with(segment, sealed, |record| records.push(record))?;
+    records.append(&mut scan.records);
+    Ok(Scan { records, ..scan })
+}
+
+/// Like [`scan`], but passes the records before the first damage to `take`, and returns only the
+/// later ones. Decoded records can be several times as large as the segment.
+pub(crate) fn scan_with(
+    segment: &Segment,
+    sealed: bool,
+    take: impl FnMut((u64, u32, RecordFrame)),
+) -> io::Result<Scan> {
+    Ok(Scanner::read(segment)?.scan(sealed, take))
 }
 
 struct Scanner {
@@ -69,7 +82,7 @@ impl Scanner {
         Ok(Self { bytes, salt: segment.salt })
     }
 
-    fn scan(&self, sealed: bool) -> Scan {
+    fn scan(&self, sealed: bool, mut take: impl FnMut((u64, u32, RecordFrame))) -> Scan {
         let length = self.bytes.len();
         // An open segment ends with zeros that prepare the space for later frames. In a sealed
         // segment, all bytes were durable, so zeros at its end are damage.
@@ -91,7 +104,12 @@ impl Scanner {
                     at = next;
                 }
                 Some((next, Frame::Record(record))) if record.is_consistent() => {
-                    records.push((at as u64, (next - at) as u32, record));
+                    let record = (at as u64, (next - at) as u32, record);
+                    if damaged.is_empty() && contradictory.is_empty() {
+                        take(record);
+                    } else {
+                        records.push(record);
+                    }
                     at = next;
                 }
                 Some((next, Frame::Record(record))) => {

@@ -16,6 +16,7 @@ use crate::files::format::{Format, compacted_salt, expect_whole};
 use crate::files::history::History;
 use crate::files::inventory::{Shortfall, shortfalls};
 use crate::files::journal::{self, Opened};
+use crate::files::manifest::{Manifest, StoredManifest};
 
 /// Maximum number of scans. A frame that is written during a scan can look damaged.
 const MAX_SCANS: usize = 5;
@@ -106,6 +107,7 @@ impl std::fmt::Debug for HeldFile {
 pub fn hold(log: &Path) -> Result<HeldLog, BackupError> {
     expect_complete(log)?;
     format_of(log)?;
+    expect_folders(log)?;
     let failed = BackupError::on(log);
     for _ in 0..MAX_TRIES {
         let covers = covers(log).map_err(&failed)?;
@@ -149,6 +151,36 @@ fn expect_complete(log: &Path) -> Result<(), BackupError> {
     Err(BackupError::Incomplete { path: log.to_owned(), what: named.join("; ") })
 }
 
+/// Refuses a backup that lacks a folder of segments, unless that folder was empty. Some ways to
+/// copy a directory omit empty folders.
+fn expect_folders(log: &Path) -> Result<(), BackupError> {
+    let failed = BackupError::on(log);
+    for folder in [JOURNAL, COMPACTED] {
+        if log.join(folder).try_exists().map_err(&failed)? {
+            continue;
+        }
+        let was_empty = match Manifest::read(&RealEnv, log).map_err(&failed)? {
+            StoredManifest::Intact(listed) if folder == JOURNAL => listed.journals.is_empty(),
+            StoredManifest::Intact(listed) => listed.compacted.is_empty(),
+            // Compaction would have removed the first journal segment.
+            _ => journal::path(&log.join(JOURNAL), 0).exists(),
+        };
+        if !was_empty {
+            let what = format!("{folder}/: the folder is missing");
+            return Err(BackupError::Incomplete { path: log.to_owned(), what });
+        }
+    }
+    Ok(())
+}
+
+/// Takes a missing folder for an empty one.
+fn or_empty<T>(listed: io::Result<Vec<T>>) -> io::Result<Vec<T>> {
+    match listed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
 fn unreadable(log: &Path, error: OpenError) -> BackupError {
     match error {
         OpenError::Io(error) => BackupError::on(log)(error),
@@ -157,7 +189,8 @@ fn unreadable(log: &Path, error: OpenError) -> BackupError {
 }
 
 fn covers(log: &Path) -> io::Result<Vec<Cover>> {
-    Ok(RealEnv.list(&log.join(COMPACTED))?.iter().filter_map(|name| Cover::parse(name)).collect())
+    let names = or_empty(RealEnv.list(&log.join(COMPACTED)))?;
+    Ok(names.iter().filter_map(|name| Cover::parse(name)).collect())
 }
 
 /// Opens the compacted segments, and the journal so that no segment is overwritten. Returns `None`
@@ -170,7 +203,7 @@ fn open_segments(
     let compacted = compacted.collect::<io::Result<_>>()?;
     let dir = log.join(JOURNAL);
     let mut files = Vec::new();
-    let numbers = journal::list(&RealEnv, &dir)?;
+    let numbers = or_empty(journal::list(&RealEnv, &dir))?;
     for number in &numbers {
         let file = RealEnv.open_to_read(&journal::path(&dir, *number))?;
         file.hold()?;
@@ -209,13 +242,13 @@ fn written_end(number: u64, file: &Arc<dyn File>) -> io::Result<Option<u64>> {
         // Copied unchanged: a check of the backup reports the damage.
         Opened::Damaged => return file.len().map(Some),
     };
-    let mut scan = journal::scan(&segment, false)?;
+    let mut scan = journal::scan_with(&segment, false, drop)?;
     for _ in 1..MAX_SCANS {
         // A frame may have been read before it was written, and a later mark after that.
         if scan.corrupt.is_empty() {
             break;
         }
-        scan = journal::scan(&segment, false)?;
+        scan = journal::scan_with(&segment, false, drop)?;
     }
     Ok(Some(scan.end))
 }
@@ -223,9 +256,6 @@ fn written_end(number: u64, file: &Arc<dyn File>) -> io::Result<Option<u64>> {
 /// Reads the names and contents of the files with webhook keys in the directory of a log.
 pub fn read_keys(log: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     let dir = log.join(KEYS);
-    let names = match RealEnv.list(&dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        names => names?,
-    };
+    let names = or_empty(RealEnv.list(&dir))?;
     names.into_iter().map(|name| std::fs::read(dir.join(&name)).map(|key| (name, key))).collect()
 }

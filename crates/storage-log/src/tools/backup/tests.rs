@@ -133,7 +133,7 @@ fn a_segment_that_is_replaced_before_it_is_linked_is_copied() {
         fs::remove_file(&file).unwrap();
         fs::write(file, "another file").unwrap();
     }
-    assert_eq!(copy(held, &source, &target).unwrap().linked_bytes, 0);
+    assert_eq!(copy(held, &source, &target, &mut drop).unwrap().linked_bytes, 0);
     let report = check(&target, Repair::Nothing, &mut |_, _| ()).unwrap();
     assert!(report.is_clean() && report.messages == 1, "{report:#?}");
 }

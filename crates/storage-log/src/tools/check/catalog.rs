@@ -9,17 +9,17 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Chunk, StorageError};
 
-use super::fold::{Fold, StoredRange, Stream};
+use super::fold::Fold;
 use super::format;
 use super::journal_segment;
+use super::ranges::StoredRange;
 use super::report::Finding;
 use super::segment::{self, Block};
+use super::stream::Stream;
 use crate::OpenError;
 use crate::codec;
 use crate::env::{Env, LockGuard};
-use crate::files::compacted::{
-    BlockCache, CompactedReader, Cover, FooterEntry, identity, read_footer,
-};
+use crate::files::compacted::{BlockCache, CompactedReader, Cover, Run, identity, read_footer};
 use crate::files::format::{Format, expect_known_records, expect_known_state};
 use crate::files::frame::Salt;
 use crate::files::journal::{self, Opened, Scan, Segment};
@@ -59,8 +59,6 @@ pub(crate) struct Catalog {
     pub(crate) fold: Fold,
     /// The positions of the messages in damaged blocks.
     pub(crate) bad: BTreeMap<StreamId, Vec<(u64, u64)>>,
-    /// Number of messages in intact blocks, by stream.
-    pub(crate) counted: BTreeMap<StreamId, u64>,
     pub(crate) notes: Vec<String>,
     pub(crate) file_bytes: u64,
     /// The size of all runs in bytes, including those of ended streams.
@@ -120,7 +118,6 @@ impl Catalog {
             manifest,
             fold: Fold::default(),
             bad: BTreeMap::new(),
-            counted: BTreeMap::new(),
             notes: Vec::new(),
             file_bytes: 0,
             run_bytes: 0,
@@ -160,7 +157,7 @@ impl Catalog {
         let footers = self.read_footers(deep)?;
         let complete: Vec<Cover> =
             footers.iter().filter(|(_, footer)| footer.complete).map(|(cover, _)| *cover).collect();
-        for (cover, Loaded { mut file, entries, complete: is_complete }) in footers {
+        for (cover, Loaded { mut file, complete: is_complete }) in footers {
             if complete.iter().any(|other| other.supersedes(&cover)) {
                 let path = file.path.display();
                 self.notes.push(format!("{path} is superseded; opening removes it"));
@@ -175,27 +172,29 @@ impl Catalog {
                 self.useless.push(file.path);
                 continue;
             }
-            for (entry, run) in entries.iter().flat_map(|entry| {
-                let runs = entry.live.iter().flat_map(|(_, _, runs)| runs);
-                runs.filter(|run| !run.is_gap()).map(move |run| (entry, run))
-            }) {
-                self.run_bytes += u64::from(run.size);
-                if deep {
-                    let name = entry.live.as_ref().map(|(name, ..)| name.to_string());
-                    file.damaged |= self.read_run(&file, (entry.id, name), run)?;
-                    *done += u64::from(run.size);
-                    progress(*done, self.file_bytes);
+            // Read again, so that only one footer is in memory at a time.
+            let entries = read_footer(cover, &file.reader.file, false)?.entries;
+            self.fold.tombstones(&entries.ended);
+            for entry in entries.iter() {
+                let Some((name, state, runs)) = &entry.live else { continue };
+                expect_known_state(name, state)?;
+                let mut counted = 0;
+                for run in runs.iter().filter(|run| !run.is_gap()) {
+                    self.run_bytes += u64::from(run.size);
+                    if deep {
+                        counted += self.read_run(&mut file, (entry.id, name), run)?;
+                        *done += u64::from(run.size);
+                        progress(*done, self.file_bytes);
+                    }
                 }
+                self.fold.entry(cover, &file.path, entry, counted);
             }
-            let mut live = entries.iter().filter_map(|entry| entry.live.as_ref());
-            live.try_for_each(|(name, state, _)| expect_known_state(name, state))?;
-            self.fold.footer(cover, &file.path, entries);
             self.compacted.insert(cover, file);
         }
         Ok(())
     }
 
-    /// Reads the footers of all compacted segments. Skips misnamed copies of segments that exist.
+    /// Checks the footers of all compacted segments. Skips misnamed copies of segments that exist.
     fn read_footers(&mut self, deep: bool) -> Result<BTreeMap<Cover, Loaded>, OpenError> {
         let folder = self.dir.join("filed");
         let names = names(&*self.env, &folder)?;
@@ -230,42 +229,37 @@ impl Catalog {
             }
             let reader = CompactedReader { cover: written, file };
             let file = CompactedFile { reader, path, damaged };
-            let entries = footer.entries;
-            let complete = footer.complete;
-            footers.insert(written, Loaded { file, entries, complete });
+            footers.insert(written, Loaded { file, complete: footer.complete });
         }
         Ok(footers)
     }
 
-    /// Checks a run. Returns whether it is damaged.
+    /// Checks a run. Returns the number of its intact messages.
     fn read_run(
         &mut self,
-        compacted: &CompactedFile,
-        (id, name): (StreamId, Option<String>),
-        run: &crate::files::compacted::Run,
-    ) -> io::Result<bool> {
-        let mut damaged = false;
+        file: &mut CompactedFile,
+        (id, name): (StreamId, &StreamName),
+        run: &Run,
+    ) -> io::Result<u64> {
+        let mut damage = Vec::new();
         let mut count = 0;
-        let file = compacted.path.clone();
         let index =
-            segment::read_blocks(&compacted.reader, run, |Block { first, end, offset, chunk }| {
+            segment::read_blocks(&file.reader, run, |Block { first, end, offset, chunk }| {
                 match chunk {
                     Ok(chunk) => count += chunk.batch.count(),
                     Err(what) => {
-                        damaged = true;
                         self.bad.entry(id).or_default().push((first, end));
-                        let finding = Finding::of_file(file.clone(), offset, what);
-                        self.fold.findings.push(finding.with_stream(name.clone()));
+                        damage.push((offset, what));
                     }
                 }
                 Ok(())
             })?;
-        *self.counted.entry(id).or_default() += count;
-        if let Some((byte, what)) = index {
-            damaged = true;
-            self.fold.findings.push(Finding::of_file(file, byte, what).with_stream(name));
+        for (byte, what) in damage.into_iter().chain(index) {
+            file.damaged = true;
+            let finding = Finding::of_file(file.path.clone(), byte, what);
+            self.fold.findings.push(finding.with_stream(Some(name.to_string())));
         }
-        Ok(damaged)
+        Ok(count)
     }
 
     fn read_journals(&mut self, done: &mut u64, progress: Progress<'_>) -> Result<(), OpenError> {
@@ -287,8 +281,6 @@ impl Catalog {
                 continue;
             }
             let (segment, damage) = journal_segment::open(*number, file.clone(), opened)?;
-            let scan =
-                segment.as_ref().map(|segment| journal::scan(segment, sealed)).transpose()?;
             let mut damaged = damage.is_some() || *misnamed;
             if let Some(what) = damage {
                 self.find(path, 0, what);
@@ -297,7 +289,10 @@ impl Catalog {
                 damaged = true;
                 self.find(path, length, format!("it is cut short: it had {had} bytes"));
             }
-            if let Some(scan) = scan {
+            if let Some(segment) = &segment {
+                let scan = journal::scan_with(segment, sealed, |(offset, length, frame)| {
+                    self.fold.record(path, (*number, offset, length), &frame);
+                })?;
                 expect_known_records(*number, &scan)?;
                 damaged |= !scan.corrupt.is_empty();
                 self.note_torn(path, &scan);
@@ -436,17 +431,17 @@ impl Catalog {
                 count += slice.batch.count();
             }
         };
-        for range in &stream.ranges {
+        for range in stream.ranges.iter() {
             match range {
                 StoredRange::Compacted(cover, run) => {
-                    let Some(compacted) = self.compacted.get(cover) else { continue };
-                    segment::read_blocks(&compacted.reader, run, |block| {
+                    let Some(compacted) = self.compacted.get(&cover) else { continue };
+                    segment::read_blocks(&compacted.reader, &run, |block| {
                         block.chunk.iter().for_each(&mut take);
                         Ok(())
                     })?;
                 }
                 StoredRange::Journal { .. } => {
-                    let chunks = self.read_range(range, 0).map_err(io::Error::other)?;
+                    let chunks = self.read_range(&range, 0).map_err(io::Error::other)?;
                     chunks.iter().for_each(&mut take);
                 }
             }
@@ -457,12 +452,8 @@ impl Catalog {
     /// The name of a stream and its encoded state, with its mark if it has one.
     pub(crate) fn encoded(&self, id: StreamId) -> Option<(StreamName, Vec<u8>)> {
         let stream = self.stream(id)?;
-        let state = match (&stream.state, &stream.unreadable) {
-            (Some(state), _) => codec::encode_state(state),
-            (None, Some(bytes)) => bytes.to_vec(),
-            (None, None) => return None,
-        };
-        let state = match &stream.marked {
+        let state = stream.encoded_state()?;
+        let state = match stream.marked() {
             Some(reason) => codec::mark_corrupt(reason, &state).into_vec(),
             None => state,
         };
@@ -470,7 +461,7 @@ impl Catalog {
     }
 
     pub(crate) fn stream(&self, id: StreamId) -> Option<&Stream> {
-        self.fold.streams.get(&id)
+        self.fold.streams.get(&id).map(Box::as_ref)
     }
 }
 
@@ -484,10 +475,9 @@ pub(crate) fn journal_path(number: u64) -> PathBuf {
     journal::path(Path::new("journal"), number)
 }
 
-/// A compacted segment and the entries of its footer.
+/// A compacted segment, and whether all entries of its footer are known.
 struct Loaded {
     file: CompactedFile,
-    entries: Vec<FooterEntry>,
     complete: bool,
 }
 

@@ -6,17 +6,15 @@ use std::collections::BTreeMap;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 
 use super::catalog::Catalog;
-use super::fold::{StoredRange, Stream};
+use super::ranges::StoredRange;
 use super::report::Finding;
 
 /// A range of positions: start inclusive, end exclusive.
 pub(crate) type Span = (u64, u64);
 
-/// The intact and missing data of a stream.
+/// The missing data of a stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Coverage {
-    /// The ranges of its own intact messages, in order.
-    pub(crate) intact: Vec<Span>,
     /// The first missing position of its own that its readers need.
     pub(crate) gap: Option<u64>,
     /// The position from which on all inherited data exists; `None` if none is missing.
@@ -65,48 +63,49 @@ pub(crate) fn inherited(
 }
 
 /// Finds gaps and one-sided references between forks and sources. Records the loss in each stream
-/// that is missing data.
+/// that is missing data, and returns the coverage of only these streams.
 pub(crate) fn measure(catalog: &mut Catalog) -> BTreeMap<StreamId, Coverage> {
     let mut coverage = BTreeMap::new();
     let mut losses = Vec::new();
+    let mut related = Vec::new();
     for (id, stream) in &catalog.fold.streams {
-        let bad = catalog.bad.get(id).map_or(&[][..], Vec::as_slice);
-        let intact = intact(stream, bad);
-        let Some(state) = &stream.state else {
-            coverage.insert(*id, Coverage { intact, ..Coverage::default() });
-            continue;
-        };
+        let Some(state) = &stream.outline() else { continue };
+        if state.origin.is_some() || !state.forks.is_empty() {
+            related.push(*id);
+        }
+        let ranges: Vec<StoredRange> = stream.ranges.iter().collect();
+        let intact = intact(catalog, *id, ranges.iter().copied());
         // A soft-deleted stream has no readers of its own.
         let needed = (point(state).max(state.earliest), state.tail);
         let missed = holes(&intact, needed).first().map(|(from, _)| *from);
         let gap = missed.filter(|_| !state.soft_deleted);
-        if let Some(gap) = gap.filter(|_| stream.marked.is_none()) {
+        if let Some(gap) = gap.filter(|_| stream.marked().is_none()) {
             losses.push((*id, format!("messages from position {gap} on are missing")));
         }
         let mut findings = Vec::new();
-        if stream.ranges.last().is_some_and(|range| range.span().1 > state.tail) {
+        if ranges.last().is_some_and(|range| range.span().1 > state.tail) {
             findings.push(format!("there are messages beyond its tail {}", state.tail));
         }
-        let twice = twice(stream, start(state));
+        let twice = twice(&ranges, start(state));
         findings.extend(twice.map(|at| format!("messages at position {at} are there twice")));
-        let is_sound = stream.lost.is_none() && stream.marked.is_none() && !state.soft_deleted;
+        let is_sound = stream.lost().is_none() && stream.marked().is_none() && !state.soft_deleted;
         let own = holes(&intact, (start(state), state.tail));
         if catalog.deep && is_sound && own.is_empty() && state.earliest <= point(state) {
-            let counted = catalog.counted.get(id).copied().unwrap_or(0)
-                + stream.ranges.iter().map(StoredRange::count).sum::<u64>();
+            let counted = stream.counted + ranges.iter().map(StoredRange::count).sum::<u64>();
             let expected = state.messages;
             if counted != expected {
                 findings
                     .push(format!("it has {counted} messages, and its state counts {expected}"));
             }
         }
-        let label = stream.label(*id);
-        let findings = findings.into_iter().map(|what| Finding::of_stream(label.clone(), what));
+        let findings = findings.into_iter().map(|what| Finding::of_stream(stream.label(*id), what));
         catalog.fold.findings.extend(findings);
-        coverage.insert(*id, Coverage { intact, gap, inherits_from: None });
+        if gap.is_some() {
+            coverage.insert(*id, Coverage { gap, inherits_from: None });
+        }
     }
     lose(catalog, losses);
-    measure_forks(catalog, &mut coverage);
+    measure_forks(catalog, &related, &mut coverage);
     coverage
 }
 
@@ -121,11 +120,15 @@ fn lose(catalog: &mut Catalog, losses: Vec<(StreamId, String)>) {
 }
 
 /// The ranges of undamaged messages of a stream.
-fn intact(stream: &Stream, bad: &[Span]) -> Vec<Span> {
-    let mut bad = bad.to_vec();
+pub(crate) fn intact(
+    catalog: &Catalog,
+    id: StreamId,
+    ranges: impl Iterator<Item = StoredRange>,
+) -> Vec<Span> {
+    let mut bad = catalog.bad.get(&id).cloned().unwrap_or_default();
     bad.sort_unstable();
     let mut spans: Vec<Span> = Vec::new();
-    for range in &stream.ranges {
+    for range in ranges {
         match range {
             StoredRange::Compacted(..) => spans.extend(holes(&bad, range.span())),
             StoredRange::Journal { .. } => spans.push(range.span()),
@@ -143,9 +146,9 @@ fn intact(stream: &Stream, bad: &[Span]) -> Vec<Span> {
 }
 
 /// The first position that is stored twice.
-fn twice(stream: &Stream, start: u64) -> Option<u64> {
+fn twice(ranges: &[StoredRange], start: u64) -> Option<u64> {
     let mut end = start;
-    stream.ranges.iter().find_map(|range| {
+    ranges.iter().find_map(|range| {
         let (first, until) = range.span();
         let first = first.max(start);
         let is_twice = first < end.min(until);
@@ -154,12 +157,19 @@ fn twice(stream: &Stream, start: u64) -> Option<u64> {
     })
 }
 
-fn measure_forks(catalog: &mut Catalog, coverage: &mut BTreeMap<StreamId, Coverage>) {
+/// Checks the `related` streams, which are forks or sources.
+fn measure_forks(
+    catalog: &mut Catalog,
+    related: &[StreamId],
+    coverage: &mut BTreeMap<StreamId, Coverage>,
+) {
     let mut losses = Vec::new();
     let mut findings = Vec::new();
     let mut inherits = Vec::new();
-    for (id, stream) in &catalog.fold.streams {
-        let Some(state) = &stream.state else { continue };
+    let mut of_ancestors = BTreeMap::new();
+    for id in related {
+        let Some(stream) = catalog.stream(*id) else { continue };
+        let Some(state) = &stream.outline() else { continue };
         let label = stream.label(*id);
         for fork in state.forks.keys().filter(|fork| is_no_fork(catalog, **fork, *id)) {
             let other = catalog.stream(*fork).map(|held| held.label(*fork)).unwrap_or_default();
@@ -168,7 +178,7 @@ fn measure_forks(catalog: &mut Catalog, coverage: &mut BTreeMap<StreamId, Covera
         }
         let Some(origin) = &state.origin else { continue };
         let source = catalog.stream(origin.source_id);
-        let known = source.and_then(|source| source.state.as_ref());
+        let known = source.and_then(|source| source.outline());
         if known.is_some_and(|source| !source.forks.contains_key(id)) {
             let what = format!("its source `{}` holds no reference for it", origin.source);
             findings.push(Finding::of_stream(label.clone(), what));
@@ -177,11 +187,13 @@ fn measure_forks(catalog: &mut Catalog, coverage: &mut BTreeMap<StreamId, Covera
             continue;
         }
         for (ancestor, needed) in inherited(state, state.earliest) {
-            let there = coverage.get(&ancestor).map_or(&[][..], |coverage| &coverage.intact);
+            let held = catalog.stream(ancestor);
+            let ranges = held.into_iter().flat_map(|held| held.ranges.iter());
+            let there =
+                of_ancestors.entry(ancestor).or_insert_with(|| intact(catalog, ancestor, ranges));
             let Some((_, end)) = holes(there, needed).last().copied() else { continue };
             inherits.push((*id, end));
-            if stream.marked.is_none() {
-                let held = catalog.stream(ancestor);
+            if stream.marked().is_none() {
                 let other = held.map_or(ancestor.to_string(), |held| held.label(ancestor));
                 losses.push((*id, format!("what it inherits from `{other}` is not all there")));
             }
@@ -189,16 +201,15 @@ fn measure_forks(catalog: &mut Catalog, coverage: &mut BTreeMap<StreamId, Covera
     }
     catalog.fold.findings.extend(findings);
     for (id, from) in inherits {
-        if let Some(coverage) = coverage.get_mut(&id) {
-            coverage.inherits_from = coverage.inherits_from.max(Some(from));
-        }
+        let coverage = coverage.entry(id).or_default();
+        coverage.inherits_from = coverage.inherits_from.max(Some(from));
     }
     lose(catalog, losses);
 }
 
 /// Whether a stream exists and is not a fork of `source`.
 pub(crate) fn is_no_fork(catalog: &Catalog, fork: StreamId, source: StreamId) -> bool {
-    let state = catalog.stream(fork).and_then(|stream| stream.state.as_ref());
+    let state = catalog.stream(fork).and_then(|stream| stream.outline());
     state.is_some_and(|state| state.origin.as_ref().is_none_or(|origin| origin.source_id != source))
 }
 

@@ -1,123 +1,35 @@
 //! Folds the streams of a log from footers and journal records. This works like opening the log,
 //! but also detects missing records.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 
+use super::ranges::StoredRange;
 use super::report::Finding;
-use crate::codec;
-use crate::files::compacted::{Cover, FooterEntry, Gap, Run, TOMBSTONE_BYTES, entry_bytes};
+use super::stream::Stream;
+use crate::files::compacted::{Cover, FooterEntry, Run, TOMBSTONE_BYTES, entry_bytes};
 use crate::files::frame::RecordFrame;
 use crate::files::journal::Scan;
 
-/// The location of consecutive messages of a stream.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum StoredRange {
-    /// In a compacted segment.
-    Compacted(Cover, Run),
-    /// In a frame of a journal segment.
-    Journal { number: u64, offset: u64, length: u32, first: u64, end: u64, count: u64 },
-}
-
-impl StoredRange {
-    /// The positions of the first message and after the last one.
-    pub(crate) fn span(&self) -> (u64, u64) {
-        match self {
-            Self::Compacted(_, run) => (run.first, run.end),
-            Self::Journal { first, end, .. } => (*first, *end),
-        }
-    }
-
-    /// The compacted segment that contains the messages.
-    pub(crate) fn cover(&self) -> Option<Cover> {
-        match self {
-            Self::Compacted(cover, _) => Some(*cover),
-            Self::Journal { .. } => None,
-        }
-    }
-
-    /// Number of bytes in compacted segments.
-    pub(crate) fn compacted_bytes(&self) -> u64 {
-        match self {
-            Self::Compacted(_, run) => u64::from(run.size),
-            Self::Journal { .. } => 0,
-        }
-    }
-
-    /// Number of messages in the journal.
-    pub(crate) fn count(&self) -> u64 {
-        match self {
-            Self::Compacted(..) => 0,
-            Self::Journal { count, .. } => *count,
-        }
-    }
-}
-
-/// The known facts about a live stream.
-#[derive(Debug, Default)]
-pub(crate) struct Stream {
-    pub(crate) name: Option<StreamName>,
-    /// The state without missing records; `None` if it cannot be decoded.
-    pub(crate) state: Option<StreamState>,
-    /// The encoded state, if it cannot be decoded.
-    pub(crate) unreadable: Option<Box<[u8]>>,
-    pub(crate) ranges: Vec<StoredRange>,
-    /// The messages that segments omit on purpose, in order.
-    pub(crate) gaps: Vec<Gap>,
-    /// The space of its entries in compacted segments.
-    entry_bytes: u64,
-    /// The reason why an earlier repair marked the stream.
-    pub(crate) marked: Option<String>,
-    /// A description of the lost data.
-    pub(crate) lost: Option<String>,
-    /// A damaged frame with the id of this stream. Cleared when a later record proves that nothing
-    /// is missing.
-    suspect: Option<String>,
-}
-
-impl Stream {
-    /// Whether the stream contains a note of the server.
-    pub(crate) fn is_note(&self) -> bool {
-        self.name.as_ref().is_some_and(|name| streamkeeper_storage::is_note(name.as_str()))
-    }
-
-    /// The name of the stream, or its id if the name is unknown.
-    pub(crate) fn label(&self, id: StreamId) -> String {
-        self.name.as_ref().map_or_else(|| id.to_string(), |name| name.to_string())
-    }
-
-    /// The gaps from a position on.
-    pub(crate) fn gaps_from(&self, start: u64) -> impl Iterator<Item = Gap> {
-        self.gaps.iter().filter(move |gap| gap.until > start).map(move |gap| {
-            if gap.from >= start {
-                return *gap;
-            }
-            // No earlier message is left whose number depends on this one.
-            let messages = gap.messages.min((gap.until - start).div_ceil(2));
-            Gap { from: start, messages, ..*gap }
-        })
-    }
-
-    pub(crate) fn lose(&mut self, what: String) {
-        self.lost.get_or_insert(what);
-    }
-}
+/// Maximum number of states that remain decoded for their next journal record.
+const MAX_DECODED: usize = 1 << 14;
 
 /// All known streams.
 #[derive(Debug, Default)]
 pub(crate) struct Fold {
-    pub(crate) streams: BTreeMap<StreamId, Stream>,
+    /// Boxed, because ascending ids leave the nodes of the map half empty.
+    pub(crate) streams: BTreeMap<StreamId, Box<Stream>>,
+    /// The streams whose states were decoded for journal records, oldest first.
+    decoded: VecDeque<StreamId>,
     names: HashMap<StreamName, StreamId>,
     /// The first record of each stream without a known creation, and whether the last of its
     /// records may have ended it.
     orphans: BTreeMap<StreamId, ((PathBuf, u64, u64), bool)>,
     /// Streams that have ended.
     pub(crate) ended: BTreeSet<StreamId>,
-    /// Streams with records in the journal.
-    pub(crate) journaled: BTreeSet<StreamId>,
     /// Journal segments with records that could not be applied, or only with a gap.
     pub(crate) unfolded: BTreeSet<u64>,
     /// Streams that must have ended because another one took their name, although the record of the
@@ -136,54 +48,45 @@ impl Fold {
         self.names.contains_key(name)
     }
 
-    /// Applies the footer of a compacted segment. Call this for the oldest segment first.
-    pub(crate) fn footer(&mut self, cover: Cover, file: &Path, entries: Vec<FooterEntry>) {
-        for entry in entries.iter().filter(|entry| entry.live.is_none()) {
-            if !self.streams.contains_key(&entry.id) && !self.ended.contains(&entry.id) {
+    /// Applies the tombstones of a compacted segment. Call this before applying its other entries.
+    pub(crate) fn tombstones(&mut self, ids: &[StreamId]) {
+        for id in ids {
+            if !self.streams.contains_key(id) && !self.ended.contains(id) {
                 self.dead_entry_bytes += TOMBSTONE_BYTES;
             }
-            self.end(entry.id);
-        }
-        for FooterEntry { id, live } in entries {
-            let Some((name, bytes, runs)) = live else { continue };
-            let entry_bytes = u64::from(entry_bytes(&name, &bytes, &runs));
-            // A segment that was merged later may contain an end that a newer segment lacks.
-            if self.ended.contains(&id) {
-                self.dead_entry_bytes += entry_bytes;
-                continue;
-            }
-            self.take_name(&name, id);
-            let stream = self.streams.entry(id).or_default();
-            stream.entry_bytes += entry_bytes;
-            let unmarked = codec::unmark(&bytes);
-            let unmarked =
-                unmarked.map(|(mark, state)| (mark.map(str::to_owned), codec::decode_state(state)));
-            stream.unreadable = None;
-            (stream.marked, stream.state) = match unmarked {
-                Ok((mark, Ok(state))) => (mark, Some(state)),
-                // This is the reason for the mark.
-                Ok((Some(mark), Err(_))) => {
-                    stream.unreadable = Some(bytes);
-                    (Some(mark), None)
-                }
-                Ok((None, Err(error))) | Err(error) => {
-                    let what = format!("its state is unreadable: {error}");
-                    stream.lose(what.clone());
-                    let finding = Finding { file: Some(file.to_path_buf()), ..Finding::default() };
-                    self.findings
-                        .push(Finding { what, ..finding.with_stream(Some(name.to_string())) });
-                    stream.unreadable = Some(bytes);
-                    (None, None)
-                }
-            };
-            stream.name = Some(name);
-            stream.gaps.extend(runs.iter().filter_map(Run::gap));
-            let stored = runs.into_iter().filter(|run| !run.is_gap());
-            stream.ranges.extend(stored.map(|run| StoredRange::Compacted(cover, run)));
+            self.end(*id);
         }
     }
 
-    /// Applies a journal segment. Call this for the oldest segment first.
+    /// Applies an entry whose intact blocks contain `counted` messages. Call this for the oldest
+    /// segment first.
+    pub(crate) fn entry(&mut self, cover: Cover, file: &Path, entry: FooterEntry, counted: u64) {
+        let FooterEntry { id, live: Some((name, bytes, runs)) } = entry else { return };
+        let entry_bytes = u64::from(entry_bytes(&name, &bytes, &runs));
+        // A segment that was merged later may contain an end that a newer segment lacks.
+        if self.ended.contains(&id) {
+            self.dead_entry_bytes += entry_bytes;
+            return;
+        }
+        let stream = self.streams.entry(id).or_default();
+        stream.entry_bytes += entry_bytes;
+        stream.counted += counted;
+        if let Err(error) = stream.set_state(bytes) {
+            let what = format!("its state is unreadable: {error}");
+            stream.lose(what.clone());
+            let finding = Finding::of_stream(name.to_string(), what);
+            self.findings.push(Finding { file: Some(file.to_path_buf()), ..finding });
+        }
+        runs.iter().filter_map(Run::gap).for_each(|gap| stream.add_gap(gap));
+        let stored = runs.into_iter().filter(|run| !run.is_gap());
+        stream.ranges.extend(stored.map(|run| StoredRange::Compacted(cover, run)));
+        if stream.name.as_ref() != Some(&name) {
+            stream.name = Some(name.clone());
+            self.take_name(&name, id);
+        }
+    }
+
+    /// Applies the rest of a journal segment, from its first damage on.
     pub(crate) fn journal(&mut self, number: u64, file: &Path, scan: Scan) {
         self.damaged_notes.extend(scan.corrupt.iter().flat_map(|frame| &frame.notes));
         let mut damaged = scan.corrupt.into_iter().peekable();
@@ -191,7 +94,6 @@ impl Fold {
             while let Some(frame) = damaged.next_if(|frame| frame.offset < offset) {
                 self.damaged(file, frame.offset, frame.id);
             }
-            self.journaled.insert(frame.id);
             self.record(file, (number, offset, length), &frame);
         }
         for frame in damaged {
@@ -205,7 +107,7 @@ impl Fold {
         self.findings.push(match known {
             Some((id, stream)) => {
                 let what = format!("{}, byte {offset}: a record is damaged", file.display());
-                stream.suspect.get_or_insert(what);
+                stream.suspect(what);
                 let label = stream.label(id);
                 Finding { what: "a record is damaged".into(), ..finding.with_stream(Some(label)) }
             }
@@ -217,12 +119,14 @@ impl Fold {
         });
     }
 
-    fn record(
+    /// Applies a journal record. Call this for the oldest record first.
+    pub(crate) fn record(
         &mut self,
         file: &Path,
         (number, offset, length): (u64, u64, u32),
         frame: &RecordFrame,
     ) {
+        self.limit_decoded();
         let id = frame.id;
         if matches!(frame.record, Record::Deleted) {
             return self.end(id);
@@ -241,9 +145,10 @@ impl Fold {
                     self.take_name(name, id);
                     let mut state = None;
                     StreamState::fold(&mut state, &frame.record);
-                    let ranges = range.into_iter().collect();
-                    let name = Some(name.clone());
-                    self.streams.insert(id, Stream { name, state, ranges, ..Stream::default() });
+                    let mut stream = Stream::created(name.clone(), state);
+                    stream.ranges.extend(range);
+                    self.streams.insert(id, Box::new(stream));
+                    self.decoded.push_back(id);
                 }
                 (record, _) => {
                     let location = (file.to_path_buf(), number, offset);
@@ -251,15 +156,17 @@ impl Fold {
                 }
             };
         };
-        let Some(state) = stream.state.as_mut() else {
+        stream.is_journaled = true;
+        if stream.decode() {
+            self.decoded.push_back(id);
+        }
+        let Some(state) = stream.decoded_mut() else {
             self.unfolded.insert(number);
             return;
         };
         // A compacted state may already include the record.
         if state.version > frame.follows {
-            let known = stream.ranges.iter().any(
-                |range| matches!(range, StoredRange::Compacted(_, run) if run.end > frame.position),
-            );
+            let known = stream.ranges.is_compacted_beyond(frame.position);
             stream.ranges.extend(range.filter(|_| !known));
             return;
         }
@@ -270,23 +177,32 @@ impl Fold {
             let finding = Finding::of_file(file.to_path_buf(), offset, what);
             self.findings.push(finding.with_stream(Some(stream.label(id))));
             // The following records are kept, because forks may inherit their messages.
-            let Some(state) = stream.state.as_mut() else { return };
+            let Some(state) = stream.decoded_mut() else { return };
             state.version = frame.follows;
             if frame.position < state.tail {
                 return;
             }
             state.tail = frame.position;
         }
-        let Some(state) = stream.state.as_mut() else { return };
-        stream.suspect = None;
+        stream.take_suspicion();
+        let Some(state) = stream.decoded_mut() else { return };
         if state.ends_with(&frame.record) {
             return self.end(id);
         }
         state.apply(&frame.record);
-        stream.ranges.extend(range);
         if matches!(frame.record, Record::Truncated { .. } | Record::ForkReleased { .. }) {
             let kept = state.kept();
-            stream.ranges.retain(|range| range.span().1 > kept);
+            stream.ranges.drop_before(kept);
+        }
+        stream.ranges.extend(range);
+    }
+
+    fn limit_decoded(&mut self) {
+        if self.decoded.len() > MAX_DECODED
+            && let Some(oldest) = self.decoded.pop_front()
+            && let Some(stream) = self.streams.get_mut(&oldest)
+        {
+            stream.encode();
         }
     }
 
@@ -307,7 +223,7 @@ impl Fold {
             self.findings.push(Finding::of_stream(name.to_string(), what));
         }
         for stream in self.streams.values_mut() {
-            if let Some(suspect) = stream.suspect.take() {
+            if let Some(suspect) = stream.take_suspicion() {
                 stream.lose(suspect);
             }
         }

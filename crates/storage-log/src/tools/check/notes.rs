@@ -4,6 +4,8 @@
 //! for a lost note, and replaces it. It could not write to a marked stream, would take a dropped
 //! one for a note that never existed, and would believe the older note in a truncated one.
 
+use std::borrow::Cow;
+
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::NOTES_PREFIX;
@@ -18,8 +20,9 @@ pub(super) fn emptied(catalog: &Catalog, report: &mut Repaired) -> Vec<(StreamId
     let fold = &catalog.fold;
     let mut lost = Vec::new();
     for (id, stream) in &fold.streams {
-        if stream.is_note() && (stream.lost.is_some() || stream.marked.is_some()) {
-            lost.extend(stream.name.clone().zip(stream.state.clone().or_else(|| created(*id))));
+        if stream.is_note() && (stream.lost().is_some() || stream.marked().is_some()) {
+            let state = stream.state().map(Cow::into_owned).or_else(|| created(*id));
+            lost.extend(stream.name.clone().zip(state));
         }
     }
     // Only the record that creates a stream contains its name.

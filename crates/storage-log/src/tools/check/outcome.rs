@@ -1,5 +1,6 @@
 //! Decides the result of a repair for each stream, before anything is written.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -8,9 +9,9 @@ use streamkeeper_protocol::stream::{StreamId, StreamState};
 
 use super::catalog::Catalog;
 use super::coverage::{Coverage, inherited, is_no_fork, point};
-use super::fold::Stream;
 use super::notes;
 use super::report::{Repair, Repaired};
+use super::stream::Stream;
 use crate::codec;
 
 /// The result of a repair for a stream.
@@ -38,7 +39,11 @@ pub(super) fn decide(
     how: Repair,
     report: &mut Repaired,
 ) -> io::Result<Outcomes> {
+    let forks = catalog.fold.streams.iter().filter_map(|(id, stream)| {
+        Some((*id, stream.outline().filter(|state| state.origin.is_some())?))
+    });
     let mut plan = Plan {
+        forks: forks.collect(),
         catalog,
         coverage,
         states: BTreeMap::new(),
@@ -61,6 +66,8 @@ pub(super) fn decide(
 struct Plan<'a> {
     catalog: &'a Catalog,
     coverage: &'a BTreeMap<StreamId, Coverage>,
+    /// All forks with their outlines, which are searched for each damaged stream.
+    forks: Vec<(StreamId, Cow<'a, StreamState>)>,
     /// Changed states.
     states: BTreeMap<StreamId, StreamState>,
     /// Streams to be marked, with the reason.
@@ -75,8 +82,8 @@ impl<'a> Plan<'a> {
     /// The streams that have lost data, each with a description of the loss. Notes are left out.
     fn damaged(&self) -> Vec<(StreamId, &'a Stream, &'a str)> {
         let streams = self.catalog.fold.streams.iter().filter_map(|(id, stream)| {
-            let reason = stream.lost.as_deref().or(stream.marked.as_deref())?;
-            (stream.name.is_some() && !stream.is_note()).then_some((*id, stream, reason))
+            let reason = stream.lost().or(stream.marked())?;
+            (stream.name.is_some() && !stream.is_note()).then_some((*id, &**stream, reason))
         });
         streams.collect()
     }
@@ -84,7 +91,7 @@ impl<'a> Plan<'a> {
     fn mark(&mut self, report: &mut Repaired) {
         for (id, stream, reason) in self.damaged() {
             report.marked.push(describe(id, stream, reason));
-            if stream.lost.is_some() {
+            if stream.lost().is_some() {
                 self.marks.insert(id, reason.to_owned());
             }
         }
@@ -97,14 +104,14 @@ impl<'a> Plan<'a> {
         let damaged = self.damaged();
         let earliest = self.begin_behind_gaps(&damaged);
         for (id, stream, reason) in damaged {
-            let Some(state) = &stream.state else {
+            let Some(state) = stream.state() else {
                 report.marked.push(describe(id, stream, reason));
                 self.marks.insert(id, reason.to_owned());
                 continue;
             };
             let coverage = self.coverage.get(&id);
             let gap = coverage.and_then(|coverage| coverage.gap);
-            let mut state = state.clone();
+            let mut state = state.into_owned();
             let begins = earliest.get(&id).copied().unwrap_or(state.earliest);
             let moved = begins > state.earliest;
             state.earliest = begins;
@@ -112,7 +119,7 @@ impl<'a> Plan<'a> {
                 let what = "it is not cut off there, for a fork inherits from behind the gap";
                 let reason = format!("{reason}; {what}: `{fork}`");
                 report.marked.push(describe(id, stream, &reason));
-                if stream.marked.is_none() {
+                if stream.marked().is_none() {
                     self.marks.insert(id, reason);
                 }
                 if moved {
@@ -152,7 +159,7 @@ impl<'a> Plan<'a> {
         damaged: &[(StreamId, &'a Stream, &'a str)],
     ) -> BTreeMap<StreamId, u64> {
         let begins = damaged.iter().filter_map(|(id, stream, _)| {
-            let earliest = stream.state.as_ref()?.earliest;
+            let earliest = stream.outline()?.earliest;
             let from = self.coverage.get(id).and_then(|coverage| coverage.inherits_from);
             Some((*id, from.map_or(earliest, |from| earliest.max(from))))
         });
@@ -166,12 +173,12 @@ impl<'a> Plan<'a> {
         position: u64,
         earliest: &BTreeMap<StreamId, u64>,
     ) -> Option<String> {
-        self.catalog.fold.streams.iter().find_map(|(fork, stream)| {
-            let state = stream.state.as_ref()?;
+        self.forks.iter().find_map(|(fork, state)| {
             let from = earliest.get(fork).copied().unwrap_or(state.earliest);
             let needs = inherited(state, from)
                 .any(|(ancestor, (_, until))| ancestor == id && until > position);
-            needs.then(|| stream.label(*fork))
+            let stream = needs.then(|| self.catalog.stream(*fork)).flatten()?;
+            Some(stream.label(*fork))
         })
     }
 
@@ -183,7 +190,7 @@ impl<'a> Plan<'a> {
         loop {
             let ends = left.iter().copied().find(|id| {
                 let stream = self.catalog.stream(*id);
-                stream.is_none_or(|stream| stream.state.is_none()) || !self.has_forks(*id)
+                stream.is_none_or(|stream| stream.outline().is_none()) || !self.has_forks(*id)
             });
             let Some(id) = ends else { break };
             left.remove(&id);
@@ -198,7 +205,7 @@ impl<'a> Plan<'a> {
             };
             report.dropped.push(describe(id, stream, &what));
             if let Some(state) = self.state(id).filter(|_| kept) {
-                let state = StreamState { soft_deleted: true, ..state.clone() };
+                let state = StreamState { soft_deleted: true, ..state.into_owned() };
                 self.states.insert(id, state);
                 self.unmarked.insert(id);
             }
@@ -206,8 +213,8 @@ impl<'a> Plan<'a> {
     }
 
     fn has_forks(&self, source: StreamId) -> bool {
-        self.catalog.fold.streams.iter().any(|(fork, stream)| {
-            let origin = stream.state.as_ref().and_then(|state| state.origin.as_ref());
+        self.forks.iter().any(|(fork, state)| {
+            let origin = state.origin.as_ref();
             origin.is_some_and(|origin| origin.source_id == source) && !self.ends.contains(fork)
         })
     }
@@ -217,13 +224,13 @@ impl<'a> Plan<'a> {
         let mut next = Some(id);
         while let Some(id) = next.take() {
             self.ends.insert(id);
-            let origin = self.state(id).and_then(|state| state.origin.as_ref());
+            let origin = self.state(id).and_then(|state| state.origin.clone());
             let Some(source_id) = origin.map(|origin| origin.source_id) else { return };
             let Some(source) = self.state(source_id).filter(|_| !self.ends.contains(&source_id))
             else {
                 return;
             };
-            let mut source = source.clone();
+            let mut source = source.into_owned();
             source.forks.remove(&id);
             if source.soft_deleted && source.forks.is_empty() && !self.has_forks(source_id) {
                 next = Some(source_id);
@@ -239,22 +246,23 @@ impl<'a> Plan<'a> {
             if self.ends.contains(id) {
                 continue;
             }
-            let strangers = stream.state.iter().flat_map(|state| state.forks.keys());
+            let Some(outline) = stream.outline() else { continue };
+            let strangers = outline.forks.keys();
             let strangers = strangers.filter(|fork| is_no_fork(self.catalog, **fork, *id));
             let strangers: Vec<StreamId> = strangers.copied().collect();
             if !strangers.is_empty()
-                && let Some(mut state) = self.state(*id).cloned()
+                && let Some(mut state) = self.state(*id).map(Cow::into_owned)
             {
                 state.forks.retain(|fork, _| !strangers.contains(fork));
                 self.states.insert(*id, state);
             }
-            let Some(origin) = stream.state.as_ref().and_then(|state| state.origin.as_ref()) else {
+            let Some(origin) = &outline.origin else {
                 continue;
             };
             let source = self.state(origin.source_id);
             let source = source.filter(|source| !source.forks.contains_key(id));
             if let Some(source) = source.filter(|_| !self.ends.contains(&origin.source_id)) {
-                let mut source = source.clone();
+                let mut source = source.into_owned();
                 source.forks.insert(*id, origin.earliest);
                 self.states.insert(origin.source_id, source);
             }
@@ -262,8 +270,8 @@ impl<'a> Plan<'a> {
     }
 
     /// The state of a stream after the repair.
-    fn state(&self, id: StreamId) -> Option<&StreamState> {
-        self.states.get(&id).or_else(|| self.catalog.stream(id)?.state.as_ref())
+    fn state(&self, id: StreamId) -> Option<Cow<'_, StreamState>> {
+        self.states.get(&id).map(Cow::Borrowed).or_else(|| self.catalog.stream(id)?.state())
     }
 
     fn outcomes(self) -> Outcomes {
@@ -273,12 +281,9 @@ impl<'a> Plan<'a> {
         for id in changed {
             let Some(stream) = self.catalog.stream(id) else { continue };
             let Some(name) = stream.name.clone() else { continue };
-            let state = match (self.state(id), &stream.unreadable) {
-                (Some(state), _) => codec::encode_state(state),
-                (None, Some(bytes)) => bytes.to_vec(),
-                (None, None) => continue,
-            };
-            let mark = self.marks.get(&id).or(stream.marked.as_ref());
+            let changed = self.states.get(&id).map(codec::encode_state);
+            let Some(state) = changed.or_else(|| stream.encoded_state()) else { continue };
+            let mark = self.marks.get(&id).map(String::as_str).or(stream.marked());
             let state = match mark.filter(|_| !self.unmarked.contains(&id)) {
                 Some(reason) => codec::mark_corrupt(reason, &state).into_vec(),
                 None => state,

@@ -7,7 +7,8 @@
 //! 3. Rewrite compacted segments without damaged blocks and truncated messages.
 //! 4. Compact the journal, with the states of all changed streams.
 //! 5. Remove the replaced files.
-//! 6. Write the manifest.
+//! 6. Split the segment of step 4, if it is too large.
+//! 7. Write the manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,15 +18,17 @@ use streamkeeper_protocol::stream::StreamId;
 
 use super::catalog::{Catalog, compacted_path, names};
 use super::coverage::Coverage;
-use super::fold::StoredRange;
 use super::outcome::{Outcome, Outcomes, decide};
+use super::ranges::StoredRange;
 use super::report::{Repair, Repaired};
 use super::segment;
 use crate::OpenError;
+use crate::engine::FileBounds;
 use crate::files::compacted::{CompactedReader, CompactedWriter, Cover, FooterEntry, read_footer};
 use crate::files::format::{FORMAT, Format};
 use crate::files::journal;
 use crate::files::manifest::{MANIFEST, Manifest, StoredManifest};
+use crate::tools::series::SegmentSeries;
 
 /// Directory for damaged files, inside the directory of the log.
 pub(crate) const QUARANTINE: &str = "quarantine";
@@ -77,11 +80,13 @@ pub(super) fn repair(
         rewrite(catalog, *cover, &limits)?;
         written.insert(compacted_path(*cover));
     }
-    if !is_needless {
-        let cover = write_journal(catalog, outcomes)?;
-        written.insert(compacted_path(cover));
-    }
+    let of_journal = (!is_needless).then(|| write_journal(catalog, outcomes)).transpose()?;
+    written.extend(of_journal.map(compacted_path));
     remove_replaced(catalog, &written, !is_needless)?;
+    if let Some(cover) = of_journal {
+        written.remove(&compacted_path(cover));
+        written.extend(split(catalog, cover)?.into_iter().map(compacted_path));
+    }
     report.written.extend(written);
     write_manifest(catalog)?;
     Ok(report)
@@ -98,13 +103,13 @@ fn limits(catalog: &Catalog, outcomes: &Outcomes) -> Limits {
         if matches!(outcomes.of.get(id), Some(Outcome::Ended)) {
             continue;
         }
-        let tail = stream.state.as_ref().map(|state| state.tail);
+        let tail = stream.outline().map(|state| state.tail);
         let Some(until) = outcomes.cuts.get(id).copied().or(tail) else { continue };
         // `at` is the end of the messages so far, and `before` their end in earlier segments.
         let mut cover = None;
         let mut before = 0;
         let mut at = 0;
-        for range in &stream.ranges {
+        for range in stream.ranges.iter() {
             let (first, end) = range.span();
             if range.cover() != cover {
                 (cover, before) = (range.cover(), at);
@@ -131,7 +136,7 @@ fn rewrite(catalog: &Catalog, cover: Cover, limits: &Limits) -> Result<(), OpenE
     let footer = read_footer(cover, &compacted.reader.file, false)?;
     let mut writer =
         CompactedWriter::create(&*catalog.env, &catalog.dir.join("filed"), cover, None)?;
-    for FooterEntry { id, live } in footer.entries {
+    for FooterEntry { id, live } in footer.entries.iter() {
         let Some((name, state, runs)) = live else {
             writer.tombstone(id)?;
             continue;
@@ -170,7 +175,7 @@ fn write_journal(catalog: &Catalog, outcomes: Outcomes) -> Result<Cover, OpenErr
     let first = catalog.journals.keys().next().copied().unwrap_or(compacted_to);
     let last = catalog.journals.keys().next_back().copied().unwrap_or(first);
     let cover = Cover { first, last, generation: 0 };
-    for id in &catalog.fold.journaled {
+    for (id, _) in catalog.fold.streams.iter().filter(|(_, stream)| stream.is_journaled) {
         if let (false, Some((name, state))) = (outcomes.contains_key(id), catalog.encoded(*id)) {
             outcomes.insert(*id, Outcome::Kept { name, state });
         }
@@ -187,9 +192,9 @@ fn write_journal(catalog: &Catalog, outcomes: Outcomes) -> Result<Cover, OpenErr
         };
         let until = cuts.get(&id).copied().unwrap_or(u64::MAX);
         let mut at = 0;
-        for range in catalog.stream(id).map_or(&[][..], |stream| &stream.ranges) {
+        for range in catalog.stream(id).into_iter().flat_map(|stream| stream.ranges.iter()) {
             if let StoredRange::Journal { .. } = range {
-                catalog.read([*range], (at, until), |chunk| {
+                catalog.read([range], (at, until), |chunk| {
                     writer.add(&chunk).map_err(OpenError::from)
                 })?;
             }
@@ -200,6 +205,42 @@ fn write_journal(catalog: &Catalog, outcomes: Outcomes) -> Result<Cover, OpenErr
     let file = writer.finish()?;
     CompactedReader { cover, file }.footer()?;
     Ok(cover)
+}
+
+/// Splits the compacted journal if the server would not write so large a file. Returns the parts.
+///
+/// The whole segment supersedes its parts until it is removed, so a crash leaves a complete log.
+fn split(catalog: &Catalog, cover: Cover) -> Result<Vec<Cover>, OpenError> {
+    let env = &*catalog.env;
+    let path = catalog.dir.join(compacted_path(cover));
+    let reader = CompactedReader { cover, file: env.open_to_read(&path)? };
+    let size = reader.file.len()?;
+    let mut bounds = FileBounds::of(env, &catalog.dir);
+    if size <= bounds.merged_bytes || cover.first == cover.last {
+        return Ok(vec![cover]);
+    }
+    // Each part needs the number of a journal segment, and parts are not filled completely.
+    let average = size / (cover.last - cover.first + 1);
+    bounds.segment_bytes = bounds.segment_bytes.max(average + average / 4);
+    bounds.entry_bytes = u64::MAX;
+    let mut parts = SegmentSeries::new(env, &catalog.dir, cover.first, Some(cover.last), bounds);
+    for FooterEntry { id, live } in read_footer(cover, &reader.file, false)?.entries.iter() {
+        let Some((name, state, runs)) = live else {
+            parts.tombstone(id)?;
+            continue;
+        };
+        let mut stream = parts.stream(id, &name, &state)?;
+        for run in &runs {
+            segment::read_blocks(&reader, run, |block| {
+                stream.add(&block.chunk.map_err(io::Error::other)?)
+            })?;
+        }
+        stream.end()?;
+    }
+    let parts = parts.finish()?;
+    env.remove(&path)?;
+    env.sync_dir(&catalog.dir.join("filed"))?;
+    Ok(parts)
 }
 
 /// Removes files that others have replaced.

@@ -231,7 +231,7 @@ fn header_trailer_and_index_of_a_compacted_segment_are_restored() {
         let catalog = catalog.unwrap();
         let stream = catalog.stream(id(61)).unwrap();
         stream.ranges.iter().find_map(|range| match range {
-            super::fold::StoredRange::Compacted(_, run) if run.index > 0 => {
+            super::ranges::StoredRange::Compacted(_, run) if run.index > 0 => {
                 Some(run.index as usize)
             }
             _ => None,

@@ -9,16 +9,13 @@ use streamkeeper_storage::Totals;
 use super::{ImportError, ImportReport};
 use crate::OpenError;
 use crate::codec;
-use crate::engine::{Engine, LOCK, LogOptions};
+use crate::engine::{Engine, FileBounds, LOCK, LogOptions};
 use crate::env::Env;
-use crate::files::compacted::{CompactedWriter, Cover};
 use crate::files::format::{Format, RESTORED};
 use crate::files::history::History;
 use crate::tools::check::{Repair, check_in};
 use crate::tools::lines::{ExportReader, Piece};
-
-/// The segment that contains all imported data.
-const COVER: Cover = Cover { first: 0, last: 0, generation: 0 };
+use crate::tools::series::SegmentSeries;
 
 /// Writes a log from the lines of an export, and opens it again to verify it. After an error, the
 /// caller must remove the content of the directory.
@@ -27,14 +24,13 @@ pub(super) fn stage(
     input: &mut dyn BufRead,
     dir: &Path,
     progress: &mut dyn FnMut(u64, u64),
+    checking: &mut dyn FnMut(u64, u64),
 ) -> Result<ImportReport, ImportError> {
-    let compacted_dir = dir.join("filed");
-    for folder in [&compacted_dir, &dir.join("journal")] {
-        env.create_dir_all(folder).map_err(ImportError::Write)?;
+    for folder in ["filed", "journal"] {
+        env.create_dir_all(&dir.join(folder)).map_err(ImportError::Write)?;
     }
     let lock = env.lock(&dir.join(LOCK)).map_err(ImportError::Write)?;
-    let mut writer =
-        CompactedWriter::create(&**env, &compacted_dir, COVER, None).map_err(ImportError::Write)?;
+    let mut series = SegmentSeries::new(&**env, dir, 0, None, FileBounds::of(&**env, dir));
     let mut export = ExportReader::new(input)?;
     let mut totals = Totals::default();
     let mut restore = None;
@@ -42,6 +38,12 @@ pub(super) fn stage(
     while let Some(stream) = export.next_stream()? {
         restore = restore.max(stream.state.last_restore());
         let bytes_before = all_bytes;
+        let mut state = codec::encode_state(&stream.state);
+        if let Some(reason) = &stream.damaged {
+            state = codec::mark_corrupt(reason, &state).into_vec();
+        }
+        let mut writer =
+            series.stream(stream.state.id, &stream.name, &state).map_err(ImportError::Write)?;
         while let Some(piece) = export.next_piece()? {
             let written = match piece {
                 Piece::Omitted(gap) => writer.add_gap(gap),
@@ -53,15 +55,13 @@ pub(super) fn stage(
             written.map_err(ImportError::Write)?;
             progress(all_bytes, export.total_bytes());
         }
-        let mut state = codec::encode_state(&stream.state);
-        if let Some(reason) = &stream.damaged {
-            state = codec::mark_corrupt(reason, &state).into_vec();
-        }
-        writer.end_stream(stream.state.id, &stream.name, &state).map_err(ImportError::Write)?;
+        writer.end().map_err(ImportError::Write)?;
         totals.add(stream.name.as_str(), all_bytes - bytes_before);
     }
     let report = ImportReport { streams: totals.streams, bytes: totals.bytes, replaced: None };
-    writer.finish().map_err(|unfinished| ImportError::Write(unfinished.error))?;
+    // The reader holds the names of all streams, and the check needs that memory.
+    drop(export);
+    series.finish().map_err(ImportError::Write)?;
     if let Some(restore) = restore {
         // Subscriptions need it for the offsets that they report.
         let mut history = History::first(&**env);
@@ -74,12 +74,17 @@ pub(super) fn stage(
     }
     env.sync_dir(dir).map_err(ImportError::Write)?;
     drop(lock);
-    verify(env, dir, report.streams)?;
+    verify(env, dir, report.streams, checking)?;
     Ok(report)
 }
 
-fn verify(env: &Arc<dyn Env>, dir: &Path, streams: u64) -> Result<(), ImportError> {
-    let checked = check_in(env.clone(), dir, Repair::Nothing, &mut |_, _| {})?;
+fn verify(
+    env: &Arc<dyn Env>,
+    dir: &Path,
+    streams: u64,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<(), ImportError> {
+    let checked = check_in(env.clone(), dir, Repair::Nothing, progress)?;
     if let Some(first) = checked.findings.first() {
         return Err(ImportError::Unsound(first.to_string()));
     }
