@@ -89,10 +89,18 @@ impl Client {
             Some(prefix) => ("prefix", prefix.to_owned()),
             None => ("all", "true".to_owned()),
         });
-        match self.open(&call).await? {
-            Ok(response) => self.follow_erasure(&call, response.into_body(), on_progress).await,
-            Err(refusal) => Err(RequestError::from_response(call.context(), &refusal)),
+        let outcome = match self.open(&call).await? {
+            Ok(response) => self.follow_erasure(&call, response.into_body(), on_progress).await?,
+            Err(refusal) => refusal,
+        };
+        if !outcome.status.is_success() {
+            return Err(RequestError::from_response(call.context(), &outcome));
         }
+        let Ok(Line::Erased { warning, .. }) = serde_json::from_slice(&outcome.body) else {
+            let reason = "it does not say whether the data was erased".to_owned();
+            return Err(RequestError::Protocol { context: call.context(), reason });
+        };
+        Ok(ErasePrefixReport { warning })
     }
 
     /// Does [`erase_deleted_by_prefix`](Self::erase_deleted_by_prefix), and logs its warning.
@@ -114,30 +122,29 @@ impl Client {
         Ok(())
     }
 
-    /// Reads the lines of a response up to the outcome.
-    async fn follow_erasure(
+    /// Reads the lines of a response up to the outcome, and returns that as a response of its own.
+    pub(crate) async fn follow_erasure(
         &self,
         call: &Call,
         mut body: TransportBody,
         mut on_progress: impl FnMut(EraseProgress),
-    ) -> Result<ErasePrefixReport, RequestError> {
+    ) -> Result<BufferedResponse, RequestError> {
         let mut buffer = BytesMut::new();
         loop {
             let line = self.next_line(call, &mut body, &mut buffer).await?;
-            match serde_json::from_slice(&line) {
-                Ok(Line::Progress(progress)) => on_progress(progress),
-                Ok(Line::Erased { warning, .. }) => return Ok(ErasePrefixReport { warning }),
+            let status = match serde_json::from_slice(&line) {
+                Ok(Line::Progress(progress)) => {
+                    on_progress(progress);
+                    continue;
+                }
                 Ok(Line::Failed { status }) => {
-                    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
-                    let headers = HeaderMap::new();
-                    let problem = BufferedResponse { status, headers, body: line, in_doubt: true };
-                    return Err(RequestError::from_response(call.context(), &problem));
+                    StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY)
                 }
-                Err(_) => {
-                    let reason = "it does not say whether the data was erased".to_owned();
-                    return Err(RequestError::Protocol { context: call.context(), reason });
-                }
-            }
+                // The caller verifies that the line has the counts.
+                _ => StatusCode::OK,
+            };
+            let headers = HeaderMap::new();
+            return Ok(BufferedResponse { status, headers, body: line, in_doubt: true });
         }
     }
 

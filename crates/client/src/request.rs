@@ -36,6 +36,8 @@ pub(crate) struct Call {
     pub(crate) body: Bytes,
     pub(crate) repeatable: Repeatable,
     pub(crate) timeout: Duration,
+    /// Whether a 202 has lines of progress before the outcome. The timeout applies to each line.
+    pub(crate) has_progress: bool,
 }
 
 /// A failed attempt.
@@ -79,6 +81,7 @@ impl Client {
             body: Bytes::new(),
             repeatable: Repeatable::Always,
             timeout: self.0.timeout,
+            has_progress: false,
         }
     }
 
@@ -129,7 +132,11 @@ impl Client {
 
     async fn attempt(&self, call: &Call) -> Result<BufferedResponse, Failed> {
         let whole = async { self.whole(call, self.open_once(call).await?).await };
-        let response = in_time(call, whole).await?;
+        let response = if call.has_progress {
+            Box::pin(self.attempt_with_progress(call)).await?
+        } else {
+            in_time(call, whole).await?
+        };
         let status = response.status;
         let transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
         if transient || status == StatusCode::UNAUTHORIZED {
@@ -138,6 +145,15 @@ impl Client {
             return Err(Failed { error, retry_after });
         }
         Ok(response)
+    }
+
+    async fn attempt_with_progress(&self, call: &Call) -> Result<BufferedResponse, Failed> {
+        let response = in_time(call, self.open_once(call)).await?;
+        if response.status() != StatusCode::ACCEPTED {
+            return in_time(call, self.whole(call, response)).await;
+        }
+        let outcome = self.follow_erasure(call, response.into_body(), drop).await;
+        outcome.map_err(|error| Failed { error, retry_after: None })
     }
 
     /// Sends a request with retries, and returns a successful response before its body is read. The

@@ -52,9 +52,35 @@ impl Stream {
         messages: impl IntoIterator<Item = impl Into<StreamOffset>>,
     ) -> Result<Erased, StreamError> {
         let messages: Vec<StreamOffset> = messages.into_iter().map(Into::into).collect();
+        self.request_erasure(&messages, false).await
+    }
+
+    /// Like [`erase`](Self::erase), but waits for as long as the server reports progress.
+    #[doc(hidden)]
+    pub async fn erase_patiently(&self, messages: &[StreamOffset]) -> Result<Erased, StreamError> {
+        match self.request_erasure(messages, true).await {
+            // Servers up to 0.1.9 report no progress for one stream.
+            Err(StreamError::Request(RequestError::Server { code: Some(code), .. }))
+                if code == "unknown_parameter" =>
+            {
+                self.request_erasure(messages, false).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn request_erasure(
+        &self,
+        messages: &[StreamOffset],
+        has_progress: bool,
+    ) -> Result<Erased, StreamError> {
         let list = messages.iter().map(StreamOffset::as_str).collect::<Vec<_>>().join(",");
         let mut call = self.call(Method::PATCH);
         call.header(STREAM_ERASE, &list)?;
+        if has_progress {
+            call.parameters.push(("progress", "true".to_owned()));
+            call.has_progress = true;
+        }
         if list.contains("now") {
             call.repeatable = Repeatable::IfNotExecuted;
         }

@@ -44,7 +44,7 @@ const PARAMETERS: &[(&str, u16, u16)] = &[
     ("keep-alive", RAW, 0),
     ("prefix", LIST | FOLLOW | ERASE_PREFIX, 0),
     ("all", ERASE_PREFIX, 0),
-    ("progress", ERASE_PREFIX, 0),
+    ("progress", ERASE | ERASE_PREFIX, 0),
     ("after", LIST, 0),
     ("limit", LIST, 0),
     ("stream", FOLLOW, LIST),

@@ -237,10 +237,14 @@ impl Call {
                 later(cors, async move { api.respond(remove::delete(&api, target, &name).await) })
             }
             (Operation::Trim | Operation::Erase, None) => {
-                later(
-                    cors,
-                    async move { api.respond(remove::patch(&api, target, &name, query).await) },
-                )
+                let shows_progress = query.shows_progress;
+                let work =
+                    async move { api.respond(remove::patch(&api, target, &name, query).await) };
+                if shows_progress {
+                    later(cors, erase::progress::with_heartbeat(Box::pin(work)))
+                } else {
+                    later(cors, work)
+                }
             }
             (Operation::Head, None) => {
                 let offer = batch::offer(&api, &target);

@@ -1,6 +1,7 @@
 //! PATCH with `Stream-Erase`: erase messages in place, our extension.
 
 pub(crate) mod prefix;
+pub(crate) mod progress;
 
 use std::sync::Arc;
 

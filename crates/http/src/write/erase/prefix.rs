@@ -1,30 +1,23 @@
 //! PATCH at the mount point with `Stream-Erase: deleted`: erases what is deleted below a prefix.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use axum::body::Body;
 use axum::response::Response;
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
-use http::header::{CACHE_CONTROL, CONTENT_TYPE};
-use http::{HeaderValue, StatusCode};
-use http_body_util::BodyExt;
+use http::StatusCode;
 use serde_json::json;
 use streamkeeper::storage::EraseProgress;
 use streamkeeper::{EraseError, ErasePrefix, ErasePrefixReport};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::progress::{Event, HEARTBEAT, lines};
 use super::{DELETED, explain};
 use crate::request::query::Query;
 use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::{Api, Denied, Problem, header, response};
-
-/// Maximum time between two lines of progress, and between two checks of the credential.
-const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// An erasure in progress. Dropping it interrupts the erasure.
 struct Running {
@@ -32,12 +25,6 @@ struct Running {
     target: Box<Target>,
     work: BoxFuture<'static, Result<ErasePrefixReport, EraseError>>,
     progress: watch::Receiver<EraseProgress>,
-}
-
-enum Event {
-    Progress(EraseProgress),
-    /// The response that a request without `progress` gets.
-    Ended(Response),
 }
 
 /// Answers when the erasure has ended, or with lines of progress if the query asks for them.
@@ -52,7 +39,12 @@ pub(crate) async fn handle(api: Arc<Api>, target: Box<Target>) -> Result<Respons
     loop {
         match running.next().await {
             Event::Ended(response) => return Ok(response),
-            Event::Progress(first) if query.shows_progress => return Ok(running.lines(first)),
+            Event::Progress(first) if query.shows_progress => {
+                let rest = stream::unfold(running, async |mut running| {
+                    Some((running.next().await, running))
+                });
+                return Ok(lines(first, rest.boxed()));
+            }
             Event::Progress(_) => {}
         }
     }
@@ -103,26 +95,6 @@ impl Running {
         };
         Event::Ended(self.api.respond(answer))
     }
-
-    /// A response with a line for each event. The last line is the body of the outcome.
-    fn lines(self, first: EraseProgress) -> Response {
-        let rest = stream::unfold(Some(self), async |running| {
-            let mut running = running?;
-            Some(match running.next().await {
-                Event::Progress(progress) => (Ok(line(progress)), Some(running)),
-                Event::Ended(response) => (last_line(response).await, None),
-            })
-        });
-        let lines = stream::iter([Ok(line(first))]).chain(rest);
-        let mut response = Response::new(Body::from_stream(lines));
-        // A 200 would claim that the data is erased.
-        *response.status_mut() = StatusCode::ACCEPTED;
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
-        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
-        headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
-        response
-    }
 }
 
 /// 200 with the counts of other erasures, which are always 0 here, and the report's warning.
@@ -130,13 +102,4 @@ fn erased(report: ErasePrefixReport) -> Response {
     let Some(warning) = report.warning else { return response::removed(0, 0) };
     let body = json!({ "messages": 0, "bytes": 0, "warning": warning });
     response::json(StatusCode::OK, body.to_string().into())
-}
-
-fn line(EraseProgress { done, total, .. }: EraseProgress) -> Bytes {
-    format!("{}\n", json!({ "done": done, "total": total })).into()
-}
-
-async fn last_line(response: Response) -> Result<Bytes, axum::Error> {
-    let body = response.into_body().collect().await?.to_bytes();
-    Ok([&body[..], b"\n"].concat().into())
 }
