@@ -6,15 +6,16 @@ mod upload;
 
 use std::env;
 use std::fs;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{self, Path, PathBuf};
-use std::process::{self, ExitCode};
+use std::process::ExitCode;
 
 use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::Lineage;
 use streamkeeper_archive::bucket::Bucket;
-use streamkeeper_storage_log::{BackupReport, Repair, check_format};
+use streamkeeper_storage_log::{
+    BackupReport, Repair, Workspace, backup_with_progress, check, check_format,
+};
 use url::Url;
 
 pub(crate) use self::upload::open;
@@ -47,6 +48,9 @@ use crate::terminal::notes::{counted, note};
 /// Files that compaction has rewritten are uploaded again, and the uploads of an interrupted backup
 /// are reused. The command refuses a prefix that holds another server's data, or newer data than
 /// the source. From an admin listener, it first downloads all data to TMPDIR.
+///
+/// If the command is killed, it leaves a folder whose name ends with .partial, beside TARGET or in
+/// TMPDIR. The next backup that uses the same parent directory removes it.
 ///
 /// To back up over HTTP, use the address of --admin-listen, such as http://127.0.0.1:4438.
 ///
@@ -100,7 +104,8 @@ impl Backup {
         }
         let incomplete = match Location::of(&self.source) {
             Location::Directory(dir) => {
-                let done = streamkeeper_storage_log::backup(dir, target);
+                let done =
+                    progress::with_bytes("copying", |show| backup_with_progress(dir, target, show));
                 let BackupReport { copied_bytes, linked_bytes, .. } =
                     done.map_err(Failure::general)?;
                 let copied = ByteSize::b(copied_bytes);
@@ -118,11 +123,7 @@ impl Backup {
 
     fn verify(&self) -> Result<(), Failure> {
         let target = &self.target;
-        let bar = progress::bytes();
-        let checked = streamkeeper_storage_log::check(target, Repair::Nothing, &mut |done, all| {
-            progress::show(&bar, done, all);
-        });
-        bar.finish_and_clear();
+        let checked = progress::with_bytes("checking", |show| check(target, Repair::Nothing, show));
         let named = |text: &dyn std::fmt::Display| {
             Failure::general(format!("{}: {text}", target.display()))
         };
@@ -161,18 +162,14 @@ impl Backup {
             Location::Directory(dir) => return upload::upload(dir, Lineage::Log, bucket),
             Location::Server(url) => url,
         };
-        // Other users of the machine must not read the streams.
-        let private = env::temp_dir().join(format!("streamkeeper-backup-{}", process::id()));
-        let failed = |error| Failure::general(format!("{}: {error}", private.display()));
-        fs::DirBuilder::new().mode(0o700).create(&private).map_err(failed)?;
-        let copy = private.join("log");
+        let failed =
+            |error| Failure::general(format!("{} (TMPDIR): {error}", env::temp_dir().display()));
+        let workspace = Workspace::temporary("backup").map_err(failed)?;
+        let copy = workspace.path().join("log");
         let lineage = self.nats.of(&self.source).map_or(Lineage::Log, |_| Lineage::Snapshots);
-        let sent = self.fetch(url, &copy).and_then(|incomplete| {
-            upload::upload(&copy, lineage, bucket)?;
-            incomplete.map_or(Ok(()), Err)
-        });
-        let removed = fs::remove_dir_all(&private).map_err(failed);
-        sent.and(removed)
+        let incomplete = self.fetch(url, &copy)?;
+        upload::upload(&copy, lineage, bucket)?;
+        incomplete.map_or(Ok(()), Err)
     }
 }
 

@@ -1,6 +1,6 @@
 //! `streamkeeper doctor`: checks a data directory or a server for common problems.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -223,17 +223,15 @@ fn file_system(dir: &Path) -> (Severity, String) {
 
 /// The median and the maximum time to sync 4 KiB to disk.
 fn sync_times(dir: &Path) -> io::Result<(Duration, Duration)> {
-    let path = dir.join(format!(".doctor-{}", std::process::id()));
-    let mut file = OpenOptions::new().write(true).create_new(true).open(&path)?;
+    // The file has no name, so even a kill leaves nothing behind.
+    let mut file = tempfile::tempfile_in(dir)?;
     let measured = (0..SYNCS).map(|_| {
         let begun = Instant::now();
         file.write_all(&[0; 4096])?;
         file.sync_data()?;
         Ok(begun.elapsed())
     });
-    let measured: io::Result<Vec<Duration>> = measured.collect();
-    fs::remove_file(&path)?;
-    let mut times = measured?;
+    let mut times = measured.collect::<io::Result<Vec<Duration>>>()?;
     times.sort_unstable();
     Ok((times[SYNCS / 2], times[SYNCS - 1]))
 }

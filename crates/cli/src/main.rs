@@ -60,6 +60,11 @@ fn run(command: Command, logging: &LoggingConfig) -> ExitCode {
         .parse()
         .unwrap_or_else(|_| logging.log_level.clone());
     let _log = logging::start(&LoggingConfig { log_level: quiet, ..logging.clone() });
+    // A log has many files, and its tools open all of them, as the server does. Verbs keep the
+    // limit, because they start other programs.
+    if !matches!(command, Command::Verb(_)) {
+        drop(rlimit::increase_nofile_limit(u64::MAX));
+    }
     match command {
         Command::Log(log) => log.run(),
         Command::Check(check) => check.run(),

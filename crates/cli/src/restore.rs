@@ -11,7 +11,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_archive::{ArchiveError, Restore as State, verify};
 use streamkeeper_server::Timestamp;
-use streamkeeper_storage_log::{HeldLog, Repair, backup, check, has_inventory, hold};
+use streamkeeper_storage_log::{HeldLog, Repair, backup_with_progress, check, has_inventory, hold};
 
 use self::target::Target;
 use crate::backup::open;
@@ -69,8 +69,9 @@ impl Restore {
 
     fn verify(&self) -> Result<(), Failure> {
         let bucket = open(&self.url)?;
-        let verified =
-            terminal::block_on(async { verify(&bucket).await.map_err(Failure::general) })?;
+        let verified = terminal::block_on(async {
+            progress::with_time("verifying", verify(&bucket)).await.map_err(Failure::general)
+        })?;
         for times in &verified.times {
             writeln!(
                 io::stdout(),
@@ -111,7 +112,8 @@ impl Restore {
         let copy = target.begin()?.join("copy");
         target::remove(&copy).map_err(|error| target.failure(&error))?;
         expect_all_files(source)?;
-        backup(source, &copy).map_err(Failure::general)?;
+        progress::with_bytes("copying", |show| backup_with_progress(source, &copy, show))
+            .map_err(Failure::general)?;
         finish(&target, &copy, &format!("a copy of {}", self.url))
     }
 
@@ -196,9 +198,7 @@ fn finish(target: &Target<'_>, log: &Path, summary: &str) -> Result<(), Failure>
 
 /// Checks a log, and returns whether it is clean.
 fn checked(dir: &Path) -> Result<bool, Failure> {
-    let bar = progress::bytes();
-    let checked = check(dir, Repair::Nothing, &mut |done, all| progress::show(&bar, done, all));
-    bar.finish_and_clear();
+    let checked = progress::with_bytes("checking", |show| check(dir, Repair::Nothing, show));
     let report =
         checked.map_err(|error| Failure::general(format!("{}: {error}", dir.display())))?;
     if report.is_clean() {

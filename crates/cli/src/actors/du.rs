@@ -6,12 +6,13 @@ use clap::Args;
 use serde_json::Value;
 
 use super::{Rows, print, text};
+use crate::progress;
 use crate::remote::admin::{AdminFlags, escape};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::{for_shell, note};
 
-/// Time limit for the response. A cluster reads the state of each dormant stream from JetStream.
+/// Time for which the server may be silent.
 const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Show streams, messages and bytes for each next path segment, largest first
@@ -45,7 +46,8 @@ impl Du {
         // The prefix of a retention rule has these spellings too.
         let prefix = prefix.trim_start_matches('/').trim_end_matches('*');
         let route = format!("disk-usage?prefix={}&limit={limit}", escape(prefix));
-        let usage: Value = admin.connect()?.with_timeout(TIMEOUT).get(&route).await?;
+        let server = admin.connect()?;
+        let usage = progress::with_time("measuring", server.get_slow(&route, TIMEOUT)).await?;
         print(&usage, admin.output, text::disk_usage)?;
         if admin.output == Format::Text {
             hint(prefix, &usage).into_iter().for_each(note);

@@ -9,10 +9,12 @@ use http::header::{AUTHORIZATION, LOCATION};
 use http::{Request, Response, StatusCode};
 use streamkeeper_client::Client;
 use streamkeeper_client::transport::{TransportBody, TransportError};
-use streamkeeper_storage::durable::{self, Draft};
+use streamkeeper_storage::durable;
+use streamkeeper_storage_log::Workspace;
 use tokio::sync::mpsc;
 use url::{Host, Url};
 
+use crate::progress;
 use crate::remote::explain::{CERTIFICATE_HINT, cause};
 use crate::remote::trust::Trust;
 use crate::terminal::exit::Failure;
@@ -31,7 +33,9 @@ pub(super) async fn copy(
     target: &Path,
 ) -> Result<(), Failure> {
     let url = format!("{base}/v1/admin/backup");
-    let response = request(&url, trust, authorization).await?;
+    let response =
+        progress::with_time("waiting for the snapshot", request(&url, trust, authorization))
+            .await?;
     download(&url, accepted(&url, response).await?, target).await
 }
 
@@ -99,13 +103,17 @@ fn failed(url: &str, error: &TransportError) -> Failure {
 async fn download(url: &str, mut body: TransportBody, target: &Path) -> Result<(), Failure> {
     let partial = durable::partial(target);
     let on_disk = |error| Failure::general(format!("{}: {error}", partial.display()));
-    let draft = Draft::directory(target).map_err(on_disk)?;
+    let draft = Workspace::create(target).map_err(on_disk)?;
     let (chunks, incoming) = mpsc::channel(CHUNKS);
-    let dir = partial.clone();
+    let dir = draft.path();
     let unpacking = tokio::task::spawn_blocking(move || unpack(incoming, &dir));
+    let bar = progress::transferred();
+    let mut received = 0;
     let arrived = loop {
         match body.try_next().await {
             Ok(Some(chunk)) => {
+                received += chunk.len() as u64;
+                progress::show(&bar, received, received);
                 if chunks.send(Ok(chunk)).await.is_err() {
                     // Unpacking has failed and reports its own error.
                     break Ok(());
@@ -118,6 +126,7 @@ async fn download(url: &str, mut body: TransportBody, target: &Path) -> Result<(
             }
         }
     };
+    bar.finish_and_clear();
     drop(chunks);
     let unpacked = unpacking.await.map_err(Failure::general)?;
     arrived?;

@@ -6,31 +6,31 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use streamkeeper_server::config::NatsConfig;
-use streamkeeper_storage::durable;
-use streamkeeper_storage::durable::{Draft, folder_of};
+use streamkeeper_storage::durable::{self, folder_of};
 use streamkeeper_storage_log::env::RealEnv;
-use streamkeeper_storage_log::{History, write_inventory};
+use streamkeeper_storage_log::{History, Workspace, write_inventory};
 
 use crate::cluster::ClusterExport;
+use crate::progress;
 use crate::terminal::exit::Failure;
 
 /// Copies the streams and the webhook keys of a cluster. After an error the target does not exist.
 /// If the copy lacks unreadable streams, returns the failure that names them.
 pub(super) async fn copy(nats: &NatsConfig, target: &Path) -> Result<Option<Failure>, Failure> {
     let failed = |error: io::Error| in_target(target, &error);
-    let mut draft = Draft::directory(target).map_err(failed)?;
-    let mut export = ClusterExport::begin(nats, folder_of(draft.path())).await?;
-    while !import(&mut export, draft.path(), target).await? {
+    let mut draft = Workspace::create(target).map_err(failed)?;
+    let mut export = ClusterExport::begin(nats, folder_of(target)).await?;
+    while !import(&mut export, &draft.path(), target).await? {
         drop(draft);
-        draft = Draft::directory(target).map_err(failed)?;
+        draft = Workspace::create(target).map_err(failed)?;
     }
     let history = History::of_snapshot(export.cluster_id, &RealEnv);
-    history.write(&RealEnv, draft.path()).map_err(|error| in_target(target, &error))?;
+    history.write(&RealEnv, &draft.path()).map_err(|error| in_target(target, &error))?;
     write_keys(&draft.path().join("keys"), export.webhook_keys.take()).map_err(failed)?;
     // The import has left this lock file. It must not enter the inventory, because a transfer of
     // the backup may omit it.
     fs::remove_file(draft.path().join("LOCK")).map_err(failed)?;
-    write_inventory(draft.path()).map_err(failed)?;
+    write_inventory(&draft.path()).map_err(failed)?;
     draft.finish().map_err(failed)?;
     let failure = export.failure(nats).await;
     Ok(failure.map(|it| it.after("the backup is incomplete, but has all other streams")))
@@ -47,7 +47,8 @@ async fn import(export: &mut ClusterExport, dir: &Path, target: &Path) -> Result
     let mut output = BufWriter::new(output);
     let exported = export.write(&mut output).await;
     drop(output);
-    match (exported, import.await.map_err(|_| in_target(target, &"the import has panicked"))?) {
+    let imported = progress::with_time("checking", import).await;
+    match (exported, imported.map_err(|_| in_target(target, &"the import has panicked"))?) {
         (Ok(false), _) => Ok(false),
         // The failure of one side ends the other one. A closed pipe is a quiet failure.
         (Err(failure), _) if !failure.is_quiet() => Err(failure),

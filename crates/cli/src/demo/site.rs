@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use streamkeeper_client::{Client, RetryPolicy, Stream, SubscriptionSpec};
 use streamkeeper_server::{RunError, Server, ServerConfig};
-use tempfile::TempDir;
+use streamkeeper_storage_log::Workspace;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -33,12 +33,12 @@ pub(super) struct Site {
     operators: SocketAddr,
     stop: oneshot::Sender<()>,
     server: JoinHandle<Result<(), RunError>>,
-    directory: TempDir,
+    directory: Workspace,
 }
 
 impl Site {
     pub(super) async fn start(streams: u8) -> Result<Self, Failure> {
-        let directory = TempDir::with_prefix("streamkeeper-demo-").map_err(|error| {
+        let directory = Workspace::temporary("demo").map_err(|error| {
             Failure::general(format!("cannot create a temporary directory: {error}"))
                 .then("TMPDIR selects another place")
         })?;
@@ -81,16 +81,16 @@ impl Site {
     pub(super) async fn stop(self) -> Result<(), Failure> {
         drop(self.stop);
         self.server.await.map_err(Failure::general)?.map_err(Failure::general)?;
-        let path = self.directory.path().display().to_string();
-        self.directory.close().map_err(|error| Failure::general(error).after(path))
+        drop(self.directory);
+        Ok(())
     }
 }
 
 /// The configuration does not depend on the environment.
-fn config(directory: &TempDir) -> Result<ServerConfig, Failure> {
+fn config(directory: &Workspace) -> Result<ServerConfig, Failure> {
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut config = ServerConfig::default();
-    config.storage.data_dir = directory.path().to_owned();
+    config.storage.data_dir = directory.path();
     config.connections.listen = any_port.into();
     config.connections.admin_listen = Some(any_port.into());
     config.connections.admin_actions = true;

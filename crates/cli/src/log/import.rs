@@ -10,7 +10,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage_log::lines::OF_SERVER;
-use streamkeeper_storage_log::{ImportError, ImportReport};
+use streamkeeper_storage_log::{ImportError, ImportReport, import_with_check_progress};
 
 use super::text::Text;
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_import};
@@ -180,8 +180,16 @@ impl Import {
         }
         let bar = progress::bytes();
         let mut show = |done, total| progress::show(&bar, done, total);
-        let done = streamkeeper_storage_log::import(input, dir, self.replace, &mut show);
-        bar.finish_and_clear();
+        let mut check_bar = None;
+        let mut show_check = |done, total| {
+            let check_bar = check_bar.get_or_insert_with(|| {
+                bar.finish_and_clear();
+                progress::labelled("checking")
+            });
+            progress::show(check_bar, done, total);
+        };
+        let done = import_with_check_progress(input, dir, self.replace, &mut show, &mut show_check);
+        check_bar.unwrap_or(bar).finish_and_clear();
         done.map_err(|error| match error {
             ImportError::Open(error) => Failure::general(refused(dir, &error)),
             error @ (ImportError::Line { .. } | ImportError::Unsound(_) | ImportError::Read(_)) => {

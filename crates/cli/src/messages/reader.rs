@@ -20,7 +20,8 @@ use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 use crate::terminal::output::Output;
 
-/// Page size in bytes when only a part of the stream is read.
+/// The page size in bytes for data that is split into messages or lines, or read only in part.
+/// Small messages need many times their size in memory.
 const SMALL_PAGE: &str = "1048576";
 
 /// The flags that `read` and `tail` share
@@ -200,7 +201,8 @@ impl StreamReader {
         if split == Split::Batches && !is_plain {
             // The smallest page is one message.
             pages = pages.with_parameter(PAGE_SIZE, "1");
-        } else if plan.is_limited() {
+        } else if plan.is_limited() || (split != Split::Batches && counts_bytes) {
+            // A folded read keeps its large pages, because the server folds each page separately.
             pages = pages.with_parameter(PAGE_SIZE, SMALL_PAGE);
         }
         (items, whole, if plan.fold { pages.with_parameter("fold", "key") } else { pages })

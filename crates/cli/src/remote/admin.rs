@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt};
 use http::header::AUTHORIZATION;
 use http::{Method, Request, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -21,6 +21,7 @@ use super::address::admin_base;
 use super::connection::{Format, authorization_of_operator};
 use super::explain::{CERTIFICATE_HINT, cause};
 use super::trust::Trust;
+use super::waiting::{UNLIMITED, while_answering};
 use crate::terminal::exit::{Code, Failure};
 
 /// The address that the documents use for `--admin-listen`.
@@ -74,6 +75,7 @@ impl AdminFlags {
 }
 
 /// The admin API of one server. Routes are given without `/v1/admin`.
+#[derive(Clone)]
 pub(crate) struct Admin {
     transport: Arc<dyn Transport>,
     base: String,
@@ -92,9 +94,17 @@ impl Admin {
         })
     }
 
-    /// Replaces the usual time limit, for a route that may take long.
-    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+    /// Returns the JSON of a route whose duration grows with the data. Gives up if the server does
+    /// not answer a health check within `silence`.
+    pub(crate) async fn get_slow(&self, route: &str, silence: Duration) -> Result<Value, Failure> {
+        let probe = async || {
+            let request = Request::get(format!("{}/healthz", self.base)).body(Bytes::new());
+            let sent = self.transport.send(request.map_err(Failure::usage)?);
+            // A refused connection is no silence, and the first request may still succeed.
+            let ended = sent.map(|_| Ok(()));
+            Self { timeout: silence, ..self.clone() }.in_time(ended).await
+        };
+        while_answering(Self { timeout: UNLIMITED, ..self.clone() }.get(route), probe).await
     }
 
     /// Kills the actor of a stream.

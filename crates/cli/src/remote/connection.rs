@@ -12,7 +12,7 @@ use super::credential;
 use super::name::{self, Named};
 use super::server::{FlagValue, ServerChoice, Target};
 use super::trust::Trust;
-use super::waiting::OutageReporter;
+use super::waiting::{OutageReporter, REQUEST_TIMEOUT, UNLIMITED};
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
@@ -88,6 +88,11 @@ impl Connection {
                 Ok(client.with_retry(retry(LASTING))?)
             }
         }
+    }
+
+    /// The timeout of a request whose duration grows with the data. Only `--retry-for` limits it.
+    pub(crate) fn long_timeout(&self) -> Duration {
+        self.access.retry_for.map_or(UNLIMITED, |time| REQUEST_TIMEOUT.max(time.into()))
     }
 
     /// The client of a worker, which connects again for as long as an outage lasts.

@@ -10,19 +10,47 @@ use futures::future::BoxFuture;
 use http::{Request, Response, Uri};
 use streamkeeper_client::Transport;
 use streamkeeper_client::transport::{TransportBody, TransportError};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::explain::cause;
+use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
 /// Time without an answer after which a message is printed.
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// Timeout of a request that is sent and not answered.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Size of a request that may take longer to send.
 const LARGE: usize = 64 << 10;
+
+/// The timeout of a request that only the server's silence ends.
+pub(super) const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Time between two checks that a busy server still answers.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Waits for a request whose duration grows with the data. Gives up if `probe` fails, which sends
+/// a quick request to the same server.
+pub(super) async fn while_answering<T>(
+    request: impl Future<Output = Result<T, Failure>>,
+    probe: impl AsyncFn() -> Result<(), Failure>,
+) -> Result<T, Failure> {
+    let silence = async {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            if let Err(failure) = probe().await {
+                return failure;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        result = request => result,
+        failure = silence => Err(failure),
+    }
+}
 
 /// The state of the connection to a server.
 #[derive(Debug, Clone, Default)]

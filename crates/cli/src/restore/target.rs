@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use streamkeeper_archive::replicate::{has_log, move_log};
 use streamkeeper_storage::durable;
 use streamkeeper_storage_log::env::{Env, LockGuard, RealEnv};
-use streamkeeper_storage_log::{LOST_AND_FOUND, RESTORING};
+use streamkeeper_storage_log::{LOST_AND_FOUND, RESTORING, expect_leftover};
 
 use crate::terminal::exit::Failure;
 
@@ -40,6 +40,8 @@ impl<'a> Target<'a> {
             // A server may have used it since the first check.
             self.expect_free()?;
             RealEnv.create_dir_all(&self.stage()).map_err(|error| self.failure(&error))?;
+        } else {
+            expect_leftover(&self.stage()).map_err(|error| self.failure(&error))?;
         }
         Ok(self.stage())
     }

@@ -4,13 +4,17 @@ use std::io::{self, IsTerminal, Write};
 
 use clap::Args;
 use futures::TryStreamExt;
-use streamkeeper_client::Client;
+use futures::future::join_all;
+use streamkeeper_client::{Client, RequestError, Stream, StreamError};
 
 use crate::remote::binding::Binding;
 use crate::remote::connection::Connection;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::{for_shell, note};
+
+/// Number of concurrent deletions below a prefix. The server stores them with one disk sync.
+const IN_FLIGHT: usize = 32;
 
 /// Delete streams and their data
 ///
@@ -75,12 +79,8 @@ impl Delete {
         if !self.yes && !confirm(&what)? {
             return Err(Failure::general("nothing was deleted"));
         }
-        for name in &names {
-            match self.delete(&client, name).await {
-                // Another client has deleted it, or it has expired.
-                Err(failure) if failure.code == Code::NotFound => {}
-                deleted => deleted?,
-            }
+        for group in names.chunks(IN_FLIGHT) {
+            delete_together(&client, group).await?;
         }
         Ok(())
     }
@@ -88,9 +88,35 @@ impl Delete {
     async fn delete(&self, client: &Client, path: &str) -> Result<(), Failure> {
         let stream = self.binding.apply(client.stream(path)).await?;
         stream.delete().await?;
-        note(format_args!("deleted: {}", stream.url()));
+        report(&stream);
         Ok(())
     }
+}
+
+/// Deletes streams concurrently, and reports them in order. Returns the first failure.
+async fn delete_together(client: &Client, names: &[String]) -> Result<(), Failure> {
+    let streams: Vec<Stream> = names.iter().map(|name| client.stream(name)).collect();
+    let results = join_all(streams.iter().map(Stream::delete)).await;
+    let mut outcome = Ok(());
+    for (stream, mut result) in streams.iter().zip(results) {
+        // Under a low rate limit, the other deletions may have taken every turn.
+        if outcome.is_ok()
+            && matches!(result, Err(StreamError::Request(RequestError::RateLimited { .. })))
+        {
+            result = stream.delete().await;
+        }
+        match result.map_err(Failure::from) {
+            Ok(()) => report(stream),
+            // Another client has deleted it, or it has expired.
+            Err(failure) if failure.code == Code::NotFound => {}
+            Err(failure) => outcome = outcome.and(Err(failure)),
+        }
+    }
+    outcome
+}
+
+fn report(stream: &Stream) {
+    note(format_args!("deleted: {}", stream.url()));
 }
 
 /// Asks on the terminal whether to delete the streams.

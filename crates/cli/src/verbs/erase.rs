@@ -1,8 +1,11 @@
 //! `erase`: replaces messages by blanks.
 
+use std::time::Duration;
+
 use clap::Args;
 use serde_json::json;
 use streamkeeper_client::{EraseProgress, Erased, RequestError, Stream, StreamError};
+use tokio::time::timeout;
 
 use super::manage::print_object;
 use crate::messages::conditions::Conditions;
@@ -12,7 +15,7 @@ use crate::progress;
 use crate::remote::binding::Binding;
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_nearest;
-use crate::terminal::exit::Failure;
+use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::note;
 
 /// Erase messages: overwrite them on the server's disk, also in forks
@@ -20,6 +23,9 @@ use crate::terminal::notes::note;
 /// JSON becomes `null`, text spaces, and other data zeros. Offsets and message numbers stay.
 /// Messages that were trimmed leave the disk, too. For a deleted stream, use --deleted; for
 /// all deleted streams of an account, --deleted --prefix users/ada/.
+///
+/// The server rewrites files, which can take minutes. The command waits unless the server is silent
+/// for 30s. For one stream, --retry-for limits the wait to that time, but at least 30s.
 #[derive(Debug, Args)]
 pub(crate) struct Erase {
     /// Path of the stream, or its URL
@@ -95,7 +101,7 @@ impl Erase {
         let unnamed = if self.deleted { DELETED } else { ALL };
         let messages = if self.messages.is_empty() { vec![unnamed.into()] } else { self.messages };
         let is_deleted = messages == [DELETED];
-        let erased = selected.erase(messages).await.map_err(explained);
+        let erased = erase(&selected, messages, self.connection.long_timeout()).await;
         let erased = or_nearest(&client, &path, erased).await?;
         if is_deleted && path.contains('*') {
             note(
@@ -138,6 +144,17 @@ impl Erase {
         }
         note(format!("erased: all that was deleted below {}/{prefix}", client.url()));
         Ok(())
+    }
+}
+
+async fn erase(stream: &Stream, messages: Vec<String>, limit: Duration) -> Result<Erased, Failure> {
+    let messages: Vec<_> = messages.into_iter().map(Into::into).collect();
+    match progress::with_time("erasing", timeout(limit, stream.erase_patiently(&messages))).await {
+        Ok(erased) => erased.map_err(explained),
+        Err(_) => {
+            let what = format!("{}: the erasure has not finished within {limit:?}", stream.url());
+            Err(Failure::new(Code::Unavailable, what).then("Repeat it without --retry-for"))
+        }
     }
 }
 

@@ -86,15 +86,14 @@ fn files(dir: &Path) -> Vec<String> {
 fn each_missing_or_shortened_file_is_named() {
     let home = Home::with_backup();
     let mut names = files(&home.path("monday"));
-    // The verification of the backup has created it.
-    names.retain(|name| name != "LOCK");
+    // These files are empty and optional.
+    names.retain(|name| name != "LOCK" && !name.starts_with("CLOCK-"));
     for kind in ["BACKUP", "FORMAT", "HISTORY", "MANIFEST", "filed/", "journal/", "keys/"] {
         assert!(names.iter().any(|name| name.starts_with(kind)), "no {kind} in {names:?}");
     }
     for name in &names {
         let content = fs::read(home.path("monday").join(name)).unwrap();
-        let shorter = content.len().checked_sub(1).map(|most| [Some(0), Some(most)]);
-        for length in shorter.into_iter().flatten().chain([None]) {
+        for length in [Some(0), Some(content.len() - 1), None] {
             let file = home.transfer().join(name);
             match length {
                 Some(length) => fs::write(file, &content[..length]).unwrap(),
@@ -178,5 +177,35 @@ fn the_stored_inventory_is_read_and_a_newer_one_is_refused() {
         }
         home.assert_refuses(&["restore", "copy", "restored"], named);
         home.assert_refuses(&["log", "check", "copy", "--repair"], named);
+    }
+}
+
+#[test]
+fn a_backup_restores_without_its_empty_folders_and_files() {
+    let home = Home(tempfile::tempdir().unwrap());
+    let server = home.serve("data");
+    server.does(&["create", "new", "--data", "precious"]);
+    home.does(&["backup", "data", "monday"]);
+    for absent in [&[][..], &["BACKUP", "BACKUP.copy", "MANIFEST"]] {
+        let copy = home.transfer();
+        absent.iter().for_each(|name| fs::remove_file(copy.join(name)).unwrap());
+        succeeded(Command::new("find").arg(&copy).args(["-empty", "-delete"]));
+        assert!(!copy.join("filed").exists());
+        home.does(&["restore", "copy", "restored"]);
+        assert_eq!(home.serve("restored").does(&["read", "new"]).trim(), "precious");
+    }
+}
+
+#[test]
+fn a_missing_folder_that_had_segments_is_named_even_without_an_inventory() {
+    let home = Home::with_backup();
+    for absent in [&INVENTORY[..], &["BACKUP", "BACKUP.copy", "MANIFEST"]] {
+        for folder in ["journal", "filed"] {
+            let copy = home.transfer();
+            absent.iter().for_each(|name| fs::remove_file(copy.join(name)).unwrap());
+            fs::remove_dir_all(copy.join(folder)).unwrap();
+            let named = format!("incomplete, so nothing was copied: {folder}/");
+            home.assert_refuses(&["restore", "copy", "restored"], &named);
+        }
     }
 }

@@ -15,6 +15,7 @@ use streamkeeper_server::{RuleEffect, RulePreview, ServerConfig, StreamPreview};
 use super::size;
 use crate::actors::text::table;
 use crate::actors::{print_json, print_lines};
+use crate::progress;
 use crate::remote::admin::{Admin, AdminFlags, escape};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
@@ -56,7 +57,7 @@ impl Preview {
         }
         let summary = Summary::new(retention_rule::all(&lists).collect(), self.file.is_some());
         let mut summary = Summary { hidden_by, ..summary };
-        summary.collect(&admin, self.limit).await?;
+        progress::with_time("measuring", summary.collect(&admin, self.limit)).await?;
         match self.admin.output {
             Format::Json => print_json(&json!(summary)),
             Format::Text => print_lines(&summary.lines()),
