@@ -73,7 +73,7 @@ mod tests {
     async fn only_a_slow_erasure_has_lines_of_progress() {
         let progress = "{\"done\":0,\"total\":0}\n";
         let slow = format!("{}outcome\n", progress.repeat(40));
-        for (seconds, status, expected) in [(0, 200, "outcome"), (40, 202, &slow)] {
+        for (seconds, status, expected) in [(0, 200, "outcome"), (40, 202, slow.as_str())] {
             let work = async move {
                 tokio::time::sleep(Duration::from_secs(seconds)).await;
                 Response::new(Body::from("outcome"))
