@@ -1,11 +1,12 @@
 //! Reads the export of a log, and checks that each stream has its messages.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::io::BufRead;
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_protocol::{Batch, StreamName};
+use streamkeeper_protocol::{Batch, StreamName, json};
 use streamkeeper_storage::Chunk;
 
 use super::stream::StreamLine;
@@ -171,7 +172,13 @@ impl Current {
         self.at = gap.map_or(to, |(_, until)| *until);
     }
 
-    fn add(&mut self, line: DataLine) -> Result<Chunk, String> {
+    fn add(&mut self, mut line: DataLine) -> Result<Chunk, String> {
+        // Our own exports contain no half of a surrogate pair, but other programs can write one.
+        if self.stream.state.config.content_type.is_json()
+            && let Cow::Owned(replaced) = json::replace_lone_halves(&line.bytes)
+        {
+            line.bytes = replaced;
+        }
         let position = line.position.ok_or("`position` is missing")?;
         let batch = Batch::many(line.bytes.into(), line.lengths);
         let batch = batch.ok_or("`lengths` do not add up to the bytes, or one of them is zero")?;

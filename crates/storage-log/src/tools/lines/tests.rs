@@ -216,3 +216,28 @@ fn the_export_of_a_server_is_refused_if_it_is_changed_or_newer() {
     }
     assert!(ExportReader::new(text.as_bytes()).is_err());
 }
+
+#[test]
+fn half_of_a_surrogate_pair_is_replaced_only_in_a_json_stream() {
+    const WRITTEN: &[u8] = br#""\ud83d","#;
+    const REPLACED: &[u8] = br#""\ufffd","#;
+    for (content_type, expected) in [("application/json", REPLACED), ("text/plain", WRITTEN)] {
+        let line = serde_json::json!({
+            "stream": "a", "id": format!("{:032}", 1), "content_type": content_type,
+            "created_at": 0, "touched_at": 0, "appended_at": 0, "closed": false, "soft_deleted": false,
+            "earliest": 0, "tail": WRITTEN.len(), "messages": 1, "dropped": 0, "version": 1,
+            "marks": [], "producers": [], "forks": [],
+        });
+        let mut text = Vec::new();
+        let mut writer = ExportWriter::new(&mut text, 1, 1, WRITTEN.len() as u64).unwrap();
+        writer.stream(&parsed(&line.to_string()).unwrap()).unwrap();
+        writer
+            .messages(&Chunk { position: 0, batch: Batch::one(WRITTEN.into()).unwrap() })
+            .unwrap();
+        writer.finish().unwrap();
+
+        let mut reader = ExportReader::new(&text[..]).unwrap();
+        reader.next_stream().unwrap();
+        assert_eq!(reader.next_messages().unwrap().unwrap().batch.payload(), expected);
+    }
+}
