@@ -3,9 +3,9 @@
 import { generateKeyPairSync, sign } from "node:crypto"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { Program, freePort, newCertificate, newFolder } from "../js/test/kit/index.mjs"
 import { PYTHON_ENV, installPython } from "../suite/kit/install.js"
-import { Program, freePort, newFolder } from "../suite/kit/programs.js"
-import { newCertificate, startCluster, startRedis, startServer } from "../suite/kit/servers.js"
+import { startCluster, startRedis, startServer } from "../suite/kit/servers.js"
 
 /** @import { Case } from "./scenarios.js" */
 

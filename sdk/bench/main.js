@@ -4,7 +4,7 @@ import { execFileSync, spawnSync } from "node:child_process"
 import { readdirSync, writeFileSync } from "node:fs"
 import { cpus } from "node:os"
 import { parseArgs } from "node:util"
-import { Program } from "../suite/kit/programs.js"
+import { Program } from "../js/test/kit/index.mjs"
 import { idleTabs, longChat } from "./chats.js"
 import { SHARED_CORE, deploy } from "./deployment.js"
 import { LANGUAGES, chart, medians, tables } from "./report.js"
@@ -98,7 +98,7 @@ async function measure(group, options) {
       if (result.incomplete) console.error(deployment.worker?.log)
     }
   }
-  await Program.killAll()
+  await Program.endAll()
   return group.map(({ scenario, ours, baseline }) => {
     const { language, count } = ours
     return {

@@ -94,7 +94,7 @@ test("an account is imported, used, restored, exported and erased", async (t) =>
   // This worker is always in JavaScript. So with a back end in Python, both share the account.
   const javascript = app.workers.push(await app.worker()) - 1
   t.after(() => app.workers.pop().kill())
-  const store = new SingleServer(t, app.server)
+  const store = new SingleServer(app.server)
   await runAccount(t, app, store, { workers: [0, javascript], notErased: [] })
 })
 

@@ -172,7 +172,7 @@ async function textTurn(chat, raw) {
 }
 
 test("output that does not fit fails an empty answer, and is reported otherwise", async () => {
-  const reports = () => app.workers[0].said.split("do not fit the chat's format").length
+  const reports = () => app.workers[0].log.split("do not fit the chat's format").length
   const before = reports()
   const unframed = await textTurn(app.chat(), "Hello\n\n")
   const partly = await textTurn(app.chat(), "data: one\ntwo\n\n")

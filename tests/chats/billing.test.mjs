@@ -3,10 +3,10 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { isPost } from "./kit/proxy.mjs"
-import { IS_LONG, checkCases } from "./kit/random.mjs"
+import { IS_LONG, checkCases, eventually } from "../../sdk/js/test/kit/index.mjs"
+import { isPost } from "./kit/relay.mjs"
 import { app } from "./kit/shared.mjs"
-import { ask, becomes, callOf, eventually, say } from "./kit/app.mjs"
+import { ask, becomes, callOf, say } from "./kit/app.mjs"
 
 const usage = (totalTokens, type = "message-metadata") => ({
   type,

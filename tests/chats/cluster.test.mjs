@@ -2,9 +2,10 @@
 // STREAMKEEPER_NATS names the program `nats-server`.
 
 import { after, test } from "node:test"
+import { Program } from "../../sdk/js/test/kit/index.mjs"
 import { runAccount } from "./kit/account.mjs"
 import { Cluster } from "./kit/stores.mjs"
-import { Program, WORKER, ChatApp } from "./kit/app.mjs"
+import { WORKER, ChatApp } from "./kit/app.mjs"
 
 after(() => Program.endAll())
 

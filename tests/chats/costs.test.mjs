@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { spawnSync } from "node:child_process"
 import { test } from "node:test"
 import { connectChat } from "streamkeeper/chats/client"
-import { listen } from "./kit/proxy.mjs"
+import { serveHttp } from "../../sdk/js/test/kit/index.mjs"
 import { releasedPackage } from "./kit/released.mjs"
 import { nodeTab } from "./kit/tabs.mjs"
 import { app } from "./kit/shared.mjs"
@@ -90,7 +90,7 @@ test("a question at 1,000 turns reads only the new records, and never a removed 
   const body = { events: say("ok") }
   await seed(chat, 1000, "x".repeat(500))
   await chat.turn("first", "one", { body })
-  app.back.seen.length = 0
+  app.back.requests.length = 0
   await chat.turn("second", "two", { body })
   assert.ok(app.back.bytesOf(chat.path) < 50_000)
   // The other worker removes it.
@@ -176,12 +176,12 @@ test("a chat that is larger than --max-body takes turns, and loses a recent mess
 })
 
 test("workers and pages of 0.1.3 share a chat with new ones", async (t) => {
-  const released = releasedPackage(t)
+  const released = releasedPackage()
   const { createChats, pipe } = released("./chats/index.js")
   const oldConnect = released("./chats/client.js").connectChat
   const chat = app.chat()
   const old = createChats({ url: app.streams })
-  const oldUrl = await listen((request, response) =>
+  const oldUrl = await serveHttp((request, response) =>
     pipe(
       old.handle(chat.name, request, ({ body }) => ReadableStream.from(body.events)),
       response,

@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { isPost } from "./kit/proxy.mjs"
+import { eventually } from "../../sdk/js/test/kit/index.mjs"
+import { isPost } from "./kit/relay.mjs"
 import { app } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { ask, becomes, eventually, has, lines, sees, terminate } from "./kit/app.mjs"
+import { ask, becomes, has, lines, sees } from "./kit/app.mjs"
 
 const written = (chat, line) => becomes(async () => lines(await chat.load()).at(-1), line)
 const isEnd = isPost('"how"')
@@ -33,7 +34,7 @@ test("a worker that shuts down ends its runs in the log", async () => {
   const chat = app.chat()
   await chat.post(ask("q", "one #wait two"))
   await written(chat, "one")
-  await terminate(app.workers[0])
+  await app.workers[0].kill("SIGTERM")
   const { how, messages } = await chat.last()
   await app.workers[0].start()
   assert.deepEqual([how, lines(messages)], ["interrupted", ["one"]])

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
-import { isPost } from "./kit/proxy.mjs"
-import { IS_LONG, checkCases } from "./kit/random.mjs"
+import { IS_LONG, checkCases } from "../../sdk/js/test/kit/index.mjs"
+import { isPost } from "./kit/relay.mjs"
 import { app } from "./kit/shared.mjs"
 import { ask, becomes, lines, put, question, say } from "./kit/app.mjs"
 

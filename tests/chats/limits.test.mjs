@@ -3,9 +3,10 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { connectChat } from "streamkeeper/chats/client"
+import { eventually } from "../../sdk/js/test/kit/index.mjs"
 import "./kit/shared.mjs"
 import { SingleServer } from "./kit/stores.mjs"
-import { WORKER, ChatApp, ask, becomes, eventually, lines, put, question, say } from "./kit/app.mjs"
+import { WORKER, ChatApp, ask, becomes, lines, put, question, say } from "./kit/app.mjs"
 
 const app = await new ChatApp().startWithoutWorkers(
   ...["--max-stream-bytes", "4000", "--quota", "streams=3:users/few/"],
@@ -200,7 +201,7 @@ test("after a restore, an open tab keeps the text that the backup contains", asy
       body: `data: ${JSON.stringify(event)}\n\n`,
     })
   for (const event of say("saved").slice(0, 2)) await append(event)
-  const store = new SingleServer(t, app.server)
+  const store = new SingleServer(app.server)
   store.backUp()
   await append(say(" and undone")[1])
   const state = follow(t, chat, { profile: "quick" })
@@ -214,7 +215,7 @@ test("after a restore, a worker does not complete an answer from its memory", as
   await chat.post(ask("q", "saved #wait undone"))
   await becomes(async () => lines(await chat.load()).at(-1), "saved")
   await eventually("the model waits", () => chat.model.waiting.length)
-  const store = new SingleServer(t, app.server)
+  const store = new SingleServer(app.server)
   store.backUp()
   await chat.release()
   await becomes(async () => (await chat.last()).how, "done")

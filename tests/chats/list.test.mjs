@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
-import { IS_LONG, randomOf } from "./kit/random.mjs"
+import { IS_LONG, randomOf } from "../../sdk/js/test/kit/index.mjs"
 import { releasedPackage } from "./kit/released.mjs"
 import { app } from "./kit/shared.mjs"
 import { put, question, say } from "./kit/app.mjs"
@@ -68,13 +68,13 @@ class Owner {
   async checkPage(index, limit = 50) {
     const { expected } = this
     const after = index ? cursorOf(expected[index - 1]) : undefined
-    app.back.seen.length = 0
+    app.back.requests.length = 0
     // The other worker has made the changes.
     const page = await app.call("list", [this.name, { limit, after }], app.workers[0])
     const chats = expected.slice(index, index + limit)
     const next = index + limit < expected.length ? cursorOf(chats.at(-1)) : null
     assert.deepEqual(page, { chats, next })
-    const requests = app.back.seen.filter(({ url }) => url.includes(`/${this.user}/.chats`))
+    const requests = app.back.requests.filter(({ url }) => url.includes(`/${this.user}/.chats`))
     const reads = requests.filter(({ method }) => method === "GET" || method === "HEAD")
     assert.deepEqual(requests, reads)
     return reads.reduce((sum, { bytes }) => sum + bytes, 0) / JSON.stringify(page).length
@@ -127,8 +127,8 @@ test(`at ${CHATS} chats, a page reads at most ten times what it returns`, async 
   await checkPages("after a parallel import")
 })
 
-test("all pages are right after random changes by new workers and those of 0.1.3", async (t) => {
-  const old = releasedPackage(t)("./chats/index.js").createChats({ url: app.streams })
+test("all pages are right after random changes by new workers and those of 0.1.3", async () => {
+  const old = releasedPackage()("./chats/index.js").createChats({ url: app.streams })
   const random = randomOf("list")
   const owner = new Owner("mixed")
   // Some ids need quotes in a filter, and the last one fits no filter.
@@ -172,8 +172,8 @@ test("the stored sample of a sorted list opens without its older rows", async ()
   const url = new URL("../../sdk/cases/chats/sample-list.json", import.meta.url)
   const sample = JSON.parse(readFileSync(url))
   await put(`${app.streams}/users/sampler3/.chats`, sample.list, { "Stream-Fold": "key" })
-  app.back.seen.length = 0
+  app.back.requests.length = 0
   assert.deepEqual(await app.call("list", [["users", "sampler3"], { limit: 3 }]), sample.page)
-  const reads = app.back.seen.filter(({ url }) => url.includes("/sampler3/"))
+  const reads = app.back.requests.filter(({ url }) => url.includes("/sampler3/"))
   assert.ok(reads.reduce((sum, { bytes }) => sum + bytes, 0) < 2000)
 })

@@ -12,8 +12,8 @@ import { Chat } from "@ai-sdk/react"
 import * as ai from "ai"
 import { MockLanguageModelV4 } from "ai/test"
 import { chatTransport } from "streamkeeper/chats/client"
-import { IS_LONG, SEED, failuresOf, randomOf } from "./kit/random.mjs"
-import { Program, WORKER, ChatApp, becomes, isBusy } from "./kit/app.mjs"
+import { IS_LONG, Program, SEED, failuresOf, randomOf } from "../../sdk/js/test/kit/index.mjs"
+import { WORKER, ChatApp, becomes, isBusy } from "./kit/app.mjs"
 
 const SEQUENCES = Number(process.env.STREAMKEEPER_PAGE_SEQUENCES ?? (IS_LONG ? 5000 : 30))
 const ONLY = process.env.STREAMKEEPER_PAGE_ONLY?.split(",")
@@ -305,7 +305,7 @@ const counts = { operations: 0, payments: 0, refusals: 0, failuresOfTheReference
 
 async function compare({ name, steps }) {
   const random = randomOf(name)
-  const pick = (choices) => choices[random(choices.length)]
+  const { pick } = random
   const automatic = pick(AUTOMATIC)
   const rare = pick(Object.entries(RARE))
   const choices = [...Object.entries(USUAL), rare].flatMap((entry) =>

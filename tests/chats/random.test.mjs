@@ -8,11 +8,11 @@ import { once } from "node:events"
 import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual } from "node:util"
-import { SEED, randomOf } from "./kit/random.mjs"
+import { IS_LONG, Program, SEED, randomOf } from "../../sdk/js/test/kit/index.mjs"
 import { nodeTab } from "./kit/tabs.mjs"
-import { Program, ChatApp, becomes, isBusy } from "./kit/app.mjs"
+import { ChatApp, becomes, isBusy } from "./kit/app.mjs"
 
-const [ROUNDS, AT_ONCE] = process.env.STREAMKEEPER_LONG === "1" ? [25, 20] : [1, 4]
+const [ROUNDS, AT_ONCE] = IS_LONG ? [25, 20] : [1, 4]
 const ACTIONS = 12
 const TIMEOUT_MS = 180_000
 const SCRIPTS = [
@@ -136,7 +136,7 @@ class History {
       messages: undefined,
       stored: tab.transport.getState().status,
     }))
-    const requests = app.front.seen.filter(({ url }) => url.includes(this.chat.path)).slice(-10)
+    const requests = app.front.requests.filter(({ url }) => url.includes(this.chat.path)).slice(-10)
     const state = {
       now: Date.now(),
       calls: this.chat.model.calls.length,

@@ -7,9 +7,10 @@ import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { createAnswers } from "streamkeeper/answers"
 import { connectChat, plainText } from "streamkeeper/chats/client"
+import { eventually } from "../../sdk/js/test/kit/index.mjs"
 import { app } from "./kit/shared.mjs"
 import { openTab } from "./kit/tabs.mjs"
-import { ask, becomes, eventually, has, lines, put, question, sees } from "./kit/app.mjs"
+import { ask, becomes, has, lines, put, question, sees } from "./kit/app.mjs"
 
 const list = (user, page = {}) => app.call("list", [["users", user], page])
 const titles = async (user) => (await list(user)).chats.map(({ title }) => title)
@@ -72,7 +73,7 @@ test("the list has titles, newest first and in pages, and reads no chat", async 
   const chats = ["a", "b", "c"].map((id) => app.chat("lister", id))
   for (const chat of chats) await chat.turn("q", `about ${chat.id}`)
   await chats[0].turn("q2", "more")
-  app.back.seen.length = 0
+  app.back.requests.length = 0
   const first = await list("lister", { limit: 2 })
   const second = await list("lister", { limit: 2, after: first.next })
   assert.deepEqual(
@@ -80,7 +81,7 @@ test("the list has titles, newest first and in pages, and reads no chat", async 
     [["about a", "about c"], ["about b"]],
   )
   assert.equal(second.next, null)
-  assert.ok(!app.back.seen.some(({ url }) => /lister\/.\/history/.test(url)))
+  assert.ok(!app.back.requests.some(({ url }) => /lister\/.\/history/.test(url)))
   assert.deepEqual(await titles("nobody"), [])
   await assert.rejects(list("lister", { limit: 0 }), { code: "invalid_option" })
 })
@@ -148,7 +149,7 @@ test("a log of many pages opens whole, and neither a reconnection nor a stop rea
   const tab = await openTab(t, chat, { worker: 1 })
   await chat.post(ask("q", "one #wait two #wait"))
   await sees(tab, "one")
-  app.back.seen.length = 0
+  app.back.requests.length = 0
   for (const connection of chat.connections()) connection.cut()
   await chat.release()
   await sees(tab, "one two")
@@ -236,7 +237,7 @@ test("a GET ends after `followFor`, and the tab continues", async (t) => {
   const tab = await openTab(t, chat, { profile: "small" })
   await eventually(
     "three connections",
-    () => app.front.seen.filter(({ url }) => url.startsWith(`/small/${chat.path}`)).length >= 3,
+    () => app.front.requests.filter(({ url }) => url.startsWith(`/small/${chat.path}`)).length >= 3,
   )
   await chat.release()
   await chat.shows([tab], ["one #wait two", "one two"])

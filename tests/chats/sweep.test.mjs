@@ -8,21 +8,17 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
-import { BESIDE_A_CHAT, FOREIGN, putForeign } from "./kit/foreign.mjs"
-import { Relay } from "./kit/proxy.mjs"
-import { IS_LONG, SEED, failuresOf, randomOf } from "./kit/random.mjs"
 import {
+  IS_LONG,
   Program,
-  WORKER,
-  ChatApp,
-  ask,
-  becomes,
+  SEED,
   eventually,
-  lines,
-  put,
-  question,
-  say,
-} from "./kit/app.mjs"
+  failuresOf,
+  randomOf,
+} from "../../sdk/js/test/kit/index.mjs"
+import { BESIDE_A_CHAT, FOREIGN, putForeign } from "./kit/foreign.mjs"
+import { Relay } from "./kit/relay.mjs"
+import { WORKER, ChatApp, ask, becomes, lines, put, question, say } from "./kit/app.mjs"
 
 const SAMPLE = process.env.STREAMKEEPER_SWEEP_CASES ?? (IS_LONG ? "all" : "50")
 const ONLY = process.env.STREAMKEEPER_SWEEP_ONLY
@@ -258,7 +254,7 @@ const traffics = new Map()
 const app = await new ChatApp().startWithoutWorkers()
 app.workers = await Promise.all(
   [0, 1].map(async (worker) => {
-    const relay = await new Relay().start(() => new URL(app.server.url).origin)
+    const relay = await new Relay(() => new URL(app.server.url).origin).start()
     relay.allowsBatches = false
     relay.rules.add((request) =>
       traffics.get(/owner\d+/.exec(request.url)?.[0])?.pass(request, worker),

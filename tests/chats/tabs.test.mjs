@@ -3,10 +3,11 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
+import { eventually } from "../../sdk/js/test/kit/index.mjs"
 import { launch, serveTabs } from "./kit/browser.mjs"
 import { ANSWERS_BUNDLES, BUNDLE, TRANSPORT_BUNDLE, bundle } from "./kit/bundle.mjs"
 import { app } from "./kit/shared.mjs"
-import { becomes, eventually, has, lines, sees } from "./kit/app.mjs"
+import { becomes, has, lines, sees } from "./kit/app.mjs"
 
 // The first tab starts the browser: the runner would not wait for a file that awaits it here.
 let browser, opener

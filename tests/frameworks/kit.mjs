@@ -1,13 +1,12 @@
 // Shared by the tests of frameworks.
 
-import { once } from "node:events"
-import { createServer } from "node:http"
 import { after } from "node:test"
 import { Readable } from "node:stream"
+import { serveHttp } from "../../sdk/js/test/kit/index.mjs"
 
 /** Serves a function from a `Request` and its URL to a `Response` until the tests end. Returns the origin. */
 export async function serve(route) {
-  const application = createServer(async (incoming, outgoing) => {
+  async function handle(incoming, outgoing) {
     const { method, headers } = incoming
     const body = method === "POST" ? { body: Readable.toWeb(incoming), duplex: "half" } : {}
     const request = new Request(`http://${headers.host}${incoming.url}`, { method, headers, ...body })
@@ -15,10 +14,8 @@ export async function serve(route) {
     outgoing.writeHead(response.status, Object.fromEntries(response.headers))
     if (response.body) Readable.fromWeb(response.body).on("error", () => outgoing.destroy()).pipe(outgoing)
     else outgoing.end()
-  }).listen(0, "127.0.0.1")
-  await once(application, "listening")
-  after(() => (application.closeAllConnections(), application.close()))
-  return `http://127.0.0.1:${application.address().port}`
+  }
+  return serveHttp(handle, { after })
 }
 
 /** The text of a message, as the AI SDK and TanStack AI represent it. */

@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { after, before, test } from "node:test"
 import { pathToFileURL } from "node:url"
 import { DurableStreamTestServer } from "streamkeeper"
-import { freePort } from "../../sdk/suite/kit/programs.js"
+import { freePort } from "../../sdk/js/test/kit/index.mjs"
 
 const example = join(import.meta.dirname, "../../examples/livestore")
 const { resolve } = createRequire(join(example, "package.json"))

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process"
 import { readFileSync, readdirSync } from "node:fs"
 import { join } from "node:path"
 import { test } from "node:test"
-import { Program } from "../../sdk/js/test/kit.mjs"
+import { Program } from "../../sdk/js/test/kit/index.mjs"
 
 const FOLDERS = [".", "aisdk-transport", "answers/apps/released", "flue", "tanstack-ai"]
 const read = (...path) => readFileSync(join(import.meta.dirname, ...path), "utf8").replace(/^ +| +$/gm, "")

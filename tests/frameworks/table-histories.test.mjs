@@ -6,8 +6,9 @@ import { after, test } from "node:test"
 import { MaterializedState, createStateSchema } from "@durable-streams/state"
 import { createStreamDB } from "@durable-streams/state/db"
 import { DurableStreamTestServer } from "streamkeeper"
+import { IS_LONG, randomOf } from "../../sdk/js/test/kit/index.mjs"
 
-const HISTORIES = Number(process.env.STREAMKEEPER_HISTORIES ?? (process.env.STREAMKEEPER_LONG ? 30 : 10))
+const HISTORIES = Number(process.env.STREAMKEEPER_HISTORIES ?? (IS_LONG ? 30 : 10))
 const JSON_TYPE = { "content-type": "application/json" }
 
 const server = new DurableStreamTestServer({ port: 0 })
@@ -27,14 +28,6 @@ const read = async (name, query) => (await fetch(`${base}/${name}?message-offset
 async function cut() {
   await send("cuts", "POST", {}, [1])
   await send("cuts", "PATCH", { "stream-erase": "now-1" })
-}
-
-/** Returns a function that draws whole numbers below a limit. */
-function random(seed) {
-  return (limit) => {
-    seed = (Math.imul(seed, 1664525) + 1013904223) >>> 0
-    return (seed >>> 16) % limit
-  }
 }
 
 /** A change of one of three rows, with some of its members. */
@@ -69,7 +62,7 @@ test("folding changes no table", async () => {
   await send("cuts", "PUT", {})
   let [written, stored] = [0, 0]
   for (let seed = 1; seed <= HISTORIES; seed++) {
-    const [draw, name] = [random(seed), `history-${seed}`]
+    const [draw, name] = [randomOf("table", seed), `history-${seed}`]
     const history = Array.from({ length: 5 + draw(25) }, (_, number) => change(draw, number))
     const offsets = [await send(name, "PUT", { "stream-fold": "key" })]
     for (const change of history) {

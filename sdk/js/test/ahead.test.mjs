@@ -7,8 +7,8 @@ import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
 import { deferred } from "../client/time.js"
-import { ask, data, dataIn, proxy, typed, watch, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit.mjs"
+import { ask, data, dataIn, typed, watch, worker } from "./answers-kit.mjs"
+import { Program, eventually, proxy } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

@@ -1,13 +1,9 @@
-// Shared by the tests of answers: a server behind a proxy that notes requests and can fail, and
-// answers written by hand.
+// Shared by the tests of answers: workers, and answers written by hand.
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
-import { once } from "node:events"
-import { createServer, request } from "node:http"
-import { buffer } from "node:stream/consumers"
 import { createAnswers } from "streamkeeper/answers"
-import { eventually } from "./kit.mjs"
+import { eventually } from "./kit/index.mjs"
 
 export const never = () => assert.fail("no model is asked")
 export const typed = (body, type = "text/event-stream") =>
@@ -61,31 +57,4 @@ export async function ask({ keep }, { name = randomUUID(), type, ...options } = 
   answer.say = (word) => (answer.write(`data: ${word}\n\n`), answer.client.sees(`data: ${word}\n`))
   answer.finish = () => (answer.controller.close(), answer.client.done)
   return answer
-}
-
-/**
- * `intercept(request, response)` returns true if it has responded, or "lose" to drop the server's
- * response.
- */
-export async function proxy(context, server, intercept = () => false) {
-  const front = { requests: [], intercept, hiddenHeaders: [] }
-  const listener = createServer(async (incoming, outgoing) => {
-    const { method, url, headers } = incoming
-    const body = await buffer(incoming).catch(() => "")
-    const noted = { method, url, headers, body: String(body), isBatch: url.endsWith("/__ds/batch") }
-    front.requests.push(noted)
-    const verdict = await front.intercept(noted, outgoing)
-    if (verdict && verdict !== "lose") return
-    const broken = () => outgoing.destroy()
-    const forwarded = request(server.url + url, { method, headers }, (reply) => {
-      if (verdict) return broken()
-      for (const name of front.hiddenHeaders) delete reply.headers[name]
-      reply.on("error", broken).pipe(outgoing.writeHead(reply.statusCode, reply.headers))
-    })
-    forwarded.on("error", broken).end(body)
-    outgoing.on("close", () => outgoing.writableFinished || forwarded.destroy())
-  })
-  await once(listener.listen(0, "127.0.0.1"), "listening")
-  context.after(() => listener.close().closeAllConnections())
-  return Object.assign(front, { url: `http://127.0.0.1:${listener.address().port}` })
 }

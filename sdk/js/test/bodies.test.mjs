@@ -1,12 +1,10 @@
 // Exact events, NDJSON and plain text, and the requests and responses of Node.js.
 
 import assert from "node:assert/strict"
-import { once } from "node:events"
-import { createServer } from "node:http"
 import { after, test } from "node:test"
 import { pipe } from "streamkeeper/answers"
 import { ask, data, typed, watch, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit.mjs"
+import { Program, eventually, serveHttp } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())
@@ -113,13 +111,9 @@ test("events with the status 201 are kept, and text of another charset is refuse
 
 test("a server of Node.js passes its request and its response", async (context) => {
   let sent = 0
-  const application = createServer((req, res) =>
-    pipe(other.resume(req.url.slice(1), req), res).then(() => sent++),
-  )
-  await once(application.listen(0, "127.0.0.1"), "listening")
-  context.after(() => application.close().closeAllConnections())
-  const get = (name, headers) =>
-    fetch(`http://127.0.0.1:${application.address().port}/${name}`, { headers })
+  const resume = (req, res) => pipe(other.resume(req.url.slice(1), req), res).then(() => sent++)
+  const origin = await serveHttp(resume, context)
+  const get = (name, headers) => fetch(`${origin}/${name}`, { headers })
   const large = "x".repeat(1 << 20)
   await data(other.keep("node", typed(`id: 1\ndata: 1\n\ndata: ${large}\n\n`)))
   assert.deepEqual(await data(get("node", { "Last-Event-ID": "1" })), [large])

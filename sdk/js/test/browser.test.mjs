@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { gzipSync } from "node:zlib"
-import { eventually } from "./kit.mjs"
+import { eventually } from "./kit/index.mjs"
 
 const document = Object.assign(new EventTarget(), { defaultView: new EventTarget() })
 globalThis.document = document

@@ -14,7 +14,7 @@ import { settle } from "../answers/options.js"
 import { Position, checksum } from "../answers/position.js"
 import { join } from "../answers/stored.js"
 import { typed, watch, worker } from "./answers-kit.mjs"
-import { Program } from "./kit.mjs"
+import { Program } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { ask, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit.mjs"
+import { Program, eventually } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

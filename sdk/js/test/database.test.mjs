@@ -3,8 +3,8 @@
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { mergeAnswer } from "../answers/merge.js"
-import { ask, data, never, proxy, worker } from "./answers-kit.mjs"
-import { Program } from "./kit.mjs"
+import { ask, data, never, worker } from "./answers-kit.mjs"
+import { Program, proxy } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

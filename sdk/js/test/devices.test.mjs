@@ -6,8 +6,8 @@ import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { fingerprint } from "../answers/fingerprint.js"
 import { deferred } from "../client/time.js"
-import { ask, proxy, typed, worker } from "./answers-kit.mjs"
-import { Program } from "./kit.mjs"
+import { ask, typed, worker } from "./answers-kit.mjs"
+import { Program, proxy } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

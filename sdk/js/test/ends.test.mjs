@@ -5,7 +5,7 @@ import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { shutdown } from "streamkeeper/answers"
 import { ask, data, dataIn, typed, watch, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit.mjs"
+import { Program, eventually } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
-import { data, never, proxy, typed, worker } from "./answers-kit.mjs"
-import { Program } from "./kit.mjs"
+import { data, never, typed, worker } from "./answers-kit.mjs"
+import { Program, proxy } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

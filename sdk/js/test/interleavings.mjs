@@ -6,6 +6,7 @@
 import assert from "node:assert/strict"
 import { fileURLToPath } from "node:url"
 import { decideClaim, enter, isFinal, isOwn, learn, start } from "../answers/decide.js"
+import { IS_LONG } from "./kit/index.mjs"
 
 const old = (ending, key = null) => ({ incarnation: "old", writer: "old", key, ending, text: true })
 
@@ -32,7 +33,7 @@ const SHORT = [
 ]
 
 /** All combinations take about a minute. */
-export const SITUATIONS = process.env.STREAMKEEPER_LONG
+export const SITUATIONS = IS_LONG
   ? Object.keys(STARTS).flatMap((answer) => Object.keys(PAIRS).map((pair) => [answer, pair]))
   : SHORT
 

@@ -3,20 +3,17 @@
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
 import { randomUUID } from "node:crypto"
-import { mkdtempSync, rmSync } from "node:fs"
 import { createRequire } from "node:module"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
 import { fileURLToPath } from "node:url"
 import { deferred } from "../client/time.js"
 import { ask, data, never, typed, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit.mjs"
+import { Program, eventually, newFolder } from "./kit/index.mjs"
 
 const RELEASE = new URL("../../../tests/releases/npm-420b0f1.tar.gz", import.meta.url)
 
-const folder = mkdtempSync(join(tmpdir(), "streamkeeper-release-"))
-after(() => rmSync(folder, { recursive: true }))
+const folder = newFolder()
 execFileSync("tar", ["-xzf", fileURLToPath(RELEASE), "-C", folder])
 const released = createRequire(import.meta.url)(join(folder, "sdk/js/answers/index.js"))
 

@@ -6,8 +6,8 @@ import { after, test } from "node:test"
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
 import { deferred } from "../client/time.js"
-import { ask, data, dataIn, never, proxy, typed, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit.mjs"
+import { ask, data, dataIn, never, typed, worker } from "./answers-kit.mjs"
+import { Program, eventually, proxy } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

@@ -3,17 +3,16 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
+import { readFileSync, readdirSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { test } from "node:test"
+import { newFolder } from "./kit/index.mjs"
 
 const released = JSON.parse(readFileSync(join(import.meta.dirname, "released/exports.json")))
 
-test("the released way to install gives all released paths and exports, a licence, and nothing else", async (context) => {
-  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-released-"))
-  context.after(() => rmSync(folder, { recursive: true }))
+test("the released way to install gives all released paths and exports, a licence, and nothing else", async () => {
+  const folder = newFolder()
   const npm = (...words) =>
     execFileSync("npm", [...words, "--offline", "--no-audit", "--silent", "--prefix", folder], {
       cwd: folder,

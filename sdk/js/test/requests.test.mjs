@@ -5,8 +5,8 @@ import { cpSync, renameSync, rmSync } from "node:fs"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
-import { ask, data, dataIn, never, proxy, typed, watch, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit.mjs"
+import { ask, data, dataIn, never, typed, watch, worker } from "./answers-kit.mjs"
+import { Program, eventually, proxy } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())

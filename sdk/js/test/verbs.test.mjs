@@ -2,10 +2,7 @@
 
 import assert from "node:assert/strict"
 import { generateKeyPairSync, randomUUID, sign as signBytes } from "node:crypto"
-import { once } from "node:events"
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
-import { createServer } from "node:http"
-import { tmpdir } from "node:os"
+import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -14,9 +11,9 @@ import { runInNewContext } from "node:vm"
 import { gzipSync } from "node:zlib"
 import { DurableStreamTestServer } from "streamkeeper"
 import { AnswerError, createAnswers, sign } from "streamkeeper/answers"
-import { Program, eventually } from "./kit.mjs"
+import { Program, eventually, newFolder, serveHttp } from "./kit/index.mjs"
 
-const folder = mkdtempSync(join(tmpdir(), "streamkeeper-answers-"))
+const folder = newFolder()
 const keys = join(folder, "keys.json")
 const createKey = (grant) =>
   Program.run("key", "create", "--keys", keys, "--sign", "--grant", grant).trim()
@@ -53,7 +50,6 @@ const unexpected = []
 after(async () => {
   const errors = [...unexpected]
   await Program.endAll()
-  rmSync(folder, { recursive: true })
   assert.deepEqual(errors, [])
 })
 
@@ -140,14 +136,10 @@ describe("events", () => {
   })
 
   test("the compressed refusal of a provider is passed on readable", async (context) => {
-    const provider = createServer((_, response) =>
-      response.writeHead(429, { "Content-Encoding": "gzip" }).end(gzipSync("slow down")),
-    )
-    context.after(() => provider.close())
-    await once(provider.listen(0, "127.0.0.1"), "listening")
-    const response = await keep("refusal", () =>
-      fetch(`http://127.0.0.1:${provider.address().port}`),
-    )
+    const refuse = (_, response) =>
+      response.writeHead(429, { "Content-Encoding": "gzip" }).end(gzipSync("slow down"))
+    const provider = await serveHttp(refuse, context)
+    const response = await keep("refusal", () => fetch(provider))
     assert.deepEqual(
       [response.status, response.headers.get("content-encoding"), await response.text()],
       [429, null, "slow down"],

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { request } from "node:http"
-import { eventually } from "./programs.js"
+import { patiently } from "../../js/test/kit/index.mjs"
 
 /** @import { Model } from "./provider.js" */
 /** @typedef {{ url: string }} Host */
@@ -100,13 +100,13 @@ export class Tab {
 
   /** @param {number} count */
   async has(count) {
-    await eventually(`a tab has ${count} tokens`, () => this.tokens.length >= count || this.ending)
+    await patiently(`a tab has ${count} tokens`, () => this.tokens.length >= count || this.ending)
     assert.ok(this.tokens.length >= count, `expected ${count} tokens: ${this}`)
     return this
   }
 
   async ended() {
-    await eventually("the response ends", () => this.ending)
+    await patiently("the response ends", () => this.ending)
     return this
   }
 

@@ -38,17 +38,17 @@ export function breaking(cutAt) {
  * later one after its first event, at the end of that event or inside the next one.
  *
  * @param {() => string} resumeUrl
- * @param {{ below: (limit: number) => number }} random
+ * @param {(below: number) => number} random
  */
 export function cutAtEachEvent(resumeUrl, random) {
-  const firstEvents = 1 + random.below(3)
+  const firstEvents = 1 + random(3)
   const send = breaking((bytes, connection, headers) => {
     const text = bytes.toString("latin1")
     // A question that ends before it has a stream has no position from which to continue.
     if (!headers.has("streamkeeper-answer") && ONLY_LAST_EVENT.test(text)) return undefined
     const events = [...text.matchAll(/^data: .*\n(?:.+\n)*\n/gm)]
     const event = events[connection ? 0 : firstEvents - 1]
-    return event && event.index + event[0].length + random.below(3)
+    return event && event.index + event[0].length + random(3)
   })
   return resumableFetch("", { fetch: (url, init) => send(url || resumeUrl(), init) })
 }

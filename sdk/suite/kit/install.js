@@ -3,7 +3,7 @@
 import { execFileSync, spawnSync } from "node:child_process"
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { ROOT } from "./programs.js"
+import { ROOT } from "../../js/test/kit/index.mjs"
 
 /**
  * Runs a command to its end, with its output on stderr.

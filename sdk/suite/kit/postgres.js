@@ -4,8 +4,8 @@ import { execFileSync } from "node:child_process"
 import { chmodSync, mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { Program, freePort } from "../../js/test/kit/index.mjs"
 import { postgresFolder } from "./install.js"
-import { Program, freePort } from "./programs.js"
 
 /** PostgreSQL refuses to run as root. */
 const UNPRIVILEGED =
@@ -33,8 +33,7 @@ export async function startPostgres() {
 
   /** Ends all connections, as a failover does. */
   async function restart() {
-    process.kill(server.pid, "SIGINT")
-    await server.exited
+    await server.kill("SIGINT")
     await server.start()
   }
   return { port, restart }

@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto"
 import { createServer } from "node:http"
 import { text } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
-import { eventually, listen } from "./programs.js"
+import { listen, patiently } from "../../js/test/kit/index.mjs"
 
 /** @type {Map<string, Model>} */
 const models = new Map()
@@ -51,7 +51,7 @@ export class Model {
    * @param {number} count
    */
   async say(count, { padding = 0, pauseMs = 0 } = {}) {
-    await eventually("the model is called", () => this.calls)
+    await patiently("the model is called", () => this.calls)
     for (let n = 0; n < count && !this.isAborted; n++) {
       if (pauseMs) await sleep(pauseMs)
       const token = JSON.stringify({
@@ -61,7 +61,7 @@ export class Model {
       })
       this.tokens.push(token)
       this.#response?.write(`data: ${token}\n\n`)
-      await eventually("the application reads the model", () => !this.#response?.writableNeedDrain)
+      await patiently("the application reads the model", () => !this.#response?.writableNeedDrain)
     }
   }
 

@@ -1,14 +1,9 @@
 // Streamkeeper alone and as a cluster, and Redis. All of them sync each write.
 
-import { execFileSync } from "node:child_process"
 import { writeFileSync } from "node:fs"
-import { join, resolve } from "node:path"
+import { join } from "node:path"
+import { BINARY, Program, freePort, newFolder, patiently } from "../../js/test/kit/index.mjs"
 import { natsBinary, redisBinary } from "./install.js"
-import { Program, ROOT, eventually, freePort, newFolder } from "./programs.js"
-
-export const BINARY = resolve(
-  process.env.STREAMKEEPER_BIN ?? join(ROOT, "target/debug/streamkeeper"),
-)
 
 /** @param {string} url */
 export const isOk = (url) =>
@@ -76,10 +71,8 @@ export async function startCluster(replicas, core) {
   const nodes = await Promise.all(
     ["a", "b", "c"].map((name) => startServer([...flags, "--node-name", name], core)),
   )
-  await eventually("each node has a third of the shards", () => {
-    const status = execFileSync(BINARY, ["cluster", "--nats", urls(clients), "status"], {
-      encoding: "utf8",
-    })
+  await patiently("each node has a third of the shards", () => {
+    const status = Program.run("cluster", "--nats", urls(clients), "status")
     return status.match(/ up +4 /g)?.length === 3
   })
   return { nodes, nats }
@@ -101,17 +94,4 @@ export async function startRedis(core) {
     "always",
   ]
   return new Program([redisBinary(), ...flags], { port, core, cwd: newFolder() }).start()
-}
-
-/**
- * The files of a certificate for 127.0.0.1, and the variables with which both languages trust it.
- */
-export function newCertificate() {
-  const folder = newFolder()
-  const cert = join(folder, "cert.pem")
-  const key = join(folder, "key.pem")
-  const request =
-    "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
-  execFileSync("openssl", [...request.split(" "), "-out", cert, "-keyout", key], { stdio: "pipe" })
-  return { cert, key, env: { NODE_EXTRA_CA_CERTS: cert, SSL_CERT_FILE: cert } }
 }

@@ -1,9 +1,8 @@
 // The list of set-ups, and how one of their workers starts.
 
+import { IS_LONG, Program, freePort, newFolder } from "../../js/test/kit/index.mjs"
 import { Chat } from "../kit/client.js"
-import { Program, freePort, newFolder } from "../kit/programs.js"
 import { MODEL_URL } from "../kit/provider.js"
-import { IS_LONG } from "../kit/settings.js"
 import { JAVASCRIPT } from "./javascript.js"
 import { PYTHON } from "./python.js"
 

@@ -4,8 +4,8 @@
 import { createHash } from "node:crypto"
 import { cpSync, readFileSync, readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
+import { ROOT, newFolder } from "../../js/test/kit/index.mjs"
 import { installNpm, oncePerVersion, run } from "../kit/install.js"
-import { ROOT, newFolder } from "../kit/programs.js"
 
 const APPS = join(ROOT, "sdk/suite/apps/js")
 const EXPRESS = "express@5.3.0"

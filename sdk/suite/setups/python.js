@@ -1,8 +1,8 @@
 // The Python set-ups.
 
 import { join } from "node:path"
+import { ROOT } from "../../js/test/kit/index.mjs"
 import { PYTHON_ENV, installPython, oldestPython, redisBinary } from "../kit/install.js"
-import { ROOT } from "../kit/programs.js"
 
 /** @import { Limits, Setup } from "./setup.js" */
 

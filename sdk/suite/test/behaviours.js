@@ -2,11 +2,10 @@
 
 import assert from "node:assert/strict"
 import { setTimeout as sleep } from "node:timers/promises"
+import { IS_LONG, patiently } from "../../js/test/kit/index.mjs"
 import { Chat, assertBeginning } from "../kit/client.js"
-import { eventually } from "../kit/programs.js"
 import { Model } from "../kit/provider.js"
 import { PROXIES, startProxy } from "../kit/proxies.js"
-import { IS_LONG } from "../kit/settings.js"
 import { newKey } from "./site.js"
 
 /**
@@ -158,7 +157,7 @@ export const CONCURRENT = {
     for (const { model } of [usual, brief]) model.finish()
     await brief.allShow("done")
     assert.equal((await head(usual.chat)).headers.get("Stream-TTL"), "86400")
-    await eventually(
+    await patiently(
       "the stream expires",
       async () => (await sleep(500, brief.chat).then(head)).status === 404,
     )
@@ -194,7 +193,7 @@ export const CONCURRENT = {
     const start = () => begin({ at: worker, saveEnd: true })
     const [read, unread, endless] = await Promise.all([start(), start(), start()])
     unread.own.leave()
-    worker.terminate()
+    worker.kill("SIGTERM")
     for (const { model, other } of [read, unread]) {
       await model.say(4, { pauseMs: 500 })
       model.finish()
@@ -203,7 +202,7 @@ export const CONCURRENT = {
     await read.own.shows(read.model, "done")
     if (limits.hasNoDeadline) await worker.kill()
     await endless.other.shows(endless.model, "interrupted")
-    await eventually("the worker exits", () => !worker.isRunning)
+    await patiently("the worker exits", () => !worker.isRunning)
     // Readers would also end this answer, but only its worker runs the hook.
     if (!limits.hasNoDeadline)
       assert.deepEqual(await endless.chat.history(second), [endless.model.question, "interrupted"])
@@ -215,12 +214,12 @@ export const CONCURRENT = {
     own.leave()
     await model.say(1, { pauseMs: 500 })
     await other.has(4)
-    worker.terminate()
+    worker.kill("SIGTERM")
     if (limits.exitsWithLastClient) return other.shows(model, "interrupted")
     await model.say(4, { pauseMs: 1000 })
     model.finish()
     await other.shows(model, "done")
-    await eventually("the worker exits", () => !worker.isRunning)
+    await patiently("the worker exits", () => !worker.isRunning)
   },
 }
 

@@ -3,20 +3,25 @@
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"
 import { resumableFetch } from "streamkeeper/answers/client"
+import {
+  IS_LONG,
+  Program,
+  SEED,
+  patiently,
+  randomOf,
+  startTlsProxy,
+} from "../../js/test/kit/index.mjs"
 import { Chat, assertBeginning } from "../kit/client.js"
 import { breaking, cutAtEachEvent } from "../kit/cuts.js"
-import { startFaultyProxy } from "../kit/faulty-proxy.js"
-import { Program, eventually } from "../kit/programs.js"
 import { Model } from "../kit/provider.js"
 import { startServer } from "../kit/servers.js"
-import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
 import { JAVASCRIPT } from "../setups/javascript.js"
 
 const EVENTS = "text/event-stream"
 const TYPES = [EVENTS, "application/x-ndjson", "text/plain"]
 
-after(Program.killAll)
+after(Program.endAll)
 
 describe(`connections that break, seed ${SEED}`, { concurrency: true }, () => {
   describe("events with ids", { concurrency: false }, () => defineTests(false))
@@ -25,7 +30,7 @@ describe(`connections that break, seed ${SEED}`, { concurrency: true }, () => {
 
 /** @param {boolean} exact */
 function defineTests(exact) {
-  const random = newRandom(`cuts ${exact}`)
+  const random = randomOf(`cuts ${exact}`)
   const types = exact ? TYPES : [EVENTS]
   /** @type {Program[]} */
   let workers
@@ -36,7 +41,7 @@ function defineTests(exact) {
 
   before(async () => {
     server = await startServer()
-    const proxy = await startFaultyProxy(server.url, (body) =>
+    const proxy = await startTlsProxy(server.url, (body) =>
       isFailing && body.includes("question") && !body.includes('"messages"')
         ? ({ response }) => response.writeHead(503).end()
         : undefined,
@@ -81,7 +86,7 @@ function defineTests(exact) {
     let arrived = 0
     return async () => {
       arrived++
-      await eventually("the other checks", () => arrived === workers.length * types.length)
+      await patiently("the other checks", () => arrived === workers.length * types.length)
     }
   }
 
@@ -119,7 +124,7 @@ function defineTests(exact) {
       model.finish()
       await own.ended()
       const step = IS_LONG ? 1 : 41
-      for (let cut = random.below(step); cut < 300; cut += step) {
+      for (let cut = random(step); cut < 300; cut += step) {
         const send = breaking((bytes, connection) =>
           connection || bytes.length < cut ? undefined : cut,
         )
@@ -190,7 +195,7 @@ function defineTests(exact) {
         await Promise.all([model.say(2), tab.has(3)])
         const { lastId } = tab
         const source = lastId ? chat.resume(reader, lastId) : undefined
-        await eventually("the response", () => !source || source.status)
+        await patiently("the response", () => !source || source.status)
         if (!isStored) await chat.stop(reader)
         online.open()
         await ahead()

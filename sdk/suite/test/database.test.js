@@ -5,11 +5,10 @@ import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { join } from "node:path"
 import { after, test } from "node:test"
+import { IS_LONG, Program, ROOT, freePort, patiently } from "../../js/test/kit/index.mjs"
 import { PYTHON_ENV, installPython } from "../kit/install.js"
 import { startPostgres } from "../kit/postgres.js"
-import { Program, ROOT, eventually, freePort } from "../kit/programs.js"
 import { startServer } from "../kit/servers.js"
-import { IS_LONG } from "../kit/settings.js"
 
 const PACKAGES = [
   "django==5.2.20",
@@ -53,7 +52,7 @@ class Chat {
   async result() {
     /** @type {any} */
     let last
-    await eventually("the end of the answer", async () => {
+    await patiently("the end of the answer", async () => {
       const text = await (await fetch(`${this.url}?live=false`, { headers })).text()
       last = JSON.parse(text.split("\n")[0].slice("data: ".length)).records.at(-1)
       return last.how
@@ -64,7 +63,7 @@ class Chat {
 
 async function defineTests() {
   const python = installPython("database", PACKAGES)
-  after(Program.killAll)
+  after(Program.endAll)
   const server = await startServer()
   const postgres = await startPostgres()
 
@@ -112,7 +111,7 @@ async function defineTests() {
       await chat.ask("endless")
       for (let count = 1; count < MAX_REQUESTS; count++) await (await fetch(worker.url)).text()
       await tab.ended
-      await eventually("the next worker", () => worker.log.split("startup complete").length > 2)
+      await patiently("the next worker", () => worker.log.split("startup complete").length > 2)
       assert.doesNotMatch(worker.log, /WORKER TIMEOUT/)
       assert.match(worker.log, /interrupted by a shutdown/)
       assert.deepEqual(await chat.result(), ["interrupted", "1 session"])

@@ -4,16 +4,24 @@
 
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"
+import {
+  IS_LONG,
+  MISLEADING,
+  Program,
+  SEED,
+  SILENCE,
+  TRANSIENT,
+  patiently,
+  randomOf,
+  startTlsProxy,
+} from "../../js/test/kit/index.mjs"
 import { Chat, assertHonest } from "../kit/client.js"
 import { cutAtEachEvent } from "../kit/cuts.js"
-import { MISLEADING, SILENCE, TRANSIENT, startFaultyProxy } from "../kit/faulty-proxy.js"
-import { Program, eventually } from "../kit/programs.js"
 import { Model } from "../kit/provider.js"
 import { startServer } from "../kit/servers.js"
-import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
 
-/** @import { Fault } from "../kit/faulty-proxy.js" */
+/** @import { Fault } from "../../js/test/kit/index.mjs" */
 
 const [ANSWERS, TOKENS] = IS_LONG ? [20, 20] : [6, 10]
 const OPTIONS = { heartbeat: 1, startTimeout: 60 }
@@ -24,7 +32,7 @@ const CASES = {
   ...(IS_LONG && { ...TRANSIENT, ...MISLEADING, "responses that never come": SILENCE }),
 }
 
-after(Program.killAll)
+after(Program.endAll)
 
 // All proxies share this thread. If it is overloaded, the packages' TLS handshakes time out.
 describe(`a faulty proxy, seed ${SEED}`, { concurrency: IS_LONG ? 2 : true }, () => {
@@ -40,7 +48,7 @@ describe(`a faulty proxy, seed ${SEED}`, { concurrency: IS_LONG ? 2 : true }, ()
  * @param {boolean} runAhead
  */
 function defineTests(setup, runAhead) {
-  const random = newRandom(setup)
+  const random = randomOf(setup)
   /** @type {(method?: string) => Fault | undefined} */
   let choose = () => undefined
   /** @type {Program} */
@@ -49,7 +57,7 @@ function defineTests(setup, runAhead) {
   let reader
 
   before(async () => {
-    const proxy = await startFaultyProxy((await startServer()).url, (_, method) => choose(method))
+    const proxy = await startTlsProxy((await startServer()).url, (_, method) => choose(method))
     const start = () => startWorker(setup, proxy, { ...OPTIONS, runAhead }, proxy.env)
     ;[writer, reader] = await Promise.all([start(), start()])
   })
@@ -60,10 +68,10 @@ function defineTests(setup, runAhead) {
    * @param {unknown} seen
    */
   const reports = (worker, chat, seen) =>
-    eventually(
+    patiently(
       `the application gets an error for ${seen}`,
       () => new RegExp(`reported: .*${chat.id}`).test(worker.log),
-      30,
+      30_000,
     )
 
   /**
@@ -77,10 +85,10 @@ function defineTests(setup, runAhead) {
   async function begin(chat) {
     const model = new Model()
     const own = chat.ask(writer, model, {
-      saveEnd: random.below(2) === 0,
+      saveEnd: random(2) === 0,
       send: browser(chat, writer),
     })
-    await eventually("the question is accepted or refused", () => model.calls || own.ending, 300)
+    await patiently("the question is accepted or refused", () => model.calls || own.ending, 300_000)
     return { chat, model, own }
   }
 
@@ -96,7 +104,7 @@ function defineTests(setup, runAhead) {
   /** @param {Awaited<ReturnType<typeof begin>>} answer */
   async function complete({ chat, model, own }) {
     if (model.calls) await model.say(1)
-    await eventually("the answer begins", () => own.tokens.length || own.ending, 300)
+    await patiently("the answer begins", () => own.tokens.length || own.ending, 300_000)
     const other = own.tokens.length ? chat.resume(reader, "", browser(chat, reader)) : undefined
     if (model.calls)
       await model.say(TOKENS, { pauseMs: 100, padding: random.pick([0, 0, 0, 20_000]) })
@@ -155,9 +163,7 @@ function defineTests(setup, runAhead) {
       await Promise.all(early)
       let spoiled = 0
       choose = () =>
-        random.below(some === SILENCE ? 20 : 5) === 0
-          ? faults[spoiled++ % faults.length]
-          : undefined
+        random(some === SILENCE ? 20 : 5) === 0 ? faults[spoiled++ % faults.length] : undefined
       const answers = await Promise.all(
         [...early, ...chats.map(begin)].map((begun) => begun.then(complete)),
       ).finally(() => (choose = () => undefined))

@@ -3,13 +3,12 @@
 import assert from "node:assert/strict"
 import { afterEach, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
+import { IS_LONG, Program, SEED, patiently, randomOf } from "../../js/test/kit/index.mjs"
 import { Chat, assertHonest } from "../kit/client.js"
 import { cutAtEachEvent } from "../kit/cuts.js"
-import { Program, eventually } from "../kit/programs.js"
 import { Model } from "../kit/provider.js"
 import { startBalancer } from "../kit/proxies.js"
 import { isOk, startCluster, startServer } from "../kit/servers.js"
-import { IS_LONG, SEED, newRandom } from "../kit/settings.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
 
 const KILLS = Number(process.env.STREAMKEEPER_KILLS ?? (IS_LONG ? 200 : 3))
@@ -45,8 +44,8 @@ class Campaign {
     this.servers = servers
     this.writers = writers
     this.readers = readers
-    this.random = newRandom(`answers on ${name}`)
-    this.victims = newRandom(`kills on ${name}`)
+    this.random = randomOf(`answers on ${name}`)
+    this.victims = randomOf(`kills on ${name}`)
   }
 
   /**
@@ -76,12 +75,12 @@ class Campaign {
     const model = new Model()
     const pid = writer.pid
     const resumeUrl = () => chat.url(this.random.pick(this.readers))
-    const isCut = this.runAhead && this.random.below(2) === 0
+    const isCut = this.runAhead && this.random(2) === 0
     const send = isCut ? cutAtEachEvent(resumeUrl, this.random) : undefined
-    const own = chat.ask(writer, model, { saveEnd: this.random.below(4) === 0, send })
-    await eventually("the model is called", () => model.calls || own.ending)
+    const own = chat.ask(writer, model, { saveEnd: this.random(4) === 0, send })
+    await patiently("the model is called", () => model.calls || own.ending)
     if (model.calls) await model.say(1)
-    await eventually("the answer begins", () => own.tokens.length || own.ending)
+    await patiently("the answer begins", () => own.tokens.length || own.ending)
     if (!own.tokens.length) {
       // The browser function resumes, and so can learn that the worker died before the first token.
       const endings = isCut && writer.pid !== pid ? ["broken", "interrupted"] : ["broken"]
@@ -95,7 +94,7 @@ class Campaign {
       // The asker may have seen text that its dead worker has never stored.
       if (this.runAhead && first.ending !== "done") first.tokens.length = second.tokens.length
       assert.deepEqual(second, first, "all readers see the same")
-      if (this.random.below(2)) this.idle.push(chat)
+      if (this.random(2)) this.idle.push(chat)
       if (first.ending === "done") return this.counts.done++
       assert.equal(first.ending, "interrupted", writer.log)
       assert.ok(
@@ -106,9 +105,9 @@ class Campaign {
     })
     this.watch(check)
     this.running++
-    await model.say(2 + this.random.below(30), {
+    await model.say(2 + this.random(30), {
       pauseMs: PAUSE_MS,
-      padding: this.random.below(20) ? 0 : 10_000,
+      padding: this.random(20) ? 0 : 10_000,
     })
     model.finish()
     this.running--
@@ -125,7 +124,7 @@ class Campaign {
    * @param {() => unknown} condition
    */
   async until(what, condition) {
-    await eventually(what, () => this.failures.length || condition(), 180)
+    await patiently(what, () => this.failures.length || condition(), 180_000)
     if (this.failures.length) throw this.failures[0]
   }
 
@@ -161,10 +160,10 @@ class Campaign {
         // The first round hits each role. Later ones hit one or more processes, whose absences
         // overlap.
         const hit = kills
-          ? Array.from({ length: 1 + victims.below(8) }, () => victims.pick(roles))
+          ? Array.from({ length: 1 + victims(8) }, () => victims.pick(roles))
           : roles
         const round = [...new Set(hit.map(victims.pick))].slice(0, KILLS - kills)
-        await Promise.all(round.map((victim) => this.crash(victim, victims.below(1000))))
+        await Promise.all(round.map((victim) => this.crash(victim, victims(1000))))
         kills += round.length
         if (IS_LONG) console.error(`${kills} kills: ${JSON.stringify(this.counts)}`)
       }
@@ -182,7 +181,7 @@ const STORES = {
   "three nodes": async () => (await startCluster(1)).nodes,
 }
 
-afterEach(Program.killAll)
+afterEach(Program.endAll)
 
 /** @type {[keyof typeof STORES, boolean][]} */
 const CAMPAIGNS = [

@@ -1,15 +1,14 @@
 // Runs each behaviour on each selected set-up.
 
 import { after, before, describe, test } from "node:test"
-import { Program } from "../kit/programs.js"
-import { IS_LONG } from "../kit/settings.js"
+import { IS_LONG, Program } from "../../js/test/kit/index.mjs"
 import { SELECTED, prepare } from "../setups/index.js"
 import { CONCURRENT, EXCLUSIVE, SPECIFIC } from "./behaviours.js"
 import { startSite } from "./site.js"
 
 // An installation blocks this process, so none may run during a test.
 SELECTED.forEach(prepare)
-after(Program.killAll)
+after(Program.endAll)
 
 describe("set-ups", { concurrency: IS_LONG ? 4 : 2 }, () => {
   for (const setup of SELECTED) {

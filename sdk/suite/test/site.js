@@ -2,11 +2,10 @@
 
 import { execFileSync } from "node:child_process"
 import { join } from "node:path"
+import { BINARY, IS_LONG, newFolder, patiently } from "../../js/test/kit/index.mjs"
 import { Chat } from "../kit/client.js"
-import { eventually, newFolder } from "../kit/programs.js"
 import { Model } from "../kit/provider.js"
-import { BINARY, startServer } from "../kit/servers.js"
-import { IS_LONG } from "../kit/settings.js"
+import { startServer } from "../kit/servers.js"
 import { SETUPS, startWorker } from "../setups/index.js"
 
 /** @import { Host } from "../kit/client.js" */
@@ -73,13 +72,13 @@ export async function startSite(setup) {
    * @param {Model} model
    */
   const aborts = (model) =>
-    eventually(
+    patiently(
       "the model is aborted",
       async () => {
         if (limits.stopsAtNextToken) await model.say(1)
         return model.isAborted
       },
-      30,
+      30_000,
     )
 
   return { server, key, first, second, programs, limits, addWorker, begin, aborts }

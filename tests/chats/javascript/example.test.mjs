@@ -6,8 +6,9 @@ import { execFileSync } from "node:child_process"
 import { createHash } from "node:crypto"
 import { join } from "node:path"
 import { after, test } from "node:test"
+import { Program } from "../../../sdk/js/test/kit/index.mjs"
 import { launch } from "../kit/browser.mjs"
-import { Program, put, question, terminate, withVariables } from "../kit/app.mjs"
+import { put, question, withVariables } from "../kit/app.mjs"
 
 const example = join(import.meta.dirname, "../../../examples/chat-aisdk")
 execFileSync("npm", ["run", "build"], { cwd: example })
@@ -78,7 +79,7 @@ test("SIGTERM lets the answer finish, and the devices reconnect", async () => {
   await newChat()
   await ask(laptop, "What happens if I reload?")
   await laptop.getByText("A script").waitFor()
-  await terminate(app)
+  await app.kill("SIGTERM")
   await phone.getByText("Reconnecting").waitFor()
   await app.start()
   await bothShow("for every tab.")

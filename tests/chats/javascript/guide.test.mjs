@@ -2,12 +2,12 @@
 // installs packages, so it is a long test.
 
 import { execFileSync } from "node:child_process"
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { test } from "node:test"
+import { IS_LONG, Program, newFolder } from "../../../sdk/js/test/kit/index.mjs"
 import { launch } from "../kit/browser.mjs"
-import { Program, terminate, withVariables } from "../kit/app.mjs"
+import { withVariables } from "../kit/app.mjs"
 
 const CLONE = join(import.meta.dirname, "../../..")
 
@@ -28,8 +28,8 @@ function build(cwd) {
 }
 
 async function followGuide(t) {
-  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-guide-"))
-  t.after(() => Program.endAll().then(() => rmSync(folder, { recursive: true, force: true })))
+  const folder = newFolder()
+  t.after(() => Program.endAll())
   build(folder)
   const [server, browser] = await Promise.all([Program.server().start(), launch()])
   t.after(() => browser.close())
@@ -63,9 +63,8 @@ async function followGuide(t) {
   await click(b, "Approve")
   await bothShow("at the same moment.")
   await bothShow("live, done")
-  await terminate(app)
+  await app.kill("SIGTERM")
   await bothShow("reconnecting")
 }
 
-if (process.env.STREAMKEEPER_LONG === "1")
-  test("the guide works in a production build of Next.js", followGuide)
+if (IS_LONG) test("the guide works in a production build of Next.js", followGuide)

@@ -8,8 +8,8 @@ import { createGoogleGenerativeAI } from "@ai-sdk/google"
 import { createOpenAI } from "@ai-sdk/openai"
 import { convertToModelMessages, generateText } from "ai"
 import { toPrompt } from "streamkeeper/prompt"
+import { IS_LONG, checkCases } from "../../../sdk/js/test/kit/index.mjs"
 import { historyOf } from "../kit/histories.mjs"
-import { IS_LONG, checkCases } from "../kit/random.mjs"
 import { checkAnthropic, checkCompletion, checkGemini } from "../kit/strict.mjs"
 
 globalThis.AI_SDK_LOG_WARNINGS = false

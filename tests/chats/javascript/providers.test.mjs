@@ -10,14 +10,14 @@ import * as ai from "ai"
 import { aiSdk } from "streamkeeper/chats"
 import { promptOf } from "streamkeeper/chats/records.js"
 import { decideEnd } from "streamkeeper/chats/rules.js"
-import { listen } from "../kit/proxy.mjs"
+import { serveHttp } from "../../../sdk/js/test/kit/index.mjs"
 import { question } from "../kit/app.mjs"
 
 globalThis.AI_SDK_LOG_WARNINGS = false
 
 /** The mock provider sends `events`, and records each request. */
 const mock = { events: [], requests: [] }
-const baseURL = await listen(async (request, response) => {
+const baseURL = await serveHttp(async (request, response) => {
   mock.requests.push(JSON.parse(Buffer.concat(await request.toArray())))
   response.writeHead(200, { "Content-Type": "text/event-stream" })
   response.end(mock.events.map((event) => `data: ${JSON.stringify(event)}\n\n`).join(""))

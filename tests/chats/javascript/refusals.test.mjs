@@ -7,8 +7,8 @@ import { createOpenAI } from "@ai-sdk/openai"
 import { convertToModelMessages, streamText, toUIMessageStream } from "ai"
 import { createChats } from "streamkeeper/chats"
 import { markEnding, toPrompt } from "streamkeeper/prompt"
-import { Program, ask, eventually } from "../kit/app.mjs"
-import { listen } from "../kit/proxy.mjs"
+import { Program, eventually, serveHttp } from "../../../sdk/js/test/kit/index.mjs"
+import { ask } from "../kit/app.mjs"
 
 after(() => Program.endAll())
 const server = await Program.server().start()
@@ -16,7 +16,7 @@ const server = await Program.server().start()
 /** Asks A to D. Each prompt with A fails with `error`. Returns the questions of each prompt. */
 async function promptsWith(name, error) {
   const prompts = []
-  const baseURL = await listen(async (request, response) => {
+  const baseURL = await serveHttp(async (request, response) => {
     const { messages } = await json(request)
     prompts.push(JSON.stringify(messages).replace(/[^A-D]/g, ""))
     const choices = [{ index: 0, delta: { content: "fine" }, finish_reason: "stop" }]

@@ -7,7 +7,8 @@ import * as ai from "ai"
 import { MockLanguageModelV4 } from "ai/test"
 import { createChats } from "streamkeeper/chats"
 import { markEnding, toPrompt } from "streamkeeper/prompt"
-import { Program, ask, eventually } from "../kit/app.mjs"
+import { Program, eventually } from "../../../sdk/js/test/kit/index.mjs"
+import { ask } from "../kit/app.mjs"
 
 after(() => Program.endAll())
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
-import { IS_LONG } from "./random.mjs"
+import { IS_LONG } from "../../../sdk/js/test/kit/index.mjs"
 import { openTab } from "./tabs.mjs"
 import { ask, becomes, has, lines, put, question, sees } from "./app.mjs"
 

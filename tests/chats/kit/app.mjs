@@ -4,11 +4,9 @@
 import assert from "node:assert/strict"
 import { join } from "node:path"
 import { isDeepStrictEqual } from "node:util"
-import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
+import { Program, eventually, serveHttp } from "../../../sdk/js/test/kit/index.mjs"
 import { Model, serveModels } from "./model.mjs"
-import { Relay, listen } from "./proxy.mjs"
-
-export { Program, eventually }
+import { Relay } from "./relay.mjs"
 
 const JAVASCRIPT = [process.execPath, join(import.meta.dirname, "../worker.mjs")]
 export const WORKER = process.env.STREAMKEEPER_CHAT_WORKER
@@ -29,20 +27,9 @@ const PROFILES = {
   hasty: { queue: true, queueTimeout: 0.1, heartbeat: 0.3 },
 }
 
-/** A program that gets its port in PORT, and says its process id. */
-export function withVariables(variables, command) {
-  return new Program((address) => {
-    const settings = Object.entries({ ...variables, PORT: address.split(":")[1] }).map((pair) =>
-      pair.join("="),
-    )
-    return ["sh", ["-c", 'echo "pid $$"; exec env -u MODEL "$@"', "sh", ...settings, ...command]]
-  })
-}
-
-export async function terminate(program) {
-  process.kill(Number(await program.says(/pid (\d+)/)), "SIGTERM")
-  await program.exit
-}
+/** An application that ignores the caller's own MODEL. */
+export const withVariables = (variables, command) =>
+  new Program(command, { env: { MODEL: undefined, ...variables } })
 
 export class ChatApp {
   #models = new Map()
@@ -60,12 +47,12 @@ export class ChatApp {
   /** Uses a running server, and starts no workers. */
   async startWith(server) {
     this.server = server
-    this.back = await new Relay().start(() => new URL(this.server.url).origin)
+    this.back = await new Relay(() => new URL(this.server.url).origin).start()
     this.streams = `${new URL(this.server.url).origin}/v1/stream`
-    this.modelUrl = await listen(serveModels(this.#models))
-    this.front = await new Relay().start(
+    this.modelUrl = await serveHttp(serveModels(this.#models))
+    this.front = await new Relay(
       (url) => this.workers[/worker=(\d)/.exec(url)?.[1] ?? 0].url,
-    )
+    ).start()
     return this
   }
 

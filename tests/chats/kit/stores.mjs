@@ -2,19 +2,10 @@
 // files.
 
 import assert from "node:assert/strict"
-import { spawn, spawnSync } from "node:child_process"
-import { once } from "node:events"
-import { cpSync, mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { spawnSync } from "node:child_process"
+import { cpSync, rmSync } from "node:fs"
 import { join } from "node:path"
-import { binaryPath } from "../../../sdk/js/binary.js"
-import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
-
-function newFolder(t) {
-  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-store-"))
-  t.after(() => rmSync(folder, { recursive: true, force: true }))
-  return folder
-}
+import { BINARY, Program, freePort, newFolder } from "../../../sdk/js/test/kit/index.mjs"
 
 function contains(folder, text) {
   const { status, stderr } = spawnSync("grep", ["-raq", text, folder])
@@ -25,9 +16,9 @@ function contains(folder, text) {
 export class SingleServer {
   #backup
 
-  constructor(t, server) {
+  constructor(server) {
     this.server = server
-    this.#backup = join(newFolder(t), "backup")
+    this.#backup = join(newFolder(), "backup")
   }
 
   backUp() {
@@ -52,20 +43,18 @@ export class Cluster {
   #nodes = ["a", "b"].map(
     (name) =>
       new Program((address) => [
-        binaryPath(),
-        [
-          ...["--listen", address, "--node-name", name, "--shards", "2"],
-          ...["--storage", "jetstream", "--nats", this.#url, "--nats-replicas", "1"],
-          // On a busy machine, living nodes miss the default lease.
-          ...["--cluster-lease", "20s"],
-        ],
+        BINARY,
+        ...["--listen", address, "--node-name", name, "--shards", "2"],
+        ...["--storage", "jetstream", "--nats", this.#url, "--nats-replicas", "1"],
+        // On a busy machine, living nodes miss the default lease.
+        ...["--cluster-lease", "20s"],
       ]),
   )
   server = this.#nodes[0]
 
   constructor(t) {
     t.after(() => this.#stop())
-    this.#folder = newFolder(t)
+    this.#folder = newFolder()
   }
 
   async start() {
@@ -94,18 +83,15 @@ export class Cluster {
   #path = (name) => join(this.#folder, name)
 
   async #startNats() {
-    const flags = ["-js", "-a", "127.0.0.1", "-p", "-1", "-sd", this.#path("nats")]
+    const port = await freePort()
+    const flags = ["-js", "-a", "127.0.0.1", "-p", port, "-sd", this.#path("nats")]
     const program = process.env.STREAMKEEPER_NATS ?? "nats-server"
-    this.#nats = spawn(program, flags, { stdio: ["ignore", "ignore", "pipe"] })
-    await once(this.#nats, "spawn")
-    let log = ""
-    this.#nats.stderr.on("data", (text) => (log += text))
-    await eventually("NATS is ready", () => log.includes("Server is ready"))
-    this.#url = `nats://${/client connections on (\S+)/.exec(log)[1]}`
+    const isReady = (log) => log.includes("Server is ready")
+    this.#nats = await new Program([program, ...flags], { port, isReady }).start()
+    this.#url = `nats://127.0.0.1:${port}`
   }
 
   async #stop() {
-    for (const node of this.#nodes) if (node.url) await node.kill()
-    if (this.#nats?.kill("SIGKILL")) await once(this.#nats, "exit")
+    for (const program of [...this.#nodes, this.#nats]) await program?.kill()
   }
 }

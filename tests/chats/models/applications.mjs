@@ -2,15 +2,13 @@
 // command that serves its page at PORT.
 
 import { execFileSync } from "node:child_process"
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
+import { cpSync, mkdirSync, readFileSync } from "node:fs"
 import { symlinkSync, writeFileSync } from "node:fs"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 
 const root = join(import.meta.dirname, "../../..")
 const example = (path) => join(root, "examples", path)
-const scratch = mkdtempSync(join(tmpdir(), "streamkeeper-models-"))
-process.once("exit", () => rmSync(scratch, { recursive: true, force: true }))
+const scratch = newFolder()
 
 // All chats have the page of chat-aisdk.
 execFileSync("npm", ["run", "--silent", "build"], { cwd: example("chat-aisdk") })

@@ -6,7 +6,8 @@
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
-import { Program, eventually, withVariables } from "../kit/app.mjs"
+import { Program, eventually } from "../../../sdk/js/test/kit/index.mjs"
+import { withVariables } from "../kit/app.mjs"
 import { launch } from "../kit/browser.mjs"
 import { textOf } from "../kit/strict.mjs"
 import { EXAMPLES, GUIDES } from "./applications.mjs"
@@ -63,7 +64,7 @@ class Visitor {
   /** Asks, and waits for the whole answer. Resolves to the texts of the prompt. */
   async receive(text, plan) {
     const call = await this.ask(text, plan)
-    assert.equal(call.status, 200, this.app.said)
+    assert.equal(call.status, 200, this.app.log)
     await this.shows(text + call.text)
     await this.idle()
     return call.messages.map(textOf)

@@ -3,8 +3,7 @@
 
 import { join } from "node:path"
 import { json } from "node:stream/consumers"
-import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
-import { listen } from "../kit/proxy.mjs"
+import { Program, eventually, freePort, serveHttp } from "../../../sdk/js/test/kit/index.mjs"
 import { checkCompletion, textOf } from "../kit/strict.mjs"
 
 export const IS_REAL = Boolean(process.env.STREAMKEEPER_REAL_MODEL)
@@ -44,11 +43,11 @@ async function mock(request, response) {
 }
 
 async function startLlamaCpp() {
-  const probe = await Program.server().start()
-  const { port, origin } = new URL(probe.url)
-  await probe.kill()
+  const port = await freePort()
+  const origin = `http://127.0.0.1:${port}`
   const script = join(import.meta.dirname, "../../../.ci/model")
-  await new Program(() => ["sh", ["-c", 'exec "$0" --port "$1" 2>&1', script, port]]).start()
+  // The script may download the model, so it gets the caller's proxy and no deadline.
+  await new Program([script, "--port", port], { env: process.env }).start()
   const isReady = async () => (await fetch(`${origin}/health`).catch(() => undefined))?.ok
   await eventually("llama.cpp is ready", isReady)
   return origin
@@ -73,8 +72,8 @@ export class Provider {
   plan = {}
 
   async start() {
-    this.modelUrl = IS_REAL ? await startLlamaCpp() : await listen(mock)
-    const origin = await listen((request, response) =>
+    this.modelUrl = IS_REAL ? await startLlamaCpp() : await serveHttp(mock)
+    const origin = await serveHttp((request, response) =>
       this.#pass(request, response).catch(() => response.destroy()),
     )
     this.url = `${origin}/v1`

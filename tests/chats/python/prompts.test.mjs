@@ -5,13 +5,13 @@ import { execFileSync } from "node:child_process"
 import { join } from "node:path"
 import { test } from "node:test"
 import { toPrompt } from "streamkeeper/prompt"
+import { IS_LONG, randomOf } from "../../../sdk/js/test/kit/index.mjs"
 import { historyOf } from "../kit/histories.mjs"
-import { IS_LONG, randomOf } from "../kit/random.mjs"
 import { checkCompletion } from "../kit/strict.mjs"
 
 test("both packages make the same prompt of a random history, and a strict server accepts it", () => {
   const random = randomOf("prompts")
-  const pick = (choices) => choices[random(choices.length)]
+  const { pick } = random
   const cases = Array.from({ length: IS_LONG ? 10_000 : 300 }, () => {
     const { messages } = historyOf({ random, pick })
     // Without its last question, a history is that of a continuation.

@@ -1,18 +1,18 @@
 // assistant-ui in Chromium, with `useAnswers` and the routes of the TypeScript example. The login is a header.
 
 import assert from "node:assert/strict"
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { isDeepStrictEqual } from "node:util"
-import { Program, endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { eventually, installPackage, modelFile, prints, words } from "./kit.mjs"
+import { Program, eventually, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { endBrowser, open } from "../../integrations/browser/kit.mjs"
+import { installPackage, modelFile, prints, words } from "./kit.mjs"
 
 const PATIENCE_MS = 180_000
 const here = (path) => join(import.meta.dirname, path)
-const folder = mkdtempSync(join(tmpdir(), "streamkeeper-assistant-"))
-after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
+const folder = newFolder()
+after(() => endBrowser().then(Program.endAll))
 
 const example = join(folder, "example")
 cpSync(here("../../../examples/answers-aisdk"), example, { recursive: true, filter: (path) => !path.endsWith("node_modules") })
@@ -27,8 +27,8 @@ const withHeader = withCookie.replace('getCookie(c, "session")', 'c.req.header("
 writeFileSync(join(example, "server.js"), withHeader.replace("minify: true", "minify: false"))
 
 const server = await Program.server().start()
-const variables = [`STREAM_URL=${server.url}/v1/stream`, "PORT=0", "DATABASE=:memory:"]
-const app = await new Program(() => ["env", [...variables, process.execPath, join(example, "server.js")]]).start()
+const env = { STREAM_URL: `${server.url}/v1/stream`, DATABASE: ":memory:" }
+const app = await new Program([process.execPath, join(example, "server.js")], { env }).start()
 await (await fetch(`${app.url}/page.js`)).text()
 
 async function device(context, chat) {

@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"
-import { Program, endBrowser, open, until } from "../../integrations/browser/kit.mjs"
+import { Program } from "../../../sdk/js/test/kit/index.mjs"
+import { endBrowser, open, until } from "../../integrations/browser/kit.mjs"
 import { TIMES, prints, words } from "./kit.mjs"
 
 const texts = (page) => page.locator(".user, .assistant").allTextContents()

@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { Program, open } from "../../integrations/browser/kit.mjs"
+import { Program } from "../../../sdk/js/test/kit/index.mjs"
+import { open } from "../../integrations/browser/kit.mjs"
 import { browserRows } from "./browser.mjs"
 import { startApplication } from "./kit.mjs"
 

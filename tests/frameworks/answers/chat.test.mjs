@@ -1,23 +1,18 @@
 // The errors that the example of 0.1.2 shows and logs. sdk/suite checks reloads, stops, kills and proxies.
 
 import assert from "node:assert/strict"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
-import { Program } from "../../integrations/browser/kit.mjs"
-import { Chat, TIMES, eventually, startApplication, words } from "./kit.mjs"
+import { Program, eventually, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { Chat, TIMES, startApplication, words } from "./kit.mjs"
 
-const folder = mkdtempSync(join(tmpdir(), "streamkeeper-answers-"))
+const folder = newFolder()
 const keys = join(folder, "keys.json")
 const key = Program.run("key", "create", "--keys", keys, "--grant", "create,append,close,read,delete:users/").trim()
 const server = await Program.server("--keys", keys).start()
 const env = { STREAM_URL: `${server.url}/v1/stream`, STREAM_AUTH: key, ...TIMES }
 const [first, second] = await Promise.all([startApplication(env), startApplication(env)])
-after(async () => {
-  await Program.endAll()
-  rmSync(folder, { recursive: true })
-})
+after(() => Program.endAll())
 
 describe("errors", { concurrency: true }, () => {
   test("readers get the text and an error event when the model throws, and only the log has the reason", async () => {
@@ -28,7 +23,7 @@ describe("errors", { concurrency: true }, () => {
       assert.deepEqual(await reader.result(), ["error", words("h", 3)])
       assert.doesNotMatch(reader.error, /secret/)
     }
-    await eventually("the reason", () => first.said.includes("the secret reason of the model"))
+    await eventually("the reason", () => first.log.includes("the secret reason of the model"))
   })
 
   test("a wrong key is an error for the page, and no model is asked", async () => {
@@ -37,7 +32,7 @@ describe("errors", { concurrency: true }, () => {
     await reader.done
     assert.equal(reader.status, 503)
     assert.match(reader.error, /unauthorized/)
-    await eventually("the cause", () => /401 invalid_token.*the key is missing or wrong/.test(worker.said))
-    assert.doesNotMatch(worker.said, /finished/)
+    await eventually("the cause", () => /401 invalid_token.*the key is missing or wrong/.test(worker.log))
+    assert.doesNotMatch(worker.log, /finished/)
   })
 })

@@ -3,24 +3,21 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
-import { Program } from "../../../sdk/js/test/kit.mjs"
-import { freePort } from "../../../sdk/suite/kit/programs.js"
-import { Chat, blockOf, eventually, isLong } from "./kit.mjs"
+import { IS_LONG, Program, eventually, freePort, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { Chat, blockOf } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
 const guide = readFileSync(join(root, "docs/ai/answers-devices.md"), "utf8")
 const line = (pattern) => guide.split("\n").find((text) => pattern.test(text))
-const ANSWER_MS = isLong ? 60_000 : 3000
-const folders = []
+const ANSWER_MS = IS_LONG ? 60_000 : 3000
 
 /** A folder with the guide's chat.js, in which these commands have run. */
 function project(parent, ...commands) {
-  const cwd = mkdtempSync(join(parent, "streamkeeper-deploy-"))
-  folders.push(cwd)
+  const cwd = newFolder(parent)
   writeFileSync(join(cwd, "package.json"), '{"type":"module"}')
   writeFileSync(join(cwd, "chat.js"), blockOf("mergeQuestion("))
   execFileSync("bash", ["-ec", commands.join("\n")], { cwd, env: { ...process.env, CLONE: root, NEXT_TELEMETRY_DISABLED: "1" } })
@@ -34,7 +31,7 @@ const SETUPS = {
   Hono: { folder, words: 56, command: line(/^node server/) },
   FastAPI: { folder, words: 35, command: `${process.env.STREAMKEEPER_PYTHON ?? "python3"} -m ${uvicorn} --port $PORT` },
 }
-if (isLong) {
+if (IS_LONG) {
   const { installNpm } = await import("../../../sdk/suite/kit/install.js")
   const parent = installNpm("next-guide", line(/^npm install \.\//).split(" ").slice(3).concat(line(/^npm install next/).split(" ")[2]))
   const unpack = "tar -xzf streamkeeper-*.tgz --transform=s,^package,node_modules/streamkeeper,"
@@ -43,13 +40,13 @@ if (isLong) {
 }
 
 const server = await Program.server().start()
-after(() => Program.endAll().then(() => folders.forEach((path) => rmSync(path, { recursive: true }))))
+after(() => Program.endAll())
 
 async function start({ folder, command }, ...variables) {
   const port = await freePort()
   const script = `cd '${folder}'; echo listening on http://127.0.0.1:$PORT; exec ${command}`
   variables.push(`PORT=${port}`, `STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, "NEXT_TELEMETRY_DISABLED=1")
-  const worker = await new Program(() => ["env", [...variables, "bash", "-c", script]]).start()
+  const worker = await new Program(["env", ...variables, "bash", "-c", script]).start()
   await eventually("the start", () => new Chat().messages(worker).catch(() => false), 300_000)
   return worker
 }
@@ -57,9 +54,8 @@ async function start({ folder, command }, ...variables) {
 /** Sends SIGTERM, and returns the milliseconds until the exit. The deadline of the guides is much later. */
 async function terminate(worker) {
   const began = Date.now()
-  let hasExited = false
-  worker.kill("SIGTERM").then(() => (hasExited = true))
-  await eventually("the exit", () => hasExited, ANSWER_MS + 120_000)
+  worker.kill("SIGTERM")
+  await eventually("the exit", () => !worker.isRunning, ANSWER_MS + 120_000)
   return Date.now() - began
 }
 
@@ -85,7 +81,7 @@ async function deploy(context, setup) {
     const end = hasTab ? "error" : "left"
     assert.deepEqual(await interrupt(hasTab, "PACE=2000", "SHUTDOWN_SECONDS=1"), { end, isWhole: false, isPartial: true })
   }
-  await Promise.all([finishes(false), outlasts(true), ...(isLong ? [finishes(true), outlasts(false)] : [])])
+  await Promise.all([finishes(false), outlasts(true), ...(IS_LONG ? [finishes(true), outlasts(false)] : [])])
   context.diagnostic(`idle: exit after ${await terminate(successor)} ms`)
 }
 

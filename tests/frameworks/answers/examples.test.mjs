@@ -5,12 +5,12 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { cpSync, mkdtempSync, rmSync, symlinkSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { cpSync, symlinkSync } from "node:fs"
 import { join } from "node:path"
 import { after, before, describe, test } from "node:test"
-import { Program, endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { eventually, installPackage, isLong } from "./kit.mjs"
+import { IS_LONG, Program, eventually, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { endBrowser, open } from "../../integrations/browser/kit.mjs"
+import { installPackage } from "./kit.mjs"
 import { network, offline } from "./outages.mjs"
 
 const root = join(import.meta.dirname, "../../..")
@@ -22,17 +22,17 @@ const EXAMPLES = {
   "chat-fastapi": [...python, "app.py"],
 }
 const PATIENCE_MS = 180_000
-const TAB_RUNS = Number(process.env.STREAMKEEPER_TAB_RUNS ?? (isLong ? 20 : 1))
+const TAB_RUNS = Number(process.env.STREAMKEEPER_TAB_RUNS ?? (IS_LONG ? 20 : 1))
 
 // Other tests build the page in the checkout meanwhile.
-const folder = mkdtempSync(join(tmpdir(), "streamkeeper-examples-"))
+const folder = newFolder()
 const filter = (path) => !/\/(node_modules|dist|\.venv)$/.test(path)
 for (const name of Object.keys(EXAMPLES)) cpSync(join(root, "examples", name), join(folder, name), { recursive: true, filter })
 symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(folder, "node_modules"))
 installPackage(join(folder, "answers-aisdk"))
 execFileSync("npm", ["run", "build"], { cwd: join(folder, "chat-aisdk") })
 const server = await Program.server().start()
-after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
+after(() => endBrowser().then(Program.endAll))
 
 const textsOf = (page, role) => page.locator(`p.${role}, article.${role} > p:not(.notice)`).allTextContents()
 const stopButton = (page) => page.getByRole("button", { name: "Stop", disabled: false })
@@ -72,9 +72,8 @@ async function showsAnswersTo(page, ...questions) {
 
 function scenarios(name, command) {
   // The model is slow until the worker is killed, so that a stop or a kill never comes too late.
-  let pace = 3000
-  const variables = (address) => [`STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, `PACE=${pace}`, `DATABASE=${folder}/${name}.db`, `PORT=${address.split(":")[1]}`]
-  const app = new Program((address) => ["env", [...variables(address), ...command.with(-1, join(folder, name, command.at(-1)))]])
+  const env = { STREAM_URL: `${server.url}/v1/stream`, PYTHONPATH: `${root}/sdk/python`, PACE: 3000, DATABASE: `${folder}/${name}.db` }
+  const app = new Program(command.with(-1, join(folder, name, command.at(-1))), { env })
   let killed
 
   before(async () => {
@@ -125,7 +124,7 @@ function scenarios(name, command) {
   describe("after the worker is killed and started again", () => {
     before(async () => {
       await app.kill()
-      pace = 40
+      env.PACE = 40
       await app.start()
     })
 
@@ -146,7 +145,7 @@ function scenarios(name, command) {
       const page = await openTab(relay.url)
       context.after(() => page.context().close())
       await ask(page, "first")
-      await offline(isLong ? 30 : 1)(page, relay)
+      await offline(IS_LONG ? 30 : 1)(page, relay)
       await showsAnswersTo(page, "first")
     })
 
@@ -228,7 +227,7 @@ function pagesOfKeep(app) {
 
 /** When the user returns to the tab, `watch` completes the answer and removes the error. */
 function recoveryOfUseChat(app) {
-  for (const status of [401, ...(isLong ? [502] : [])]) {
+  for (const status of [401, ...(IS_LONG ? [502] : [])]) {
     test(`useChat recovers after resumableFetch has given up with status ${status}`, async (context) => {
       const page = await openTab(app.url)
       context.after(() => page.context().close())

@@ -2,20 +2,20 @@
 // Each page renders its state as JSON, and gives its `chat` and `stop` to the test.
 
 import assert from "node:assert/strict"
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { isDeepStrictEqual } from "node:util"
-import { Program, browser, endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { blockOf, eventually, installPackage, modelFile, words } from "./kit.mjs"
+import { Program, eventually, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { browser, endBrowser, open } from "../../integrations/browser/kit.mjs"
+import { blockOf, installPackage, modelFile, words } from "./kit.mjs"
 
 const PATIENCE_MS = 120_000
 const here = (path) => join(import.meta.dirname, path)
 const installed = createRequire(here("apps/package.json"))
-const folder = mkdtempSync(join(tmpdir(), "streamkeeper-frontends-"))
-after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
+const folder = newFolder()
+after(() => endBrowser().then(Program.endAll))
 
 const example = join(folder, "example")
 cpSync(here("../../../examples/answers-aisdk"), example, { recursive: true, filter: (path) => !path.endsWith("node_modules") })
@@ -75,8 +75,8 @@ async function scriptOf(name) {
 }
 
 const server = await Program.server().start()
-const variables = [`STREAM_URL=${server.url}/v1/stream`, "PORT=0", "DATABASE=:memory:"]
-const app = await new Program(() => ["env", [...variables, process.execPath, join(example, "server.js")]]).start()
+const env = { STREAM_URL: `${server.url}/v1/stream`, DATABASE: ":memory:" }
+const app = await new Program([process.execPath, join(example, "server.js")], { env }).start()
 
 const textsOf = (messages) => messages.map(({ parts }) => parts.map(({ text }) => text).join(""))
 const stateOf = async (page) => JSON.parse((await page.locator("main").textContent()) || '{"messages":[]}')

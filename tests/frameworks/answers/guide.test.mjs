@@ -2,14 +2,12 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
-import { once } from "node:events"
-import { createServer } from "node:http"
-import { tmpdir } from "node:os"
+import { cpSync, mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import { after, test } from "node:test"
-import { Program, endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { Chat, eventually, example } from "./kit.mjs"
+import { Program, eventually, newFolder, serveHttp } from "../../../sdk/js/test/kit/index.mjs"
+import { endBrowser, open } from "../../integrations/browser/kit.mjs"
+import { Chat, example } from "./kit.mjs"
 import { outageRows } from "./outages.mjs"
 
 const root = join(import.meta.dirname, "../../..")
@@ -19,8 +17,8 @@ const [, chatJs] = /^## The routes$[^]*?^```js\n([^]*?)^```$/m.exec(guide)
 const [copyCommand] = /^cp .*$/m.exec(guide)
 const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [name, version])
 
-const folder = mkdtempSync(join(tmpdir(), "streamkeeper-guide-"))
-after(() => endBrowser().then(Program.endAll).then(() => rmSync(folder, { recursive: true })))
+const folder = newFolder()
+after(() => endBrowser().then(Program.endAll))
 const npm = (...words) => execFileSync("npm", [...words, "--offline", "--no-audit", "--silent"], { cwd: folder })
 writeFileSync(join(folder, "package.json"), '{"type":"module"}')
 npm("pack", join(root, "sdk/js"))
@@ -37,7 +35,7 @@ execFileSync("bash", ["-c", copyCommand], { cwd: folder, env: { ...process.env, 
 const server = await Program.server().start()
 process.env.STREAM_URL = `${server.url}/v1/stream`
 process.env.DATABASE = join(folder, "chats.db")
-const start = (pace) => new Program(() => ["env", ["PORT=0", `PACE=${pace}`, process.execPath, join(folder, "server.js")]]).start()
+const start = (pace) => new Program([process.execPath, join(folder, "server.js")], { env: { ...process.env, PACE: pace } }).start()
 
 cpSync(join(import.meta.dirname, "tools.js"), join(folder, "tools.js"))
 writeFileSync(join(folder, "tool-chat.js"), chatJs.replace(/"ai"|"\.\/model\.js"/g, '"./tools.js"'))
@@ -129,17 +127,15 @@ test("the fallback recipe does not wait for a server that hangs, and withdraws i
   const methods = []
   let release
   const released = new Promise((resolve) => (release = resolve))
-  const front = createServer(async (request, response) => {
+  const front = await serveHttp(async (request, response) => {
     const { method, url, headers } = request
     const chunks = await request.toArray()
     await released
     const reply = await fetch(server.url + url, { method, headers, body: chunks.length ? Buffer.concat(chunks) : undefined })
     methods.push(method)
     response.writeHead(reply.status, Object.fromEntries(reply.headers)).end(await reply.text())
-  })
-  await once(front.listen(0, "127.0.0.1"), "listening")
-  context.after(() => front.close().closeAllConnections())
-  const url = `http://127.0.0.1:${front.address().port}/v1/stream`
+  }, context)
+  const url = `${front}/v1/stream`
   const { answers, keepOrAnswer } = await recipes("hanging.js", `url: "${url}", startTimeout: 600,`)
   let calls = 0
   const response = await keepOrAnswer("hanging", new Request("http://localhost"), () => sse(`data: ${++calls}\n\n`))

@@ -2,22 +2,19 @@
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
-import { readFileSync } from "node:fs"
-import { cpSync } from "node:fs"
+import { cpSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import { Program, eventually } from "../../../sdk/js/test/kit.mjs"
+import { IS_LONG, Program, eventually } from "../../../sdk/js/test/kit/index.mjs"
 
 export const example = join(import.meta.dirname, "apps/released")
 
 /** With `STREAMKEEPER_LONG` the tests use the default times of the packages, and take minutes. */
-export const isLong = Boolean(process.env.STREAMKEEPER_LONG)
-export const TIMES = isLong ? {} : { HEARTBEAT: "0.5", DEAD_AFTER: "4" }
+export const TIMES = IS_LONG ? {} : { HEARTBEAT: "0.5", DEAD_AFTER: "4" }
 
 /** Starts a worker of the example with these variables, and the model of `model.mjs`. */
 export function startApplication(env) {
-  const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`)
   const node = [process.execPath, "--import", join(import.meta.dirname, "hooks.mjs"), join(example, "server.js")]
-  return new Program((address) => ["env", [...variables, `PORT=${address.split(":")[1]}`, ...node]]).start()
+  return new Program(node, { env }).start()
 }
 
 /** The block of code in a guide to answers that contains a text. */
@@ -36,10 +33,8 @@ export function installPackage(folder) {
 /** The text of the scripted model. */
 export const words = (tag, count) => Array.from({ length: count }, (_, word) => `${tag}${word} `).join("")
 
-export { eventually }
-
 /** Waits until a program has printed a line. */
-export const prints = (program, line) => eventually(line, () => program.said.includes(`${line}\n`))
+export const prints = (program, line) => eventually(line, () => program.log.includes(`${line}\n`))
 
 export const question = (text) => ({ id: randomUUID(), role: "user", parts: [{ type: "text", text }] })
 

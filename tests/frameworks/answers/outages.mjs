@@ -1,12 +1,11 @@
 // The page of an example in Chromium, on a network that fails during the answer.
 
 import assert from "node:assert/strict"
-import { once } from "node:events"
 import { connect, createServer } from "node:net"
 import { describe, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
+import { IS_LONG, eventually, listen } from "../../../sdk/js/test/kit/index.mjs"
 import { open } from "../../integrations/browser/kit.mjs"
-import { eventually, isLong } from "./kit.mjs"
 
 /** A relay to a worker. `cut` breaks its connections, and `mute` silences that of the question. */
 export async function network(context, worker) {
@@ -24,8 +23,7 @@ export async function network(context, worker) {
     })
     socket.pipe(upstream).pipe(socket)
   })
-  await once(server.listen(0, "127.0.0.1"), "listening")
-  relay.url = `http://127.0.0.1:${server.address().port}`
+  relay.url = `http://127.0.0.1:${await listen(server)}`
   relay.cut = () => sockets.forEach((socket) => socket.destroy())
   relay.mute = () => asking.forEach((socket) => socket.unpipe())
   context.after(() => (server.close(), relay.cut()))
@@ -43,11 +41,11 @@ export const offline = (seconds) => async (page, relay) => {
 
 const FAULTS = {
   "1.5 s offline": offline(1.5),
-  ...(isLong && { "30 s offline": offline(30) }),
+  ...(IS_LONG && { "30 s offline": offline(30) }),
   async "a connection that falls silent"(page, relay) {
     relay.mute()
     // The short form does not wait 15 s for the page to notice.
-    if (!isLong) await page.evaluate(() => dispatchEvent(new Event("online")))
+    if (!IS_LONG) await page.evaluate(() => dispatchEvent(new Event("online")))
   },
 }
 

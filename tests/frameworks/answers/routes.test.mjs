@@ -3,26 +3,25 @@
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { once } from "node:events"
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, describe, test } from "node:test"
 import { promisify } from "node:util"
-import { Program } from "../../../sdk/js/test/kit.mjs"
+import { Program, eventually, newFolder } from "../../../sdk/js/test/kit/index.mjs"
 import { startPostgres } from "../../../sdk/suite/kit/postgres.js"
-import { Chat, blockOf, eventually, modelFile, question, words } from "./kit.mjs"
+import { Chat, blockOf, modelFile, question, words } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
 const released = join(import.meta.dirname, "apps/released-0.1.8")
 const installed = createRequire(join(import.meta.dirname, "apps/package.json"))
 const python = process.env.STREAMKEEPER_PYTHON ?? "python3"
 
-const scratch = mkdtempSync(join(tmpdir(), "streamkeeper-routes-"))
+const scratch = newFolder()
 writeFileSync(join(scratch, "package.json"), '{"type":"module"}')
 symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(scratch, "node_modules"))
 const [server, postgres] = await Promise.all([Program.server().start(), startPostgres()])
-after(() => Program.endAll().then(() => rmSync(scratch, { recursive: true })))
+after(() => Program.endAll())
 Object.assign(process.env, {
   STREAM_URL: `${server.url}/v1/stream`,
   DATABASE: join(scratch, "chats.db"),
@@ -43,7 +42,7 @@ function inSqlite(statement, ...values) {
 
 /** Copies an example. Each edit is a function from the text of that file to its new text. */
 function copy(source, edits = {}) {
-  const folder = mkdtempSync(join(scratch, "app-"))
+  const folder = newFolder(scratch)
   cpSync(source, folder, { recursive: true, filter: (path) => !/\/(node_modules|\.venv)$/.test(path) })
   for (const [file, edit] of Object.entries(edits)) {
     const text = readFileSync(join(folder, file), "utf8")
@@ -70,8 +69,8 @@ async function serveRoutes(folder, file = "chat.js", model = "model") {
 }
 
 function serveFastApi(folder) {
-  const command = ["PORT=0", "PACE=1", python, join(root, "tests/chats/python/serve.py"), join(folder, "app.py")]
-  return new Program(() => ["env", command]).start()
+  const command = [python, join(root, "tests/chats/python/serve.py"), join(folder, "app.py")]
+  return new Program(command, { env: { ...process.env, PACE: 1 } }).start()
 }
 
 const aiSdk = (edits) => serveRoutes(copy(join(root, "examples/answers-aisdk"), edits), "chat.js", "strictModel")
@@ -272,7 +271,7 @@ test("routes without `originalMessages` log the option", async (context) => {
 })
 
 test("with the three calls of the guide, an existing route survives its client, and stops", async () => {
-  const folder = mkdtempSync(join(scratch, "app-"))
+  const folder = newFolder(scratch)
   writeFileSync(join(folder, "routes.js"), blockOf("// routes.js", "typescript"))
   writeFileSync(join(folder, "your-route.js"), `
     import { convertToModelMessages, createUIMessageStreamResponse, streamText, toUIMessageStream } from "ai"

@@ -5,11 +5,9 @@
 // backend.py has the same model, without tools.
 
 import { createHash, randomUUID } from "node:crypto"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { Program } from "../../../sdk/js/test/kit.mjs"
+import { Program, newFolder } from "../../../sdk/js/test/kit/index.mjs"
 import { checkPrompt } from "../../chats/kit/strict.mjs"
 import { RELEASED, compile, installed, root, source } from "./modules.mjs"
 
@@ -104,11 +102,10 @@ export function aiSdk({ isReleased = false } = {}) {
 
 export async function fastApi({ isReleased = false } = {}) {
   const python = [process.env.STREAMKEEPER_PYTHON ?? "python3", join(import.meta.dirname, "../../chats/python/serve.py")]
-  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-devices-"))
-  process.once("exit", () => rmSync(folder, { recursive: true }))
+  const folder = newFolder()
   const example = join(root, isReleased ? RELEASED : "examples/answers-fastapi")
-  const variables = ["PORT=0", `PYTHONPATH=${root}/sdk/python:${example}`, `DATABASE=${folder}/chats.db`]
-  const { url } = await new Program(() => ["env", [...variables, ...python, join(import.meta.dirname, "backend.py")]]).start()
+  const env = { ...process.env, PYTHONPATH: `${root}/sdk/python:${example}`, DATABASE: `${folder}/chats.db` }
+  const { url } = await new Program([...python, join(import.meta.dirname, "backend.py")], { env }).start()
   const send = (path, init) => fetch(url + path, { ...init, headers: [...new Headers(init?.headers), ["cookie", "session=ada"]] })
   const user = createHash("sha256").update("ada").digest("hex").slice(0, 32)
   const versions = async (chat) => (isReleased ? versionsInStreamkeeper(user, chat) : (await send(`/versions/${chat}`)).json())

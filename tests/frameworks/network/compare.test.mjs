@@ -7,13 +7,14 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { IS_LONG, SEED } from "../../../sdk/js/test/kit/index.mjs"
 import { Python, javascript } from "./backends.mjs"
 import { install, simulate } from "./clock.mjs"
 import { generate, play } from "./history.mjs"
 import { storeFetch } from "./store.mjs"
 
-const { STREAMKEEPER_SEED = 1, STREAMKEEPER_LONG, STREAMKEEPER_HISTORY } = process.env
-const COUNT = Number(process.env.STREAMKEEPER_HISTORIES ?? (STREAMKEEPER_LONG ? 5000 : 150))
+const { STREAMKEEPER_HISTORY } = process.env
+const COUNT = Number(process.env.STREAMKEEPER_HISTORIES ?? (IS_LONG ? 5000 : 150))
 const AT_ONCE = 500
 
 /** The default `deadAfter`, and the time for a reader to act on it. */
@@ -144,14 +145,14 @@ function describePage({ text, error, endedAt, network }) {
   return { text, error: error && `${error.code}: ${error.message}`, endedAt, requests: network.requests }
 }
 
-test(`resumableFetch is never worse than fetch, seed ${STREAMKEEPER_SEED}`, async (context) => {
+test(`resumableFetch is never worse than fetch, seed ${SEED}`, async (context) => {
   const python = new Python()
   context.after(() => python.end())
   install()
   globalThis.fetch = storeFetch
   // Each abort creates an error, and its trace would take much of the time.
   Error.stackTraceLimit = STREAMKEEPER_HISTORY ? 10 : 0
-  const first = 100_000 * (STREAMKEEPER_SEED % 10_000)
+  const first = 100_000 * (SEED % 10_000)
   const seeds = STREAMKEEPER_HISTORY ? STREAMKEEPER_HISTORY.split(",").map(Number) : Array.from({ length: COUNT }, (_, number) => first + number)
   const broken = {}
   const total = { histories: 0, requests: 0, rescued: 0 }

@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { join } from "node:path"
+import { randomOf } from "../../../sdk/js/test/kit/index.mjs"
 import { now, sleep } from "./clock.mjs"
 import { Network } from "./network.mjs"
 import { killed } from "./store.mjs"
@@ -23,13 +24,8 @@ const TYPESCRIPT_GUIDE = { format: "ai-sdk-tools", runAhead: true }
 const PYTHON_GUIDE = { exact: true, runAhead: true }
 
 function randomFrom(seed) {
-  let state = Math.imul(seed, 0x9e3779b1)
-  function below(limit) {
-    state = (state + 0x6d2b79f5) | 0
-    const mixed = Math.imul(state ^ (state >>> 15), state | 1)
-    return (Math.imul(mixed ^ (mixed >>> 13), 0x85ebca6b) >>> 8) % limit
-  }
-  return { below, pick: (...choices) => choices[below(choices.length)], oneIn: (count) => !below(count) }
+  const below = randomOf("history", seed)
+  return { below, pick: (...choices) => below.pick(choices), oneIn: (count) => !below(count) }
 }
 
 function generateAnswer({ below, pick, oneIn }) {

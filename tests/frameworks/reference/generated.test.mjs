@@ -5,11 +5,11 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
 import fc from "fast-check"
+import { IS_LONG, SEED } from "../../../sdk/js/test/kit/index.mjs"
 import { programs } from "./programs.mjs"
 import { ours, reference } from "./servers.mjs"
 
-const { STREAMKEEPER_LONG, STREAMKEEPER_REFERENCE_CASES, STREAMKEEPER_SEED } = process.env
-const CASES = Number(STREAMKEEPER_REFERENCE_CASES ?? (STREAMKEEPER_LONG ? 2000 : 200))
+const CASES = Number(process.env.STREAMKEEPER_REFERENCE_CASES ?? (IS_LONG ? 2000 : 200))
 const NO_RETRIES = { initialDelay: 10, maxDelay: 10, multiplier: 1, maxRetries: 0 }
 
 /** The ways to write. `step` counts the writes of a program. */
@@ -113,8 +113,7 @@ test("the official client reads from us what it reads from the reference server"
     if (hasReturn) assert.deepEqual(sse.split(/[\r\n]+/), expected.split(/[\r\n]+/))
     else assert.deepEqual(sse, expected)
   })
-  const seed = Number(STREAMKEEPER_SEED ?? 1)
-  await fc.assert(property, { numRuns: CASES, seed, timeout: 60_000, includeErrorInReport: true })
+  await fc.assert(property, { numRuns: CASES, seed: SEED, timeout: 60_000, includeErrorInReport: true })
   t.diagnostic(`${CASES} of ${count} programs worked on the reference`)
   assert.ok(count < CASES * 1.25)
 })

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict"
 import { after, afterEach, test } from "node:test"
+import { Program } from "../../../sdk/js/test/kit/index.mjs"
 import { Emulator, PROGRAMS, recording, visible } from "./emulator.mjs"
-import { Program, Stream, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { Stream, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
 afterEach(closePages)
 after(async () => {

@@ -2,12 +2,10 @@
 
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
-import { mkdtempSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
-import { Program, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { Program, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
 after(async () => {
   await endBrowser()
@@ -18,9 +16,8 @@ const BROKEN = /Failed to load resource|ERR_/
 
 // Fast enough for many answers, and slow enough for what is done to them in the middle.
 process.env.LLM_CHAT_PACE = "0.5"
-const data = mkdtempSync(join(tmpdir(), "streamkeeper-chat-"))
-const demo = new Program((address) => [process.env.STREAMKEEPER_LLM_CHAT, [address, data]])
-demo.data = data
+const data = newFolder()
+const demo = new Program((address) => [process.env.STREAMKEEPER_LLM_CHAT, address, data])
 await demo.start()
 
 const answer = (page, number) => page.locator(".assistant .words").nth(number)

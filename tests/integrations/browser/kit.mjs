@@ -1,21 +1,18 @@
-// What the browser tests share: servers that can be killed, a browser that reports what is wrong, screenshots.
+// What the browser tests share: streams, a browser that reports what is wrong, screenshots.
 
 import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { dirname, join } from "node:path"
-import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
 import assert from "node:assert/strict"
 import { chromium } from "playwright-core"
+import { IS_LONG, patiently } from "../../../sdk/js/test/kit/index.mjs"
 
 const here = dirname(fileURLToPath(import.meta.url))
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8")
 
 /** Set to a folder to keep the screenshots. */
 const images = process.env.STREAMKEEPER_SCREENSHOTS
-const isLong = Boolean(process.env.STREAMKEEPER_LONG)
-
-export { Program } from "../../../sdk/js/test/kit.mjs"
 
 /** A stream of a server, by the protocol. */
 export class Stream {
@@ -111,7 +108,7 @@ export async function sound(page) {
   assert.deepEqual(page.wrong, [])
   if (await page.evaluate(() => !window.axe)) await page.evaluate(axe)
   // Later rows of a table have the markup of the first ones.
-  const scope = { exclude: isLong ? [] : ["tbody tr:nth-child(n+16)"] }
+  const scope = { exclude: IS_LONG ? [] : ["tbody tr:nth-child(n+16)"] }
   const violations = async (scope) => (await window.axe.run(scope, { resultTypes: ["violations"] })).violations
   const found = await page.evaluate(violations, scope)
   const serious = found.filter(({ impact }) => ["serious", "critical"].includes(impact))
@@ -130,7 +127,7 @@ export async function everyLook(page, name) {
   const before = page.viewportSize()
   for (const { scheme, ...size } of SIZES) {
     await page.setViewportSize(size)
-    for (const colorScheme of images || isLong ? ["light", "dark"] : [scheme]) {
+    for (const colorScheme of images || IS_LONG ? ["light", "dark"] : [scheme]) {
       await page.emulateMedia({ colorScheme, reducedMotion: "reduce" })
       await sound(page)
       if (!images) continue
@@ -149,16 +146,12 @@ export async function everyLook(page, name) {
 
 /** Waits until a question about the page has the answer; says what it last was. */
 export async function until(page, what, ask, expected) {
-  const deadline = Date.now() + 30_000
-  for (let last; ; ) {
-    last = await ask().catch((error) => error)
-    if (last === expected) return
-    if (Date.now() > deadline) {
-      const log = page.wrong.join("\n")
-      assert.fail(`${what}: expected ${String(expected).slice(-300)}, got ${String(last).slice(-300)}\n${log}`)
-    }
-    await sleep(50)
-  }
+  let last
+  const holds = async () => (last = await ask().catch((error) => error)) === expected
+  await patiently(what, holds, 30_000).catch((error) => {
+    const found = `expected ${String(expected).slice(-300)}, got ${String(last).slice(-300)}`
+    assert.fail(`${error.message}: ${found}\n${page.wrong.join("\n")}`)
+  })
 }
 
 export { here }

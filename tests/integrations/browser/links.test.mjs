@@ -1,11 +1,10 @@
 // The links on the page of a stream: "Raw" returns all of the stream, and a copied link shows what its sender saw.
 
 import assert from "node:assert/strict"
-import { mkdtempSync } from "node:fs"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, afterEach, test } from "node:test"
-import { Program, Stream, closePages, endBrowser, open, until } from "./kit.mjs"
+import { Program, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { Stream, closePages, endBrowser, open, until } from "./kit.mjs"
 
 afterEach(closePages)
 after(async () => {
@@ -88,7 +87,7 @@ test("a link to a later part of a stream shows that part, with its filter", asyn
 })
 
 test("both links work with a signed URL, and keep its filter", async () => {
-  const keys = join(mkdtempSync(join(tmpdir(), "keys-")), "keys.json")
+  const keys = join(newFolder(), "keys.json")
   const secret = Program.run("key", "create", "--keys", keys, "--grant", "*:*", "--sign").trim()
   const guarded = await Program.server(...SMALL_PAGES, "--keys", keys).start()
   const stream = new Stream(guarded, "signed")

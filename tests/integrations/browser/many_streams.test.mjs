@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
-import { Program, Stream, endBrowser, open, until } from "./kit.mjs"
+import { Program } from "../../../sdk/js/test/kit/index.mjs"
+import { Stream, endBrowser, open, until } from "./kit.mjs"
 
 after(async () => {
   await endBrowser()

@@ -2,7 +2,8 @@
 
 import assert from "node:assert/strict"
 import { after, afterEach, test } from "node:test"
-import { Program, Stream, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { Program } from "../../../sdk/js/test/kit/index.mjs"
+import { Stream, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
 afterEach(closePages)
 after(async () => {
@@ -198,7 +199,7 @@ test("an actor is killed behind a question, the feed tells it, and a quarantine 
   await page.getByRole("button", { name: "End the quarantine" }).click()
   await page.getByText("No stream is quarantined.").waitFor()
   await everyLook(feed, "observer-events")
-  assert.match(server.said, /audit.*act="?lift/)
+  assert.match(server.log, /audit.*act="?lift/)
   await page.goto(`${server.admin}streams/orders/us`)
   await page.locator("summary", { hasText: "Delete" }).click()
   await page.getByRole("button", { name: "Delete" }).click()
@@ -259,7 +260,7 @@ test("the log is changed without a restart, and the change is in the log", async
   await filter.fill("info,streamkeeper_server=debug")
   await page.getByRole("button", { name: "Change" }).click()
   await page.getByRole("definition").getByText("info,streamkeeper_server=debug").waitFor()
-  assert.match(server.said, /audit.*act="?log"? filter="?info,streamkeeper_server=debug/)
+  assert.match(server.log, /audit.*act="?log"? filter="?info,streamkeeper_server=debug/)
   await page.goto(`${readOnly.admin}log`)
   await page.getByText("Operators can change it").waitFor()
   assert.equal((await fetch(`${readOnly.admin}log`, { method: "POST", body: "name=off&token=" })).status, 403)

@@ -1,11 +1,10 @@
 // The pages for the clients of streams: `/` and `/streams/NAME`.
 
 import assert from "node:assert/strict"
-import { mkdtempSync } from "node:fs"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, afterEach, test } from "node:test"
-import { Program, Stream, browser, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { Program, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { Stream, browser, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
 afterEach(closePages)
 after(async () => {
@@ -288,7 +287,7 @@ test("an image is uploaded and shown", async () => {
 })
 
 test("a visitor with a key signs in", async () => {
-  const keys = join(mkdtempSync(join(tmpdir(), "keys-")), "keys.json")
+  const keys = join(newFolder(), "keys.json")
   const secret = Program.run("key", "create", "--keys", keys, "--grant", "*:*")
   const guarded = await Program.server("--storage", "memory", "--keys", keys).start()
   const headers = { authorization: `Bearer ${secret.trim()}`, "content-type": "text/plain" }

@@ -3,7 +3,8 @@
 
 import assert from "node:assert/strict"
 import { after, afterEach, test } from "node:test"
-import { Program, Stream, closePages, endBrowser, open, sound, until } from "./kit.mjs"
+import { Program } from "../../../sdk/js/test/kit/index.mjs"
+import { Stream, closePages, endBrowser, open, sound, until } from "./kit.mjs"
 
 afterEach(closePages)
 after(async () => {

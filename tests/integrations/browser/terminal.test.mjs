@@ -6,19 +6,10 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { widthOf } from "../../../crates/observer/assets/line.js"
 import { Terminal } from "../../../crates/observer/assets/terminal.js"
+import { IS_LONG, SEED, randomOf } from "../../../sdk/js/test/kit/index.mjs"
 import { Emulator, PROGRAMS, recording, visible } from "./emulator.mjs"
 
-const SEED = Number(process.env.STREAMKEEPER_SEED ?? 1)
-const LOGS = process.env.STREAMKEEPER_LONG ? 5000 : 150
-
-/** Returns a function that returns numbers below a limit. */
-function randomFrom(seed) {
-  let state = seed
-  return (limit) => {
-    state = (Math.imul(state, 1664525) + 1013904223) >>> 0
-    return Math.floor((state / 2 ** 32) * limit)
-  }
-}
+const LOGS = IS_LONG ? 5000 : 150
 
 /** Applies the changes of a terminal, as the page does. */
 class Page {
@@ -57,7 +48,7 @@ function assertSame(page, emulator, what) {
 
 /** Generates a log of text, redrawn frames and single sequences. */
 function generate(random) {
-  const pick = (...choices) => choices[random(choices.length)]
+  const pick = (...choices) => random.pick(choices)
   const count = () => pick("", 0, 1, 2, 3, 7)
   const word = () => pick("ok", "a longer text", "42%", "größe", "━━╸", "⠋", "✓", "世界", "🙂", "e\u0301")
   const frame = (height) => `\x1b[2K${word()} ${word()}\n`.repeat(height)
@@ -81,7 +72,7 @@ function generate(random) {
 }
 
 test("generated logs look as in a terminal", async () => {
-  const random = randomFrom(SEED)
+  const random = randomOf("terminal")
   for (let number = 0; number < LOGS; number++) {
     const log = generate(random)
     const bytes = Buffer.from(log)
@@ -97,12 +88,12 @@ test("generated logs look as in a terminal", async () => {
 
 for (const program of PROGRAMS) {
   test(`the output of ${program} looks as in its terminal, while it runs and at its end`, async () => {
-    const random = randomFrom(SEED)
+    const random = randomOf("terminal")
     const bytes = recording(program)
     const page = new Page()
     const emulator = new Emulator({ cols: 100, rows: 30 })
     for (let begin = 0; begin < bytes.length; ) {
-      const piece = bytes.subarray(begin, (begin += 1 + random(bytes.length / 20)))
+      const piece = bytes.subarray(begin, (begin += 1 + random(Math.ceil(bytes.length / 20))))
       await emulator.write(piece)
       assertSame(page.write(piece, () => 1 + random(60)), emulator, `seed ${SEED}, after ${begin} bytes`)
     }

@@ -1,14 +1,12 @@
 // The JavaScript interface of chats. tests/chats has the behaviour that both languages share.
 
 import assert from "node:assert/strict"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { connectChat } from "../../chats/client.js"
 import { createChats, plainText, shutdown } from "../../chats/index.js"
 import { Cache } from "../../chats/server/cache.js"
-import { Program, eventually } from "../kit.mjs"
+import { Program, eventually, newFolder } from "../kit/index.mjs"
 
 const server = await Program.server("--max-body", "1MiB").start()
 after(() => Program.endAll())
@@ -236,8 +234,7 @@ test("a wrong URL reaches `onError`, and the page gets no detail", async (t) => 
 })
 
 test("the documented grants on the owner's prefix are enough", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-chats-"))
-  t.after(() => rmSync(folder, { recursive: true }))
+  const folder = newFolder()
   const keys = ["--keys", join(folder, "keys.json")]
   const auth = Program.run(
     "key",

@@ -3,15 +3,8 @@
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { Program } from "../../../../tests/integrations/browser/kit.mjs";
-import {
-  Chat,
-  eventually,
-  prints,
-  question,
-  startApplication,
-  words,
-} from "../../../../tests/frameworks/answers/kit.mjs";
+import { Chat, prints, question, startApplication, words } from "../../../../tests/frameworks/answers/kit.mjs";
+import { Program, eventually } from "../../../js/test/kit/index.mjs";
 import { startPython } from "./kit.mjs";
 
 const server = await Program.server().start();

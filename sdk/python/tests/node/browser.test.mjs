@@ -6,13 +6,14 @@ import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { Program, open, until } from "../../../../tests/integrations/browser/kit.mjs";
+import { open, until } from "../../../../tests/integrations/browser/kit.mjs";
 import { browserRows } from "../../../../tests/frameworks/answers/browser.mjs";
 import {
   example,
   prints,
   words,
 } from "../../../../tests/frameworks/answers/kit.mjs";
+import { Program } from "../../../js/test/kit/index.mjs";
 import { startPython } from "./kit.mjs";
 
 const PAGE = mkdtempSync(join(tmpdir(), "streamkeeper-page-"));

@@ -3,7 +3,8 @@
 import { join } from "node:path";
 import { after } from "node:test";
 import { outageRows } from "../../../../tests/frameworks/answers/outages.mjs";
-import { Program, endBrowser } from "../../../../tests/integrations/browser/kit.mjs";
+import { endBrowser } from "../../../../tests/integrations/browser/kit.mjs";
+import { Program } from "../../../js/test/kit/index.mjs";
 import { startPython } from "./kit.mjs";
 
 after(() => endBrowser().then(Program.endAll));

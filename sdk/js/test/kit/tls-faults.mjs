@@ -1,14 +1,15 @@
 // A TLS proxy between package and server, which spoils the requests that a test chooses.
 
+import { execFileSync } from "node:child_process"
 import { readFileSync } from "node:fs"
-import { request } from "node:http"
 import { createServer as createHttpsServer } from "node:https"
 import { connect, createServer } from "node:net"
+import { join } from "node:path"
 import { pipeline } from "node:stream"
-import { buffer } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
-import { listen } from "./programs.js"
-import { newCertificate } from "./servers.js"
+import { listen } from "./ports.mjs"
+import { newFolder } from "./programs.mjs"
+import { FaultyProxy } from "./proxy.mjs"
 
 /**
  * @import { IncomingMessage, ServerResponse } from "node:http"
@@ -113,10 +114,23 @@ export const MISLEADING = Object.fromEntries([
 export const SILENCE = afterwards(() => true)
 
 /**
- * @param {string} target
- * @param {(body: Buffer, method?: string) => Fault | undefined} choose
+ * The files of a certificate for 127.0.0.1, and the variables with which both languages trust it.
  */
-export async function startFaultyProxy(target, choose) {
+export function newCertificate() {
+  const folder = newFolder()
+  const cert = join(folder, "cert.pem")
+  const key = join(folder, "key.pem")
+  const request =
+    "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+  execFileSync("openssl", [...request.split(" "), "-out", cert, "-keyout", key], { stdio: "pipe" })
+  return { cert, key, env: { NODE_EXTRA_CA_CERTS: cert, SSL_CERT_FILE: cert } }
+}
+
+/**
+ * @param {string} target
+ * @param {(body: string, method?: string) => Fault | undefined} choose
+ */
+export async function startTlsProxy(target, choose) {
   const { cert, key, env } = newCertificate()
   /**
    * The outer connections, by the port from which they are relayed.
@@ -124,25 +138,19 @@ export async function startFaultyProxy(target, choose) {
    */
   const sockets = new Map()
 
-  const inner = createHttpsServer(
-    { cert: readFileSync(cert), key: readFileSync(key) },
-    async (incoming, response) => {
-      const { url: path = "", method, headers } = incoming
-      const socket = sockets.get(incoming.socket.remotePort)
-      try {
-        const body = await buffer(incoming)
-        /** @type {Exchange["forward"]} */
-        const forward = () =>
-          new Promise((resolve, reject) =>
-            request(target, { path, method, headers }, resolve).on("error", reject).end(body),
-          )
-        if (socket) await (choose(body, method) ?? pass(0))({ path, socket, response, forward })
-      } catch {
-        // Either side has hung up.
-        response.destroy()
-      }
-    },
-  )
+  const { handle } = new FaultyProxy(() => target, spoil)
+  /** @type {import("./proxy.mjs").Intercept} */
+  async function spoil({ url: path, method, body, forward }, response) {
+    const socket = sockets.get(response.req.socket.remotePort)
+    try {
+      if (socket) await (choose(body, method) ?? pass(0))({ path, socket, response, forward })
+    } catch {
+      // Either side has hung up.
+      response.destroy()
+    }
+    return true
+  }
+  const inner = createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, handle)
   const innerPort = await listen(inner)
 
   const outer = createServer({ noDelay: true }, (socket) => {

@@ -6,16 +6,28 @@ import { createHash } from "node:crypto"
 export const SEED = Number(process.env.STREAMKEEPER_SEED ?? 1)
 export const IS_LONG = process.env.STREAMKEEPER_LONG === "1"
 
-/** Returns a function that returns whole numbers below its argument. */
-export function randomOf(name) {
+/**
+ * Returns a function that draws whole numbers below its argument. Each name has its own sequence.
+ * @param {string} name
+ */
+export function randomOf(name, seed = SEED) {
   let count = 0
-  return (below) =>
-    createHash("sha256").update(`${SEED} ${name} ${count++}`).digest().readUInt32BE() % below
+  const random = (/** @type {number} */ below) =>
+    createHash("sha256").update(`${seed} ${name} ${count++}`).digest().readUInt32BE() % below
+  /** @type {<T>(choices: T[]) => T} */
+  const pick = (choices) => choices[random(choices.length)]
+  return Object.assign(random, { pick })
 }
 
-/** Runs some cases at a time. Returns a line for each one that has failed. */
+/**
+ * Runs some cases at a time. Returns a line for each one that has failed.
+ * @template {{ name: string }} Case
+ * @param {Case[]} cases
+ * @param {number} atOnce
+ * @param {(next: Case) => Promise<unknown>} run
+ */
 export async function failuresOf(cases, atOnce, run) {
-  const failures = []
+  const failures = /** @type {string[]} */ ([])
   const queue = cases.values()
   async function work() {
     for (const next of queue)
@@ -28,14 +40,16 @@ export async function failuresOf(cases, atOnce, run) {
 /**
  * Runs generated cases, and fails with the steps of those that break. Each case receives `random`,
  * `pick` for an element of a list, and `steps` for notes.
+ * @param {string} title
+ * @param {number} count
+ * @param {(tools: object) => Promise<unknown>} run
  */
 export async function checkCases(title, count, run) {
   const cases = Array.from({ length: count }, (_, number) => ({ name: `${title}${number}` }))
   const failures = await failuresOf(cases, 6, async ({ name }) => {
     const random = randomOf(name)
-    const pick = (choices) => choices[random(choices.length)]
-    const steps = []
-    await run({ name, random, pick, steps }).catch((error) => {
+    const steps = /** @type {string[]} */ ([])
+    await run({ name, random, pick: random.pick, steps }).catch((error) => {
       throw new Error(`${steps.join(", ")}\n${error.message}`)
     })
   })

@@ -1,0 +1,79 @@
+// An HTTP proxy that records requests, and lets a test hold, answer or break them.
+
+import { request as send } from "node:http"
+import { buffer } from "node:stream/consumers"
+import { serveHttp } from "./ports.mjs"
+
+/**
+ * @import { IncomingMessage, ServerResponse } from "node:http"
+ * @typedef {Awaited<ReturnType<typeof receive>>} Received
+ * @typedef {(request: Received, response: ServerResponse) => unknown} Intercept returns a false
+ *   value to pass the request on, "lose" to drop its response, or another value if it has handled it
+ */
+
+/**
+ * @param {IncomingMessage} incoming
+ * @param {(path: string) => string} targetOf
+ */
+async function receive(incoming, targetOf) {
+  const { method, url = "", headers } = incoming
+  const body = await buffer(incoming)
+  /** @type {(signal?: AbortSignal) => Promise<IncomingMessage>} */
+  const forward = (signal) =>
+    new Promise((resolve, reject) => {
+      const options = { path: url, method, headers, signal }
+      send(targetOf(url), options, resolve).on("error", reject).end(body)
+    })
+  const isBatch = url.endsWith("/__ds/batch")
+  // `bytes` counts the data of the response, and `isMuted` drops it.
+  return { method, url, headers, body: String(body), isBatch, forward, bytes: 0, isMuted: false }
+}
+
+export class FaultyProxy {
+  /** The latest requests. */
+  requests = /** @type {Received[]} */ ([])
+  /** Responses lose these headers. */
+  hiddenHeaders = /** @type {string[]} */ ([])
+
+  /**
+   * @param {(path: string) => string} targetOf
+   * @param {Intercept} intercept
+   */
+  constructor(targetOf, intercept = () => false) {
+    this.targetOf = targetOf
+    this.intercept = intercept
+  }
+
+  /** @type {import("node:http").RequestListener} */
+  handle = async (incoming, response) => {
+    const cut = () => void response.destroy()
+    const request = await receive(incoming, this.targetOf).catch(cut)
+    if (!request) return
+    if (this.requests.push(request) > 5000) this.requests.splice(0, 1000)
+    const verdict = await this.intercept(request, response)
+    if (verdict && verdict !== "lose") return
+    const hangUp = new AbortController()
+    response.on("close", () => response.writableEnded || hangUp.abort())
+    const reply = await request.forward(hangUp.signal).catch(cut)
+    if (!reply || verdict || response.destroyed) return (cut(), reply?.destroy())
+    for (const name of this.hiddenHeaders) delete reply.headers[name]
+    response.writeHead(reply.statusCode ?? 502, reply.headers)
+    reply.on("data", (piece) => {
+      if (request.isMuted) return
+      request.bytes += piece.length
+      response.write(piece)
+    })
+    reply.on("end", () => request.isMuted || response.end()).on("error", cut)
+  }
+}
+
+/**
+ * Starts a proxy for the time of a test.
+ * @param {import("node:test").TestContext} context
+ * @param {{ url: string }} server
+ * @param {Intercept} [intercept]
+ */
+export async function proxy(context, server, intercept) {
+  const front = new FaultyProxy(() => server.url, intercept)
+  return Object.assign(front, { url: await serveHttp(front.handle, context) })
+}
