@@ -55,7 +55,7 @@ export class FaultyProxy {
     const hangUp = new AbortController()
     response.on("close", () => response.writableEnded || hangUp.abort())
     const reply = await request.forward(hangUp.signal).catch(cut)
-    if (!reply || verdict || response.destroyed) return (cut(), reply?.destroy())
+    if (!reply || verdict || response.destroyed) return (reply?.destroy(), cut())
     for (const name of this.hiddenHeaders) delete reply.headers[name]
     response.writeHead(reply.statusCode ?? 502, reply.headers)
     reply.on("data", (piece) => {
