@@ -1,4 +1,5 @@
-// The adapters of Durable Streams for AI frameworks, as npm installs them: an answer is resumed whole, and is shown once.
+// The adapters of Durable Streams for AI frameworks, as npm installs them: an answer is resumed whole, and is shown
+// once.
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"

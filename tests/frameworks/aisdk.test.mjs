@@ -1,4 +1,5 @@
-// The AI SDK with the functions of `streamkeeper/resumable-stream`: an answer is resumed whole, and stopped for every reader.
+// The AI SDK with the functions of `streamkeeper/resumable-stream`: an answer is resumed whole, and stopped for every
+// reader.
 
 import assert from "node:assert/strict"
 import { createRequire } from "node:module"

@@ -12,7 +12,10 @@ export async function serve(route) {
     const request = new Request(`http://${headers.host}${incoming.url}`, { method, headers, ...body })
     const response = await route(request, new URL(request.url))
     outgoing.writeHead(response.status, Object.fromEntries(response.headers))
-    if (response.body) Readable.fromWeb(response.body).on("error", () => outgoing.destroy()).pipe(outgoing)
+    if (response.body)
+      Readable.fromWeb(response.body)
+        .on("error", () => outgoing.destroy())
+        .pipe(outgoing)
     else outgoing.end()
   }
   return serveHttp(handle, { after })

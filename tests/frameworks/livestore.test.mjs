@@ -51,13 +51,20 @@ const pushed = async (backend, batch) => assert.equal((await push(backend, batch
 const failure = (result) => (assert.equal(result._tag, "Left"), result.left)
 
 /** All pages of a pull. */
-const pull = async (backend, cursor = Option.none()) => [...(await Effect.runPromise(Stream.runCollect(backend.pull(cursor))))]
-const pulled = async (backend, cursor) => (await pull(backend, cursor)).flatMap(({ batch }) => batch.map((_) => _.eventEncoded))
+const pull = async (backend, cursor = Option.none()) => [
+  ...(await Effect.runPromise(Stream.runCollect(backend.pull(cursor)))),
+]
+const pulled = async (backend, cursor) =>
+  (await pull(backend, cursor)).flatMap(({ batch }) => batch.map((_) => _.eventEncoded))
 
 /** Follows a store. `events` resolves to the first `count` events. */
 function follow(backend, count, cursor = Option.none()) {
   const pages = backend.pull(cursor, { live: true })
-  const events = pages.pipe(Stream.flatMap(({ batch }) => Stream.fromIterable(batch)), Stream.take(count), Stream.runCollect)
+  const events = pages.pipe(
+    Stream.flatMap(({ batch }) => Stream.fromIterable(batch)),
+    Stream.take(count),
+    Stream.runCollect,
+  )
   return Effect.runPromise(Effect.map(events, (all) => [...all].map((_) => _.eventEncoded)))
 }
 const cursorOf = ({ eventEncoded, metadata }) => Option.some({ eventSequenceNumber: eventEncoded.seqNum, metadata })
@@ -68,7 +75,10 @@ test("a client gets the events after its cursor", async () => {
   await pushed(backend, events(1, 3))
   await pushed(backend, events(4, 4))
   const [{ batch, pageInfo }] = await pull(backend)
-  assert.deepEqual(batch.map((_) => _.eventEncoded), events(1, 4))
+  assert.deepEqual(
+    batch.map((_) => _.eventEncoded),
+    events(1, 4),
+  )
   assert.deepEqual(pageInfo, { _tag: "NoMore" })
   for (const [index, event] of batch.entries()) {
     assert.deepEqual(await pulled(backend, cursorOf(event)), events(index + 2, 4))
@@ -83,7 +93,9 @@ test("of two clients with the same parent, one is told that the server is ahead"
   const error = failure(await push(other, events(1, 1, "b")))
   assert.deepEqual([error._tag, error.minimumExpectedNum, error.providedNum], ["ServerAheadError", 3, 1])
   await pushed(other, events(3, 3, "b"))
-  const results = await Promise.all([one, other].map((backend, index) => push(backend, events(4, 5, `client ${index}`))))
+  const results = await Promise.all(
+    [one, other].map((backend, index) => push(backend, events(4, 5, `client ${index}`))),
+  )
   assert.deepEqual(results.map((_) => _._tag).sort(), ["Left", "Right"])
   const winner = results.findIndex((_) => _._tag === "Right")
   assert.equal(failure(results[1 - winner])._tag, "ServerAheadError")
@@ -97,7 +109,10 @@ test("events are stored once if the response to their push is lost", async () =>
     if (request.method !== "POST" || lost === 0) return response
     lost--
     const error = new HttpClientError.RequestError({ request, reason: "Transport" })
-    return response.pipe(Effect.tap(() => Effect.promise(async () => meanwhile())), Effect.zipRight(Effect.fail(error)))
+    return response.pipe(
+      Effect.tap(() => Effect.promise(async () => meanwhile())),
+      Effect.zipRight(Effect.fail(error)),
+    )
   })
   const other = await connect("lost")
   lost = 1
@@ -165,7 +180,11 @@ test("other data in the stream is an error, and its end ends a live pull", async
   await fetch(`${url}/data`, { method: "POST", headers: { "stream-closed": "true" } })
   assert.deepEqual(await follow(backend, 2), events(1, 1))
   assert.equal(failure(await push(backend, events(2, 2))).payload.code, "stream_closed")
-  await fetch(`${url}/other`, { method: "PUT", headers: { "content-type": "application/json" }, body: '{"name":"added"}' })
+  await fetch(`${url}/other`, {
+    method: "PUT",
+    headers: { "content-type": "application/json" },
+    body: '{"name":"added"}',
+  })
   const error = await Effect.runPromise(Effect.flip(Stream.runDrain((await connect("other")).pull(Option.none()))))
   assert.deepEqual([error._tag, error.note], ["UnknownError", `${url}/other has data other than events`])
 })

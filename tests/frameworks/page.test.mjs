@@ -18,15 +18,22 @@ test("the code of the page is tested", () => {
   const blocks = [...read("../../docs/ai/frameworks.md").matchAll(/^```(\w*)\n([^]*?)\n```$/gm)]
   assert.ok(blocks.length > 3, `only ${blocks.length} blocks were found`)
   for (const [, language, text] of blocks) {
-    assert.ok(language === "sh" || code.some((file) => file.includes(text)), `no file in ${FOLDERS} has this code:\n${text}`)
+    assert.ok(
+      language === "sh" || code.some((file) => file.includes(text)),
+      `no file in ${FOLDERS} has this code:\n${text}`,
+    )
   }
 })
 
 /** The folder with the compiled Elixir client. */
 const elixir = process.env.STREAMKEEPER_ELIXIR_CLIENT
-test("the Elixir client writes and reads", { skip: !elixir && "the Elixir client is not installed" }, async (context) => {
-  context.after(() => Program.endAll())
-  const { url } = await Program.server().start()
-  const code = read("client.exs").replaceAll("localhost:4437", new URL(url).host)
-  assert.match(execFileSync("elixir", ["-pa", elixir, "-e", code], { encoding: "utf8" }), /Each word is stored\.\n$/)
-})
+test(
+  "the Elixir client writes and reads",
+  { skip: !elixir && "the Elixir client is not installed" },
+  async (context) => {
+    context.after(() => Program.endAll())
+    const { url } = await Program.server().start()
+    const code = read("client.exs").replaceAll("localhost:4437", new URL(url).host)
+    assert.match(execFileSync("elixir", ["-pa", elixir, "-e", code], { encoding: "utf8" }), /Each word is stored\.\n$/)
+  },
+)

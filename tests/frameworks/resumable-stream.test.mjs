@@ -1,5 +1,5 @@
-// The functions of `streamkeeper/resumable-stream` behave as those of the package `resumable-stream`, with any server of the
-// protocol: the same tests run with the reference server.
+// The functions of `streamkeeper/resumable-stream` behave as those of the package `resumable-stream`, with any server
+// of the protocol: the same tests run with the reference server.
 
 import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
@@ -166,7 +166,10 @@ for (const [name, { DurableStreamTestServer }] of Object.entries({ reference, st
       await assert.rejects(async () => {
         for await (const piece of reader) pieces.push(piece)
       }, /replaced|410|404/)
-      assert.ok(pieces.every((piece) => piece === "old 2"), String(pieces))
+      assert.ok(
+        pieces.every((piece) => piece === "old 2"),
+        String(pieces),
+      )
       old.writer.close()
     })
 
@@ -232,7 +235,10 @@ for (const [name, { DurableStreamTestServer }] of Object.entries({ reference, st
         const make = () => new ReadableStream({ start: (controller) => controller.enqueue("half an ans") })
         context.createNewResumableStream("a", make).then(() => console.log("created"))
       `
-      const producer = spawn(process.execPath, ["-e", program], { cwd: import.meta.dirname, stdio: ["ignore", "pipe", "inherit"] })
+      const producer = spawn(process.execPath, ["-e", program], {
+        cwd: import.meta.dirname,
+        stdio: ["ignore", "pipe", "inherit"],
+      })
       await once(producer.stdout, "data")
       const stream = await context.resumeExistingStream("a")
       assert.deepEqual(await read(stream, 1), ["half an ans"])

@@ -88,13 +88,9 @@ test("folding changes no table", async () => {
 test("StreamDB loads a table with resets after any erasure", async () => {
   const types = ["s", "t"]
   const schema = { "~standard": { version: 1, vendor: "test", validate: (value) => ({ value }) } }
-  const state = createStateSchema(
-    Object.fromEntries(types.map((type) => [type, { schema, type, primaryKey: "id" }])),
-  )
+  const state = createStateSchema(Object.fromEntries(types.map((type) => [type, { schema, type, primaryKey: "id" }])))
   const rows = (keys) =>
-    types.flatMap((type) =>
-      keys.map((key) => ({ type, key, value: { id: key }, headers: { operation: "upsert" } })),
-    )
+    types.flatMap((type) => keys.map((key) => ({ type, key, value: { id: key }, headers: { operation: "upsert" } })))
   const reset = { headers: { control: "reset" } }
   const history = [...rows(["1", "2", "2"]), reset, ...rows(["2"]), reset, ...rows(["1", "2"])]
   for (const fold of [{}, { "stream-fold": "key" }]) {

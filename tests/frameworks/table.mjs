@@ -68,6 +68,9 @@ if (import.meta.url === pathToFileURL(process.argv[1]).href) {
     }
     const [first, ...later] = times
     const { bytes, requests } = await size(url + query)
-    console.log(`${query || "whole"}: ${bytes} bytes in ${requests} request(s), loaded in ${first} ms, then ${later.join(", ")} ms`)
+    console.log(
+      `${query || "whole"}: ${bytes} bytes in ${requests} request(s), ` +
+        `loaded in ${first} ms, then ${later.join(", ")} ms`,
+    )
   }
 }

@@ -5,7 +5,10 @@ import { after, test } from "node:test"
 import { DurableStreamTestServer } from "streamkeeper"
 import { ANSWER } from "./model.js"
 
-const isInstalled = await import("@tanstack/ai-durable-stream").then(() => true, () => false)
+const isInstalled = await import("@tanstack/ai-durable-stream").then(
+  () => true,
+  () => false,
+)
 
 /** The text of the events of a response, or its beginning with this length. */
 async function read(response, length = Infinity) {
@@ -19,15 +22,19 @@ async function read(response, length = Infinity) {
   return text()
 }
 
-test("an answer is read again from its start", { skip: !isInstalled && "@tanstack/ai-durable-stream is not installed" }, async () => {
-  const streams = new DurableStreamTestServer({ port: 0 })
-  process.env.STREAM_SERVER = await streams.start()
-  after(() => streams.stop())
-  const { resume, send } = await import("./tanstack-ai/durable.js")
-  const url = "http://localhost/api/chat"
-  const first = await send(new Request(url, { method: "POST", headers: { "X-Run-Id": "run-1" } }))
-  assert.ok(ANSWER.startsWith(await read(first, 10)))
-  for (let time = 0; time < 2; time++) {
-    assert.equal(await read(await resume(new Request(`${url}?runId=run-1&offset=-1`))), ANSWER)
-  }
-})
+test(
+  "an answer is read again from its start",
+  { skip: !isInstalled && "@tanstack/ai-durable-stream is not installed" },
+  async () => {
+    const streams = new DurableStreamTestServer({ port: 0 })
+    process.env.STREAM_SERVER = await streams.start()
+    after(() => streams.stop())
+    const { resume, send } = await import("./tanstack-ai/durable.js")
+    const url = "http://localhost/api/chat"
+    const first = await send(new Request(url, { method: "POST", headers: { "X-Run-Id": "run-1" } }))
+    assert.ok(ANSWER.startsWith(await read(first, 10)))
+    for (let time = 0; time < 2; time++) {
+      assert.equal(await read(await resume(new Request(`${url}?runId=run-1&offset=-1`))), ANSWER)
+    }
+  },
+)

@@ -1,5 +1,5 @@
-// The class `DurableStreamTestServer` of the package `streamkeeper` behaves as that of `@durable-streams/server`: the same tests
-// run with both.
+// The class `DurableStreamTestServer` of the package `streamkeeper` behaves as that of `@durable-streams/server`: the
+// same tests run with both.
 
 import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
@@ -80,9 +80,10 @@ for (const [name, { DurableStreamTestServer: Server }] of Object.entries({ refer
       await running(Server, { onStreamCreated: hook, onStreamDeleted: hook }, async (url) => {
         const address = `${url}/v1/stream/a%20b`
         const handle = await DurableStream.create({ url: address, contentType: "text/plain" })
-        assert.deepEqual(events.map(({ type, path, contentType }) => [type, path, contentType]), [
-          ["created", "/v1/stream/a%20b", "text/plain"],
-        ])
+        assert.deepEqual(
+          events.map(({ type, path, contentType }) => [type, path, contentType]),
+          [["created", "/v1/stream/a%20b", "text/plain"]],
+        )
         assert.ok(Math.abs(events[0].timestamp - Date.now()) < 60_000)
         await DurableStream.create({ url: address, contentType: "text/plain" })
         assert.equal(events.length, 1, "it exists already")
@@ -212,11 +213,18 @@ test("the server and its data end with a parent that is killed", async () => {
     const { DurableStreamTestServer } = require("streamkeeper")
     new DurableStreamTestServer({ port: 0 }).start().then(console.log)
   `
-  const parent = spawn(process.execPath, ["-e", program], { cwd: import.meta.dirname, stdio: ["ignore", "pipe", "inherit"] })
+  const parent = spawn(process.execPath, ["-e", program], {
+    cwd: import.meta.dirname,
+    stdio: ["ignore", "pipe", "inherit"],
+  })
   const url = String((await once(parent.stdout, "data"))[0]).trim()
   assert.equal((await fetch(`${url}/healthz`)).status, 200)
   parent.kill("SIGKILL")
-  const gone = () => fetch(`${url}/healthz`).then(() => false, () => true)
+  const gone = () =>
+    fetch(`${url}/healthz`).then(
+      () => false,
+      () => true,
+    )
   while (!(await gone())) await new Promise((resolve) => setTimeout(resolve, 10))
 })
 

@@ -15,14 +15,20 @@ const folder = newFolder()
 after(() => endBrowser().then(Program.endAll))
 
 const example = join(folder, "example")
-cpSync(here("../../../examples/answers-aisdk"), example, { recursive: true, filter: (path) => !path.endsWith("node_modules") })
+cpSync(here("../../../examples/answers-aisdk"), example, {
+  recursive: true,
+  filter: (path) => !path.endsWith("node_modules"),
+})
 cpSync(here("apps/assistant-ui.jsx"), join(example, "page.jsx"))
 writeFileSync(join(example, "model.js"), modelFile("strictModel"))
 symlinkSync(here("apps/node_modules"), join(folder, "node_modules"))
 installPackage(example)
 writeFileSync(join(example, "package.json"), '{"type":"module"}')
 const withCookie = readFileSync(join(example, "server.js"), "utf8")
-const withHeader = withCookie.replace('getCookie(c, "session")', 'c.req.header("authorization") === "Bearer ada" && "ada"')
+const withHeader = withCookie.replace(
+  'getCookie(c, "session")',
+  'c.req.header("authorization") === "Bearer ada" && "ada"',
+)
 // Only React's development build applies `StrictMode`.
 writeFileSync(join(example, "server.js"), withHeader.replace("minify: true", "minify: false"))
 
@@ -44,10 +50,14 @@ async function stored(chat) {
 }
 
 async function shows(page, texts, { isRunning = false } = {}) {
-  const look = async () => [await page.locator(".user, .assistant").allTextContents(), await page.getByText("Stop").isVisible()]
+  const look = async () => [
+    await page.locator(".user, .assistant").allTextContents(),
+    await page.getByText("Stop").isVisible(),
+  ]
   // After a timeout, the assertion shows the difference.
-  await eventually("the messages", async () => isDeepStrictEqual(await look(), [texts, isRunning]), PATIENCE_MS).catch(async () =>
-    assert.deepEqual(await look(), [texts, isRunning]))
+  await eventually("the messages", async () => isDeepStrictEqual(await look(), [texts, isRunning]), PATIENCE_MS).catch(
+    async () => assert.deepEqual(await look(), [texts, isRunning]),
+  )
   assert.deepEqual([await page.getByRole("alert").textContent(), page.wrong], ["", []])
 }
 
@@ -90,7 +100,8 @@ test("a login that expires is shown, and the page recovers with a new one", asyn
   const page = await device(context, "login")
   await enter(page, "Your message", "a 1 1")
   await shows(page, ["a 1 1", words("a", 1)])
-  const useToken = (token) => page.evaluate((token) => ((localStorage.token = token), dispatchEvent(new Event("online"))), token)
+  const useToken = (token) =>
+    page.evaluate((token) => ((localStorage.token = token), dispatchEvent(new Event("online"))), token)
   await useToken("expired")
   await page.getByRole("alert").getByText("status 401").waitFor()
   await useToken("ada")

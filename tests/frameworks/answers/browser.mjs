@@ -1,4 +1,5 @@
-// The page of the example of 0.1.2 in Chromium, with `useChat`. Any application with the routes of that page can be tested.
+// The page of the example of 0.1.2 in Chromium, with `useChat`. Any application with the routes of that page can be
+// tested.
 
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"
@@ -23,7 +24,10 @@ async function ask(page, question) {
   await page.keyboard.press("Enter")
 }
 
-/** Declares the tests. `startApplication(env)` returns a started `Program` whose model obeys questions as `model.mjs` does. */
+/**
+ * Declares the tests. `startApplication(env)` returns a started `Program` whose model obeys questions as `model.mjs`
+ * does.
+ */
 export function browserRows(startApplication) {
   describe("a chat in a browser", () => {
     let server, first, second
@@ -60,7 +64,10 @@ export function browserRows(startApplication) {
       await tabs[0].reload()
       await shows(tabs[0], question, words("a", 60))
       for (const tab of tabs) await status(tab, "")
-      assert.deepEqual(tabs.flatMap((tab) => tab.wrong), [])
+      assert.deepEqual(
+        tabs.flatMap((tab) => tab.wrong),
+        [],
+      )
     })
 
     test("the button of another tab stops a silent model, and each tab shows that it was stopped", async (context) => {
@@ -73,7 +80,10 @@ export function browserRows(startApplication) {
         await status(tab, "Stopped")
         await shows(tab, question, words("b", 2))
       }
-      assert.deepEqual(tabs.flatMap((tab) => tab.wrong), [])
+      assert.deepEqual(
+        tabs.flatMap((tab) => tab.wrong),
+        [],
+      )
     })
 
     test("all tabs continue without a reload when the server is killed and comes back", async (context) => {
@@ -84,7 +94,10 @@ export function browserRows(startApplication) {
       await server.start()
       for (const tab of tabs) await shows(tab, question, words("c", 60))
       for (const tab of tabs) assert.equal(await tab.getByRole("alert").textContent(), "")
-      assert.deepEqual(tabs.flatMap((tab) => tab.wrong), [])
+      assert.deepEqual(
+        tabs.flatMap((tab) => tab.wrong),
+        [],
+      )
     })
 
     test("a second question and regenerate stop the old model, and leave no doubles", async (context) => {

@@ -20,7 +20,10 @@ function project(parent, ...commands) {
   const cwd = newFolder(parent)
   writeFileSync(join(cwd, "package.json"), '{"type":"module"}')
   writeFileSync(join(cwd, "chat.js"), blockOf("mergeQuestion("))
-  execFileSync("bash", ["-ec", commands.join("\n")], { cwd, env: { ...process.env, CLONE: root, NEXT_TELEMETRY_DISABLED: "1" } })
+  execFileSync("bash", ["-ec", commands.join("\n")], {
+    cwd,
+    env: { ...process.env, CLONE: root, NEXT_TELEMETRY_DISABLED: "1" },
+  })
   return cwd
 }
 
@@ -33,9 +36,22 @@ const SETUPS = {
 }
 if (IS_LONG) {
   const { installNpm } = await import("../../../sdk/suite/kit/install.js")
-  const parent = installNpm("next-guide", line(/^npm install \.\//).split(" ").slice(3).concat(line(/^npm install next/).split(" ")[2]))
+  const parent = installNpm(
+    "next-guide",
+    line(/^npm install \.\//)
+      .split(" ")
+      .slice(3)
+      .concat(line(/^npm install next/).split(" ")[2]),
+  )
   const unpack = "tar -xzf streamkeeper-*.tgz --transform=s,^package,node_modules/streamkeeper,"
-  const built = project(parent, `${line(/^npm pack/)} --silent`, unpack, line(/^cp .*server\.js/), line(/^cp .*instrumentation/), line(/^npx next build/))
+  const built = project(
+    parent,
+    `${line(/^npm pack/)} --silent`,
+    unpack,
+    line(/^cp .*server\.js/),
+    line(/^cp .*instrumentation/),
+    line(/^npx next build/),
+  )
   SETUPS["Next.js"] = { folder: built, words: 56, command: `../${line(/^node_modules.*next start/)} -H 127.0.0.1` }
 }
 
@@ -45,7 +61,12 @@ after(() => Program.endAll())
 async function start({ folder, command }, ...variables) {
   const port = await freePort()
   const script = `cd '${folder}'; echo listening on http://127.0.0.1:$PORT; exec ${command}`
-  variables.push(`PORT=${port}`, `STREAM_URL=${server.url}/v1/stream`, `PYTHONPATH=${root}/sdk/python`, "NEXT_TELEMETRY_DISABLED=1")
+  variables.push(
+    `PORT=${port}`,
+    `STREAM_URL=${server.url}/v1/stream`,
+    `PYTHONPATH=${root}/sdk/python`,
+    "NEXT_TELEMETRY_DISABLED=1",
+  )
   const worker = await new Program(["env", ...variables, "bash", "-c", script]).start()
   await eventually("the start", () => new Chat().messages(worker).catch(() => false), 300_000)
   return worker
@@ -79,12 +100,20 @@ async function deploy(context, setup) {
   }
   async function outlasts(hasTab) {
     const end = hasTab ? "error" : "left"
-    assert.deepEqual(await interrupt(hasTab, "PACE=2000", "SHUTDOWN_SECONDS=1"), { end, isWhole: false, isPartial: true })
+    assert.deepEqual(await interrupt(hasTab, "PACE=2000", "SHUTDOWN_SECONDS=1"), {
+      end,
+      isWhole: false,
+      isPartial: true,
+    })
   }
   await Promise.all([finishes(false), outlasts(true), ...(IS_LONG ? [finishes(true), outlasts(false)] : [])])
   context.diagnostic(`idle: exit after ${await terminate(successor)} ms`)
 }
 
-describe("a deploy finishes answers, saves those that outlast its deadline, and does not delay an idle worker", { concurrency: true }, () => {
-  for (const [name, setup] of Object.entries(SETUPS)) test(name, (context) => deploy(context, setup))
-})
+describe(
+  "a deploy finishes answers, saves those that outlast its deadline, and does not delay an idle worker",
+  { concurrency: true },
+  () => {
+    for (const [name, setup] of Object.entries(SETUPS)) test(name, (context) => deploy(context, setup))
+  },
+)

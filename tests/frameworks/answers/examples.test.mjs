@@ -27,7 +27,8 @@ const TAB_RUNS = Number(process.env.STREAMKEEPER_TAB_RUNS ?? (IS_LONG ? 20 : 1))
 // Other tests build the page in the checkout meanwhile.
 const folder = newFolder()
 const filter = (path) => !/\/(node_modules|dist|\.venv)$/.test(path)
-for (const name of Object.keys(EXAMPLES)) cpSync(join(root, "examples", name), join(folder, name), { recursive: true, filter })
+for (const name of Object.keys(EXAMPLES))
+  cpSync(join(root, "examples", name), join(folder, name), { recursive: true, filter })
 symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(folder, "node_modules"))
 installPackage(join(folder, "answers-aisdk"))
 execFileSync("npm", ["run", "build"], { cwd: join(folder, "chat-aisdk") })
@@ -72,7 +73,12 @@ async function showsAnswersTo(page, ...questions) {
 
 function scenarios(name, command) {
   // The model is slow until the worker is killed, so that a stop or a kill never comes too late.
-  const env = { STREAM_URL: `${server.url}/v1/stream`, PYTHONPATH: `${root}/sdk/python`, PACE: 3000, DATABASE: `${folder}/${name}.db` }
+  const env = {
+    STREAM_URL: `${server.url}/v1/stream`,
+    PYTHONPATH: `${root}/sdk/python`,
+    PACE: 3000,
+    DATABASE: `${folder}/${name}.db`,
+  }
   const app = new Program(command.with(-1, join(folder, name, command.at(-1))), { env })
   let killed
 
@@ -175,7 +181,10 @@ function scenarios(name, command) {
     if (name.startsWith("answers")) pagesOfKeep(app)
 
     test("the answer of the killed worker keeps its text and shows an error, and the chat continues", async () => {
-      await killed.getByRole("alert").getByText(/interrupted/).waitFor()
+      await killed
+        .getByRole("alert")
+        .getByText(/interrupted/)
+        .waitFor()
       assert.match((await textsOf(killed, "assistant")).join("|"), /^A [^|]*$/)
       await ask(killed, "next")
       await killed.getByText("for every tab.").waitFor()
@@ -241,7 +250,10 @@ function recoveryOfUseChat(app) {
       })
       await ask(page, "first")
       // The error of a refused check takes the place of the answer's.
-      await page.getByRole("alert").getByText(status === 401 ? "status 401" : "The network connection was lost.").waitFor()
+      await page
+        .getByRole("alert")
+        .getByText(status === 401 ? "status 401" : "The network connection was lost.")
+        .waitFor()
       await page.unrouteAll()
       await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")))
       await showsAnswersTo(page, "first")
@@ -250,5 +262,6 @@ function recoveryOfUseChat(app) {
 }
 
 describe("the examples", { concurrency: true }, () => {
-  for (const [name, command] of Object.entries(EXAMPLES)) describe(name, { concurrency: false }, () => scenarios(name, command))
+  for (const [name, command] of Object.entries(EXAMPLES))
+    describe(name, { concurrency: false }, () => scenarios(name, command))
 })

@@ -18,7 +18,10 @@ const folder = newFolder()
 after(() => endBrowser().then(Program.endAll))
 
 const example = join(folder, "example")
-cpSync(here("../../../examples/answers-aisdk"), example, { recursive: true, filter: (path) => !path.endsWith("node_modules") })
+cpSync(here("../../../examples/answers-aisdk"), example, {
+  recursive: true,
+  filter: (path) => !path.endsWith("node_modules"),
+})
 writeFileSync(join(example, "model.js"), modelFile("strictModel"))
 writeFileSync(join(example, "package.json"), '{"type":"module"}')
 symlinkSync(here("apps/node_modules"), join(folder, "node_modules"))
@@ -33,7 +36,8 @@ const svelte = installed("svelte/compiler")
 const vue = installed("vue/compiler-sfc")
 const vueFile = `<script setup>${linesOf("vue")}${EXPOSE}</script>
   <template>{{ JSON.stringify({ ...answer, messages: chat.messages.value }) }}</template>`
-const svelteFile = `<script>${linesOf("svelte")}${EXPOSE}</script>{JSON.stringify({ ...answer, messages: chat.messages })}`
+const SVELTE_STATE = "{JSON.stringify({ ...answer, messages: chat.messages })}"
+const svelteFile = `<script>${linesOf("svelte")}${EXPOSE}</script>${SVELTE_STATE}`
 const COMPONENTS = {
   react: `${linesOf("react")}
     export default function Page({ id }) {
@@ -52,7 +56,9 @@ const MOUNTS = {
 
 /** The SDK's package for Svelte contains runes, which each application compiles. */
 function compileRunes(build) {
-  build.onLoad({ filter: /\.svelte\.js$/ }, ({ path }) => ({ contents: svelte.compileModule(readFileSync(path, "utf8"), {}).js.code }))
+  build.onLoad({ filter: /\.svelte\.js$/ }, ({ path }) => ({
+    contents: svelte.compileModule(readFileSync(path, "utf8"), {}).js.code,
+  }))
 }
 
 async function scriptOf(name) {
@@ -81,14 +87,16 @@ const app = await new Program([process.execPath, join(example, "server.js")], { 
 const textsOf = (messages) => messages.map(({ parts }) => parts.map(({ text }) => text).join(""))
 const stateOf = async (page) => JSON.parse((await page.locator("main").textContent()) || '{"messages":[]}')
 const ask = (page, text) => page.evaluate((text) => void controls.chat.sendMessage({ text }), text)
-const stored = async (page) => textsOf(await page.evaluate(async () => (await fetch(`/api/chat${location.pathname}`)).json()))
+const stored = async (page) =>
+  textsOf(await page.evaluate(async () => (await fetch(`/api/chat${location.pathname}`)).json()))
 
 async function shows(page, texts, { isRunning = false } = {}) {
   const look = () => stateOf(page).then((state) => [state.isLoaded, textsOf(state.messages), state.isRunning])
   const expected = [true, texts, isRunning]
   // After a timeout, the assertion shows the difference.
   await eventually("the messages", async () => isDeepStrictEqual(await look(), expected), PATIENCE_MS).catch(async () =>
-    assert.deepEqual(await look(), expected))
+    assert.deepEqual(await look(), expected),
+  )
   assert.deepEqual(page.wrong, [])
 }
 
@@ -115,7 +123,7 @@ for (const name of Object.keys(COMPONENTS)) {
     return open(`${app.url}/${chat}`, { context, expected: /status of 400/ })
   }
 
-  test(`${name} asks, replaces an answer, follows another device, stops, and withdraws a refused question`, async (t) => {
+  test(`${name} asks, replaces an answer, follows another device, stops and withdraws a refused question`, async (t) => {
     const laptop = await device(t, "trip")
     await shows(laptop, [])
     await ask(laptop, half("a")[0])

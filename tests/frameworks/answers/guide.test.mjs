@@ -15,7 +15,10 @@ const guide = readFileSync(join(root, "docs/ai/answers-devices.md"), "utf8")
 const sources = join(root, "examples/answers-aisdk")
 const [, chatJs] = /^## The routes$[^]*?^```js\n([^]*?)^```$/m.exec(guide)
 const [copyCommand] = /^cp .*$/m.exec(guide)
-const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [name, version])
+const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [
+  name,
+  version,
+])
 
 const folder = newFolder()
 after(() => endBrowser().then(Program.endAll))
@@ -35,7 +38,8 @@ execFileSync("bash", ["-c", copyCommand], { cwd: folder, env: { ...process.env, 
 const server = await Program.server().start()
 process.env.STREAM_URL = `${server.url}/v1/stream`
 process.env.DATABASE = join(folder, "chats.db")
-const start = (pace) => new Program([process.execPath, join(folder, "server.js")], { env: { ...process.env, PACE: pace } }).start()
+const start = (pace) =>
+  new Program([process.execPath, join(folder, "server.js")], { env: { ...process.env, PACE: pace } }).start()
 
 cpSync(join(import.meta.dirname, "tools.js"), join(folder, "tools.js"))
 writeFileSync(join(folder, "tool-chat.js"), chatJs.replace(/"ai"|"\.\/model\.js"/g, '"./tools.js"'))
@@ -131,7 +135,11 @@ test("the fallback recipe does not wait for a server that hangs, and withdraws i
     const { method, url, headers } = request
     const chunks = await request.toArray()
     await released
-    const reply = await fetch(server.url + url, { method, headers, body: chunks.length ? Buffer.concat(chunks) : undefined })
+    const reply = await fetch(server.url + url, {
+      method,
+      headers,
+      body: chunks.length ? Buffer.concat(chunks) : undefined,
+    })
     methods.push(method)
     response.writeHead(reply.status, Object.fromEntries(reply.headers)).end(await reply.text())
   }, context)
@@ -161,9 +169,18 @@ test("the recipes for an existing application work", async () => {
 })
 
 const sentences = /^const ANSWER =([^]*?)\n\n/m.exec(readFileSync(join(sources, "model.js"), "utf8"))[1]
-outageRows(() => start(50), sentences.match(/".*"/g).map((text) => JSON.parse(text)).join(""))
+outageRows(
+  () => start(50),
+  sentences
+    .match(/".*"/g)
+    .map((text) => JSON.parse(text))
+    .join(""),
+)
 
-for (const [tool, state, count] of [["quick", "output-available", 2], ["slow", "input-available", 1]]) {
+for (const [tool, state, count] of [
+  ["quick", "output-available", 2],
+  ["slow", "input-available", 1],
+]) {
   test(`a stop at a tool in the state ${state} restarts nothing, and the chat continues`, async () => {
     calls.length = 0
     const tab = await openTab(routes, tool)

@@ -1,4 +1,5 @@
-// Shared by the tests of answers: the example of 0.1.2 as a process, and a client of its routes that notes all that it gets.
+// Shared by the tests of answers: the example of 0.1.2 as a process, and a client of its routes that notes all that it
+// gets.
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
@@ -27,7 +28,10 @@ export function blockOf(text, page = "devices") {
 /** Copies the npm package into an application. Through a link, its hook would not find the application's React. */
 export function installPackage(folder) {
   const filter = (path) => !/\/js\/(node_modules|test)$/.test(path)
-  cpSync(join(import.meta.dirname, "../../../sdk/js"), join(folder, "node_modules/streamkeeper"), { recursive: true, filter })
+  cpSync(join(import.meta.dirname, "../../../sdk/js"), join(folder, "node_modules/streamkeeper"), {
+    recursive: true,
+    filter,
+  })
 }
 
 /** The text of the scripted model. */
@@ -38,7 +42,10 @@ export const prints = (program, line) => eventually(line, () => program.log.incl
 
 export const question = (text) => ({ id: randomUUID(), role: "user", parts: [{ type: "text", text }] })
 
-/** Reads a response in the format of the AI SDK. `end` is finished, stopped, replaced, error, broken (the connection) or left. */
+/**
+ * Reads a response in the format of the AI SDK. `end` is finished, stopped, replaced, error, broken (the connection) or
+ * left.
+ */
 export class Reader {
   text = ""
   #left = new AbortController()

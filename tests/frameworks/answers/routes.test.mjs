@@ -122,7 +122,8 @@ async function takesOneMessageAndRemovals(app, rowsOf) {
   const chat = new Chat()
   const odd = question("b 2 0 '\"\\ \u0000 😀")
   for (const message of [short("a"), odd]) assert.equal(await post(chat, app, { message }), "finished")
-  for (const body of [{}, { message: { id: "1" } }, { messages: [null] }, { messages: [] }]) assert.ok([400, 422].includes(await post(chat, app, body)))
+  for (const body of [{}, { message: { id: "1" } }, { messages: [null] }, { messages: [] }])
+    assert.ok([400, 422].includes(await post(chat, app, body)))
   const before = await chat.messages(app)
   const seen = idsOf(before)
   const removal = { message: short("c"), removed: seen.slice(0, 2) }
@@ -164,7 +165,8 @@ for (const [name, app] of Object.entries(started)) {
   describe(name, () => {
     test("an outdated page removes nothing, and a user sees only their own chat", async () => takesTurns(await app))
     if (!name.endsWith("0.1.8"))
-      test("a page sends one message, deletes a turn, and edits", async () => takesOneMessageAndRemovals(await app, ROWS[name.split(" ").at(-1)]))
+      test("a page sends one message, deletes a turn, and edits", async () =>
+        takesOneMessageAndRemovals(await app, ROWS[name.split(" ").at(-1)]))
     if (name.startsWith("AI SDK"))
       test("a replaced answer is not saved, and a stopped one is", async () => dropsReplacedAnswer(await app))
   })
@@ -225,7 +227,9 @@ test("a connection to Postgres that breaks during an update fails only that upda
   const { load, update } = await historyOf("AI SDK with Postgres")
   const name = ["users", "ada", "broken"]
   async function disconnect() {
-    await inPostgres("select pg_terminate_backend(pid, 60000) from pg_stat_activity where state = 'idle in transaction'")
+    await inPostgres(
+      "select pg_terminate_backend(pid, 60000) from pg_stat_activity where state = 'idle in transaction'",
+    )
     return [short("lost")]
   }
   await assert.rejects(update(name, disconnect), /connection/i)
@@ -238,7 +242,10 @@ test("an update that cannot get the lock of Postgres fails", async () => {
   const { update } = await historyOf("AI SDK with Postgres")
   const name = ["users", "ada", "locked"]
   await inPostgres("select pg_advisory_lock(hashtext($1))", name.join("/"))
-  await assert.rejects(update(name, async () => []), /statement timeout/)
+  await assert.rejects(
+    update(name, async () => []),
+    /statement timeout/,
+  )
 })
 
 test("SQLite loses no simultaneous update of both examples", async () => {
@@ -250,7 +257,10 @@ for number in range(${ROUNDS}):
     history.update(${JSON.stringify(name)}, lambda stored: time.sleep(0.01) or [*stored, {"id": str(number)}])`
   const other = promisify(execFile)(python, ["-B", "-c", script], { cwd: join(root, "examples/answers-fastapi") })
   await eventually("the other process", () => load(name).length)
-  await Promise.all([other, ...Array.from({ length: ROUNDS }, () => update(name, async (stored) => [...stored, short("a")]))])
+  await Promise.all([
+    other,
+    ...Array.from({ length: ROUNDS }, () => update(name, async (stored) => [...stored, short("a")])),
+  ])
   assert.equal(load(name).length, 2 * ROUNDS)
 })
 
@@ -273,7 +283,9 @@ test("routes without `originalMessages` log the option", async (context) => {
 test("with the three calls of the guide, an existing route survives its client, and stops", async () => {
   const folder = newFolder(scratch)
   writeFileSync(join(folder, "routes.js"), blockOf("// routes.js", "typescript"))
-  writeFileSync(join(folder, "your-route.js"), `
+  writeFileSync(
+    join(folder, "your-route.js"),
+    `
     import { convertToModelMessages, createUIMessageStreamResponse, streamText, toUIMessageStream } from "ai"
     import { model } from "./model.js"
 
@@ -282,7 +294,8 @@ test("with the three calls of the guide, an existing route survives its client, 
       const { stream } = streamText({ model, messages: await convertToModelMessages(messages), abortSignal })
       const onEnd = (end) => saved.push(user, end.messages.at(-1).parts.at(-1).text)
       return createUIMessageStreamResponse({ stream: toUIMessageStream({ stream, onEnd }) })
-    }`)
+    }`,
+  )
   const app = await serveRoutes(folder, "routes.js")
   const chat = new Chat()
   await (await chat.ask(app, "s 9 20 pause=5:600000").has(1)).leave()

@@ -1,4 +1,5 @@
-// Adds tools to the routes of the guide. The model calls the tool that a question names, and is silent after its result.
+// Adds tools to the routes of the guide. The model calls the tool that a question names, and is silent after its
+// result.
 
 import { setTimeout as sleep } from "node:timers/promises"
 import { Chat } from "@ai-sdk/react"
@@ -31,7 +32,8 @@ export const model = new MockLanguageModelV4({
 
 /** A page that sends the results of tools by itself. */
 export async function openTab({ load, resume, send }, id, options) {
-  const fetch = (url, init) => (init.body ? send(new Request(url, init)) : resume(id, undefined, new Request(url, init)))
+  const fetch = (url, init) =>
+    init.body ? send(new Request(url, init)) : resume(id, undefined, new Request(url, init))
   const transport = new ai.DefaultChatTransport({ api: "http://localhost/api/chat", fetch })
   const sendAutomaticallyWhen = ai.lastAssistantMessageIsCompleteWithToolCalls
   return new Chat({ id, messages: await (await load(id)).json(), transport, sendAutomaticallyWhen, ...options })

@@ -15,7 +15,8 @@ const ai = installed("ai")
 
 /**
  * `late` pauses before its first word, and `slow` after it. `refuse` and `fail` break at those points.
- * After a question of the kind `tardy`, the next write waits before its transaction. That is usually the save of its answer.
+ * After a question of the kind `tardy`, the next write waits before its transaction. That is usually the save of its
+ * answer.
  * A further kind, `cut`, reaches the token limit after its first word.
  */
 const KINDS = ["plain", "late", "slow", "slow", "tardy", "refuse", "fail"]
@@ -79,16 +80,27 @@ function observed({ load, update }) {
 }
 
 export function aiSdk({ isReleased = false } = {}) {
-  const streamText = (options) => ai.streamText({ ...options, tools, toolApproval: { pay: "user-approval" }, onError() {} })
+  const streamText = (options) =>
+    ai.streamText({ ...options, tools, toolApproval: { pay: "user-approval" }, onError() {} })
   // In the example of 0.1.8, roles do not always alternate.
   const strictly = async (call) => (checkPrompt(call.prompt), doStream(call))
-  const model = { specificationVersion: "v4", provider: "tests", modelId: "strict", supportedUrls: {}, doStream: isReleased ? doStream : strictly }
+  const model = {
+    specificationVersion: "v4",
+    provider: "tests",
+    modelId: "strict",
+    supportedUrls: {},
+    doStream: isReleased ? doStream : strictly,
+  }
   const example = (file) => compile(source(`${isReleased ? RELEASED : "examples/answers-aisdk"}/${file}`))
   const user = "ada"
   const { history, versions } = isReleased
     ? { versions: (chat) => versionsInStreamkeeper(user, chat) }
     : observed(example("history.js")({}, { process: { env: { DATABASE: ":memory:" } } }))
-  const files = { "./model.js": { model }, "./history.js": history, "./partial.js": isReleased && example("partial.js")({}) }
+  const files = {
+    "./model.js": { model },
+    "./history.js": history,
+    "./partial.js": isReleased && example("partial.js")({}),
+  }
   const routes = example("chat.js")({ ai: { ...ai, streamText }, ...files })
   function route(path, init) {
     const url = new URL(path, "http://127.0.0.1")
@@ -101,13 +113,18 @@ export function aiSdk({ isReleased = false } = {}) {
 }
 
 export async function fastApi({ isReleased = false } = {}) {
-  const python = [process.env.STREAMKEEPER_PYTHON ?? "python3", join(import.meta.dirname, "../../chats/python/serve.py")]
+  const python = [
+    process.env.STREAMKEEPER_PYTHON ?? "python3",
+    join(import.meta.dirname, "../../chats/python/serve.py"),
+  ]
   const folder = newFolder()
   const example = join(root, isReleased ? RELEASED : "examples/answers-fastapi")
   const env = { ...process.env, PYTHONPATH: `${root}/sdk/python:${example}`, DATABASE: `${folder}/chats.db` }
   const { url } = await new Program([...python, join(import.meta.dirname, "backend.py")], { env }).start()
-  const send = (path, init) => fetch(url + path, { ...init, headers: [...new Headers(init?.headers), ["cookie", "session=ada"]] })
+  const send = (path, init) =>
+    fetch(url + path, { ...init, headers: [...new Headers(init?.headers), ["cookie", "session=ada"]] })
   const user = createHash("sha256").update("ada").digest("hex").slice(0, 32)
-  const versions = async (chat) => (isReleased ? versionsInStreamkeeper(user, chat) : (await send(`/versions/${chat}`)).json())
+  const versions = async (chat) =>
+    isReleased ? versionsInStreamkeeper(user, chat) : (await send(`/versions/${chat}`)).json()
   return { fetch: send, user, versions, isReleased, kinds: KINDS }
 }

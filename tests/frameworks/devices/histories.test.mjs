@@ -69,7 +69,9 @@ class History {
     await this.#converge(() => "nothing")
 
     const versions = await this.example.versions(this.name)
-    const refusals = [...this.tabs, ...this.#closed].flatMap(({ requests }) => requests.filter(({ refusal }) => FINAL.includes(refusal)))
+    const refusals = [...this.tabs, ...this.#closed].flatMap(({ requests }) =>
+      requests.filter(({ refusal }) => FINAL.includes(refusal)),
+    )
     const refused = refusals.flatMap(({ messages }) => messages.map(textOf))
     for (const [text, page] of this.#askers) {
       const isOpen = this.tabs.some((tab) => tab.page === page)
@@ -96,7 +98,10 @@ class History {
 
   #noteQuestion(body) {
     for (const other of this.#asking) {
-      for (const [one, another] of [[body, other], [other, body]]) {
+      for (const [one, another] of [
+        [body, other],
+        [other, body],
+      ]) {
         if (one.trigger !== "regenerate-message") continue
         this.#races.push({ regenerated: textOf(one.messages.at(-1)), asked: textOf(another.messages.at(-1)) })
       }
@@ -106,7 +111,9 @@ class History {
 
   /** Whether an answer may follow another question than its own: see the second race in sdk/js/answers/transport.js. */
   #hasRaced(question, answer) {
-    return this.#races.some(({ regenerated, asked }) => asked === question && [regenerated, ""].includes(echoIn(answer)))
+    return this.#races.some(
+      ({ regenerated, asked }) => asked === question && [regenerated, ""].includes(echoIn(answer)),
+    )
   }
 
   async #step(step) {
@@ -147,7 +154,8 @@ class History {
     if (page.edit && page.messages().some(isQuestion) && messages.length) {
       actions.push("edit", "regenerate", "regenerate")
       // Routes of 0.1.8 in Python do not pass on what a page has removed.
-      if (page.setMessages && !this.example.isReleased) actions.push("rewrite", "branch", "amend", "delete", "delete and ask")
+      if (page.setMessages && !this.example.isReleased)
+        actions.push("rewrite", "branch", "amend", "delete", "delete and ask")
     }
     if (!isBusy && approvalOf(page)) actions.push(...Array(12).fill("approve"))
     return actions
@@ -224,7 +232,10 @@ class History {
       delete: withoutTurn,
       "delete and ask": withoutTurn,
     }[action]
-    this.#discard(page, shown.filter((message) => !list.includes(message)))
+    this.#discard(
+      page,
+      shown.filter((message) => !list.includes(message)),
+    )
     if (action === "edit") page.edit(question.id, text).catch(ignoreNotFound)
     else page.setMessages(list)
     if (action === "delete") return undefined
@@ -260,7 +271,11 @@ class History {
     if (!this.#isQuiet() || !(await this.#hasEnded())) return false
     const stored = await this.#stored()
     if (page.isRendered?.() === false) return false
-    const essence = (messages) => [idsOf(messages), outline(messages), messages.map(({ parts }) => parts.flatMap((it) => (it.toolCallId ? it.state : [])))]
+    const essence = (messages) => [
+      idsOf(messages),
+      outline(messages),
+      messages.map(({ parts }) => parts.flatMap((it) => (it.toolCallId ? it.state : []))),
+    ]
     return this.#isQuiet() && isDeepStrictEqual(essence(page.messages()), essence(stored))
   }
 
@@ -299,7 +314,8 @@ class History {
         const mayHaveUnsent = difference === "unsent" && canRetry && error
         const shown = messages.filter((message, at) => !(mayHaveUnsent && at >= stored.length && isQuestion(message)))
         const unsaved = stored.length > 0 && shown[stored.length]
-        if (unsaved?.role === "assistant" && this.#hasRaced(textOf(history.at(-1)), unsaved.text)) shown.splice(stored.length, 1)
+        if (unsaved?.role === "assistant" && this.#hasRaced(textOf(history.at(-1)), unsaved.text))
+          shown.splice(stored.length, 1)
         assert.deepEqual({ index, messages: outline(shown) }, { index, messages: stored })
       }
       assert.ok(this.#isQuiet())
@@ -307,7 +323,9 @@ class History {
     this.tabs.forEach(checkTab)
   }
 
-  /** Each stored answer follows the question that it repeats. An amended question keeps the answer to its earlier text. */
+  /**
+   * Each stored answer follows the question that it repeats. An amended question keeps the answer to its earlier text.
+   */
   #checkPairs(versions) {
     const all = versions.flat()
     for (const messages of versions) {
@@ -315,7 +333,9 @@ class History {
         if (isQuestion(answer)) continue
         const question = messages[at - 1]
         assert.equal(question?.role, "user", `an answer has no question: ${outline(messages)}`)
-        const wordings = textOf(question).startsWith("amended") ? all.filter(({ id }) => id === question.id) : [question]
+        const wordings = textOf(question).startsWith("amended")
+          ? all.filter(({ id }) => id === question.id)
+          : [question]
         const fits = (text) => [text, ""].includes(echoIn(textOf(answer))) || this.#hasRaced(text, textOf(answer))
         assert.ok(wordings.map(textOf).some(fits), `an answer follows the wrong question: ${outline(messages)}`)
       }
@@ -330,9 +350,13 @@ class History {
       for (const [at, old] of before.entries()) {
         const kept = after.find(({ id }) => id === old.id)
         // An answer may end just after its regeneration was accepted. The new answer then takes its place.
-        const isOvertaken = this.#changers.size > 0 && at === before.length - 1 && [old, after[at]].every((it) => it?.role === "assistant")
+        const isOvertaken =
+          this.#changers.size > 0 &&
+          at === before.length - 1 &&
+          [old, after[at]].every((it) => it?.role === "assistant")
         if (!kept) assert.ok(this.#discarded.has(old.id) || isOvertaken, `a message is lost: ${change}`)
-        else if (old.role === "assistant") assert.ok(textOf(kept).startsWith(textOf(old)), `an answer has shrunk: ${change}`)
+        else if (old.role === "assistant")
+          assert.ok(textOf(kept).startsWith(textOf(old)), `an answer has shrunk: ${change}`)
         else assert.ok(textOf(kept) === textOf(old) || this.#discarded.has(old.id), `an edit is lost: ${change}`)
       }
       before = after
@@ -353,7 +377,10 @@ function checkAnswered(stored, question) {
 }
 
 function checkContinued(message, output) {
-  assert.deepEqual(message.parts.flatMap((part) => part.text?.replace(/^.*: /, "") ?? part.output ?? []), ["Half whole.", output, "Half whole."])
+  assert.deepEqual(
+    message.parts.flatMap((part) => part.text?.replace(/^.*: /, "") ?? part.output ?? []),
+    ["Half whole.", output, "Half whole."],
+  )
 }
 
 /** Unless the user retries it, a question that the route has refused at once is never sent again, or stored. */
@@ -364,7 +391,10 @@ function checkRefusals({ requests }, versions) {
     const isNew = trigger === "submit-message" && isQuestion(messages.at(-1))
     const later = requests.slice(at + 1)
     if (!FINAL.includes(refusal) || !isNew || later.some((it) => textOf(it.messages.at(-1)) === text)) continue
-    assert.ok(![...textsOf(later), ...versions.flat().map(textOf)].includes(text), `${text} was refused, but sent again`)
+    assert.ok(
+      ![...textsOf(later), ...versions.flat().map(textOf)].includes(text),
+      `${text} was refused, but sent again`,
+    )
   }
 }
 
@@ -403,10 +433,14 @@ const examples = {
 }
 const few = Math.ceil(HISTORIES / 4)
 const mixed = {
-  "answers-aisdk with its page of 0.1.8": () => playAll("aisdk-page", few, current.aiSdk, [releasedReactPage, reactPage]),
-  "answers-fastapi with its page of 0.1.8": () => playAll("fastapi-page", few, current.fastApi, [releasedPlainPage, plainPage]),
-  "answers-aisdk of 0.1.8": () => playAll("aisdk-routes", few, aiSdk({ isReleased: true }), [releasedReactPage, reactPage]),
-  "answers-fastapi of 0.1.8": () => playAll("fastapi-routes", few, fastApi({ isReleased: true }), [releasedPlainPage, plainPage]),
+  "answers-aisdk with its page of 0.1.8": () =>
+    playAll("aisdk-page", few, current.aiSdk, [releasedReactPage, reactPage]),
+  "answers-fastapi with its page of 0.1.8": () =>
+    playAll("fastapi-page", few, current.fastApi, [releasedPlainPage, plainPage]),
+  "answers-aisdk of 0.1.8": () =>
+    playAll("aisdk-routes", few, aiSdk({ isReleased: true }), [releasedReactPage, reactPage]),
+  "answers-fastapi of 0.1.8": () =>
+    playAll("fastapi-routes", few, fastApi({ isReleased: true }), [releasedPlainPage, plainPage]),
 }
 const outcomes = {}
 async function playGroups() {

@@ -34,13 +34,19 @@ function clientOf(tab) {
   return { ...client, resumableFetch: (url) => client.resumableFetch(url, TIMES) }
 }
 
-/** A module with `answerTransport`, whose login is a header. A page that waits for the end of an answer checks more often. */
+/**
+ * A module with `answerTransport`, whose login is a header. A page that waits for the end of an answer checks more
+ * often.
+ */
 function withLogin(make, { document, fetch }) {
   let transport
   const soon = (run, ms) => setTimeout(run, ms === CHECK_MS && transport.getState().isRunning ? 150 : ms)
   const module = make({}, { globalThis: { document }, fetch, setTimeout: soon, console: { warn() {} } })
   const headers = async () => ({ authorization: LOGIN })
-  return { ...module, answerTransport: (id, options) => (transport = module.answerTransport(id, { ...options, ...TIMES, headers })) }
+  return {
+    ...module,
+    answerTransport: (id, options) => (transport = module.answerTransport(id, { ...options, ...TIMES, headers })),
+  }
 }
 
 const globalsOf = ({ document, fetch, id }) => ({ document, fetch, location: { pathname: `/${id}` }, alert() {} })
@@ -48,14 +54,18 @@ const globalsOf = ({ document, fetch, id }) => ({ document, fetch, location: { p
 /** The messages among the elements of a page. A `small` marks the message before it as incomplete. */
 function messagesOf(elements) {
   return elements.flatMap(({ className: role, textContent: text }, at) =>
-    role ? [{ role, text, isMarked: elements[at + 1]?.tag === "small" }] : [])
+    role ? [{ role, text, isMarked: elements[at + 1]?.tag === "small" }] : [],
+  )
 }
 
 function flatten(node) {
   if (Array.isArray(node)) return node.flatMap(flatten)
   if (!node?.props) return []
   const { children } = node.props
-  const textContent = [children].flat().filter((child) => typeof child === "string").join("")
+  const textContent = [children]
+    .flat()
+    .filter((child) => typeof child === "string")
+    .join("")
   return [{ ...node.props, tag: node.type, textContent }, ...flatten(children)]
 }
 
@@ -72,7 +82,8 @@ function mountReact(makePage, tab, isReleased) {
     chat.addToolOutput({ tool: toolName, toolCallId, output: "here" })
   }
   const sendAutomaticallyWhen = (state) =>
-    ai.lastAssistantMessageIsCompleteWithToolCalls(state) || ai.lastAssistantMessageIsCompleteWithApprovalResponses(state)
+    ai.lastAssistantMessageIsCompleteWithToolCalls(state) ||
+    ai.lastAssistantMessageIsCompleteWithApprovalResponses(state)
 
   /** Runs a component, and notes its elements in place of rendering them. */
   function Probe({ component, props }) {
@@ -121,7 +132,8 @@ function mountReact(makePage, tab, isReleased) {
       error: textOf("alert"),
       messages: messagesOf(elements),
     }),
-    submit: () => elements[0].onSubmit({ preventDefault() {}, target: { text: input, reset: () => (input.value = "") } }),
+    submit: () =>
+      elements[0].onSubmit({ preventDefault() {}, target: { text: input, reset: () => (input.value = "") } }),
     stop: () => button("Stop").onClick(),
     regenerate: () => (button("Regenerate") ?? button("Retry")).onClick(),
     retry: () => button("Retry").onClick(),
@@ -143,7 +155,9 @@ function mountPlain(makePage, tab, isReleased) {
   const notice = {}
   tab.document.querySelector = (selector) => ({ main, form, button })[selector] ?? notice
   tab.document.createElement = (tag) => ({ tag })
-  const imports = isReleased ? { "/static/streamkeeper.js": clientOf(tab) } : { "/static/answer-transport.js": withLogin(makeTransport, tab) }
+  const imports = isReleased
+    ? { "/static/streamkeeper.js": clientOf(tab) }
+    : { "/static/answer-transport.js": withLogin(makeTransport, tab) }
   const { messages } = makePage(imports, globalsOf(tab))
   const submit = () => form.onsubmit({ preventDefault() {} })
   return {
@@ -170,7 +184,11 @@ function pageOf(mount, text, isReleased) {
 }
 
 export const reactPage = pageOf(mountReact, source("examples/answers-aisdk/page.jsx"), false)
-export const wholeChatPage = pageOf(mountReact, source("examples/answers-aisdk/page.jsx").replace(", { onlyChanges: true }", ""), false)
+export const wholeChatPage = pageOf(
+  mountReact,
+  source("examples/answers-aisdk/page.jsx").replace(", { onlyChanges: true }", ""),
+  false,
+)
 export const plainPage = pageOf(mountPlain, scriptOf("examples/answers-fastapi/page.html", "chat.messages"), false)
 export const releasedReactPage = pageOf(mountReact, source(`${RELEASED}/page.jsx`), true)
 export const releasedPlainPage = pageOf(mountPlain, scriptOf(`${RELEASED}/page.html`, "messages"), true)

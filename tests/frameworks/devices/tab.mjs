@@ -73,7 +73,7 @@ export class Tab {
     failed.catch(() => (forget(), responded.then(({ reader }) => reader?.cancel()))).catch(() => {})
 
     const { response, reader } = await Promise.race([failed, responded])
-    if (!reader) return forget(), response
+    if (!reader) return (forget(), response)
     async function pull(controller) {
       const { done, value } = await Promise.race([failed, reader.read()])
       if (!done) return controller.enqueue(value)

@@ -51,7 +51,10 @@ export const javascript = {
     async function relay(reader) {
       for (let piece = await reader?.read(); piece?.value; piece = await reader.read()) client.data(piece.value)
     }
-    responded.then(relay).then(() => client.end(false), () => client.end(true))
+    responded.then(relay).then(
+      () => client.end(false),
+      () => client.end(true),
+    )
     return () => responded.then((reader) => reader?.cancel()).catch(() => {})
   },
 }

@@ -56,7 +56,8 @@ function countBeforeEnd({ steps, delayMs, events, fate }) {
 /** Each rule receives the history and both pages. It returns false if it is broken. */
 const RULES = {
   "the page receives each token once, and nothing foreign": ({ tokens }, ours) =>
-    tokensOf(ours).every((token, number) => token === tokens[number]) && !/\ufffd|^: streamkeeper (unstored|body)/m.test(ours.text),
+    tokensOf(ours).every((token, number) => token === tokens[number]) &&
+    !/\ufffd|^: streamkeeper (unstored|body)/m.test(ours.text),
 
   "the page receives all that it would with fetch"(history, ours, plain) {
     const { kind, fate, events, options } = history
@@ -66,7 +67,8 @@ const RULES = {
     const text = isWhole(plain) || kind === "text" ? plain.text : plain.text.replace(UNFINISHED[kind], "")
     // Only the first connection runs ahead. Its replacement lacks the tokens that are never stored.
     const isReplaced = ours.network.links[0]?.releasedAt === ours.network.links[1]?.respondedAt
-    const stored = options.runAhead && isReplaced && fate !== "done" && fate !== "throw" ? countBeforeEnd(history) : Infinity
+    const stored =
+      options.runAhead && isReplaced && fate !== "done" && fate !== "throw" ? countBeforeEnd(history) : Infinity
     return tokensOf(ours).length >= Math.min(tokensOf({ text }).length, stored)
   },
 
@@ -84,7 +86,9 @@ const RULES = {
 
   // Over HTTP/1.1, a browser has only six connections to the application.
   "the page never holds two responses": (_, { network: { links } }) =>
-    links.every((older, number) => links.slice(number + 1).every((newer) => Math.min(older.releasedAt, newer.releasedAt) <= newer.respondedAt)),
+    links.every((older, number) =>
+      links.slice(number + 1).every((newer) => Math.min(older.releasedAt, newer.releasedAt) <= newer.respondedAt),
+    ),
 
   "the answer ends, and leaves no connection": (_, ours) => Boolean(ours.endedAt) && !ours.openLinks,
 
@@ -106,7 +110,8 @@ const RULES = {
     // The check takes text that was never stored for the application's last event: see sdk/FORMAT.md.
     const mayHaveUnstored = options.runAhead && fate !== "done" && fate !== "throw"
     const isCutLikePlain = !plain.error && !plain.network.links[0]?.hasEndedWell && ours.text === plain.text
-    if (options.exact && options.lastEvent && mayHaveUnstored && isCutLikePlain && ours.network.requests.length === 2) return true
+    if (options.exact && options.lastEvent && mayHaveUnstored && isCutLikePlain && ours.network.requests.length === 2)
+      return true
     return isToldOfFailure(ours) || (fate !== "throw" && tokensOf(ours).length === tokens.length)
   },
 
@@ -117,7 +122,8 @@ const RULES = {
   },
 
   "an exact answer has the application's bytes"({ options, fate, steps, events }, ours) {
-    if (!options.exact || options.keepAlive || fate !== "done" || ours.error || hasFailedCheck({ events }, ours)) return true
+    if (!options.exact || options.keepAlive || fate !== "done" || ours.error || hasFailedCheck({ events }, ours))
+      return true
     return ours.text === steps.filter((step) => typeof step === "string").join("")
   },
 
@@ -133,9 +139,13 @@ const RULES = {
     return error instanceof TypeError && /fetch|network/i.test(error.message)
   },
 
-  "a replaced answer is not reported as lost": (_, ours) => ours.error?.code !== "lost" && !ours.text.includes("deleted"),
+  "a replaced answer is not reported as lost": (_, ours) =>
+    ours.error?.code !== "lost" && !ours.text.includes("deleted"),
 
-  "a healthy, steady answer takes one more request only if it is exact"({ events, steps, proxy, options, omitsRequest, fate }, ours) {
+  "a healthy, steady answer takes one more request only if it is exact"(
+    { events, steps, proxy, options, omitsRequest, fate },
+    ours,
+  ) {
     if (events.length || proxy.idleMs || fate !== "done" || steps.some((step) => step > 2000)) return true
     return ours.network.requests.length <= (options.exact || omitsRequest ? 2 : 1)
   },
@@ -153,16 +163,22 @@ test(`resumableFetch is never worse than fetch, seed ${SEED}`, async (context) =
   // Each abort creates an error, and its trace would take much of the time.
   Error.stackTraceLimit = STREAMKEEPER_HISTORY ? 10 : 0
   const first = 100_000 * (SEED % 10_000)
-  const seeds = STREAMKEEPER_HISTORY ? STREAMKEEPER_HISTORY.split(",").map(Number) : Array.from({ length: COUNT }, (_, number) => first + number)
+  const seeds = STREAMKEEPER_HISTORY
+    ? STREAMKEEPER_HISTORY.split(",").map(Number)
+    : Array.from({ length: COUNT }, (_, number) => first + number)
   const broken = {}
   const total = { histories: 0, requests: 0, rescued: 0 }
 
   async function compareAll() {
     while (seeds.length) {
       const history = generate(seeds.shift())
-      const [ours, plain] = await Promise.all([true, false].map((isResumable) => play(history, { javascript, python }, isResumable)))
-      for (const [rule, holds] of Object.entries(RULES)) if (!holds(history, ours, plain)) (broken[rule] ??= []).push(history.seed)
-      if (STREAMKEEPER_HISTORY) context.diagnostic(JSON.stringify({ history, ours: describePage(ours), plain: describePage(plain) }))
+      const [ours, plain] = await Promise.all(
+        [true, false].map((isResumable) => play(history, { javascript, python }, isResumable)),
+      )
+      for (const [rule, holds] of Object.entries(RULES))
+        if (!holds(history, ours, plain)) (broken[rule] ??= []).push(history.seed)
+      if (STREAMKEEPER_HISTORY)
+        context.diagnostic(JSON.stringify({ history, ours: describePage(ours), plain: describePage(plain) }))
       total.histories++
       total.requests += ours.network.requests.length
       total.rescued += tokensOf(ours).length > tokensOf(plain).length
@@ -170,5 +186,8 @@ test(`resumableFetch is never worse than fetch, seed ${SEED}`, async (context) =
   }
   await simulate(Promise.all(Array.from({ length: AT_ONCE }, compareAll)), python)
   context.diagnostic(JSON.stringify(total))
-  assert.deepEqual(Object.entries(broken).map(([rule, found]) => `${rule}: ${found.length}, such as ${found.slice(0, 6).join(" ")}`), [])
+  assert.deepEqual(
+    Object.entries(broken).map(([rule, found]) => `${rule}: ${found.length}, such as ${found.slice(0, 6).join(" ")}`),
+    [],
+  )
 })

@@ -30,12 +30,24 @@ function randomFrom(seed) {
 
 function generateAnswer({ below, pick, oneIn }) {
   const kind = pick("events", "events", "events", "lines", "text")
-  const free = { exact: kind !== "events" || oneIn(2), runAhead: oneIn(2), hasHook: oneIn(3), ...(oneIn(4) && { keepAlive: oneIn(2) }) }
+  const free = {
+    exact: kind !== "events" || oneIn(2),
+    runAhead: oneIn(2),
+    hasHook: oneIn(3),
+    ...(oneIn(4) && { keepAlive: oneIn(2) }),
+  }
   const options = { ...pick(kind === "events" ? TYPESCRIPT_GUIDE : PYTHON_GUIDE, PYTHON_GUIDE, free, free) }
   if (oneIn(5)) options.lastEvent = OWN_EVENTS[kind]
   const lineEnd = pick("\n", "\n", "\r\n")
   const tokens = Array.from({ length: 1 + below(8) }, (_, number) => `<${number}${pick("a", "é", "😀", "id: 7")}>`)
-  const units = tokens.map((token) => ({ events: `data: {"token":"${token}"}${lineEnd}${lineEnd}`, lines: `{"token":"${token}"}${lineEnd}`, text: token })[kind])
+  const units = tokens.map(
+    (token) =>
+      ({
+        events: `data: {"token":"${token}"}${lineEnd}${lineEnd}`,
+        lines: `{"token":"${token}"}${lineEnd}`,
+        text: token,
+      })[kind],
+  )
   const throws = oneIn(7)
   const ending = throws ? undefined : pick("none", "none", "unterminated", "word")
   if (ending === "unterminated") units.push(units.pop().trimEnd())
@@ -71,7 +83,10 @@ export function generate(seed) {
     events,
     languages,
     omitsRequest: languages[0] === "javascript" && answer.options.runAhead && oneIn(6),
-    proxy: { hidesBreaks: oneIn(3), ...(oneIn(5) && { idleMs: pick(6000, 10_000, 60_000), idleCut: pick("reset", "close") }) },
+    proxy: {
+      hidesBreaks: oneIn(3),
+      ...(oneIn(5) && { idleMs: pick(6000, 10_000, 60_000), idleCut: pick("reset", "close") }),
+    },
     tokenMs: oneIn(3) ? at() : DEADLINE_MS,
     refreshesToken: oneIn(3),
   }
@@ -88,7 +103,8 @@ function loadClient(document) {
 const IGNORED = { head() {}, data() {}, end() {} }
 
 async function act({ does, how, ms }, { network, workers, call, document }) {
-  const elsewhere = (more) => workers[1].backend.serve({ ...call, worker: workers[1].id, headers: {}, ...more }, IGNORED)
+  const elsewhere = (more) =>
+    workers[1].backend.serve({ ...call, worker: workers[1].id, headers: {}, ...more }, IGNORED)
   function show(visibilityState) {
     Object.assign(document, { visibilityState }).dispatchEvent(new Event("visibilitychange"))
   }
@@ -123,7 +139,10 @@ export async function play(history, backends, isResumable) {
   const { seed, options, kind, steps, delayMs, omitsRequest, tokenMs } = history
   const name = `${seed}-${isResumable}`
   const call = { name, options, type: TYPES[kind], steps, delayMs, omitsRequest }
-  const workers = history.languages.map((language, number) => ({ id: `${name}-${number}`, backend: backends[language] }))
+  const workers = history.languages.map((language, number) => ({
+    id: `${name}-${number}`,
+    backend: backends[language],
+  }))
   const network = new Network(history.proxy, workers, call)
   const document = Object.assign(new EventTarget(), { defaultView: new EventTarget() })
   const startedAt = now

@@ -44,7 +44,9 @@ class Link {
       this.respondedAt = now
     }
     const cancel = () => this.abort()
-    this.#deliver(() => this.#resolve(new Response(status === 204 ? null : new ReadableStream({ start, cancel }), { status, headers })))
+    this.#deliver(() =>
+      this.#resolve(new Response(status === 204 ? null : new ReadableStream({ start, cancel }), { status, headers })),
+    )
   }
 
   data(bytes) {
@@ -139,7 +141,11 @@ export class Network {
     if (outage || hasExpired) return new Response("", { status: outage ? 502 : 401 })
 
     const alive = this.#workers.filter(({ isKilled }) => !isKilled)
-    const link = new Link(this.#proxy, alive[turn % alive.length], { ...this.#call, headers, verb: isQuestion ? "ask" : "resume" })
+    const link = new Link(this.#proxy, alive[turn % alive.length], {
+      ...this.#call,
+      headers,
+      verb: isQuestion ? "ask" : "resume",
+    })
     this.links.push(link)
     signal?.addEventListener("abort", () => link.abort(signal.reason))
     return link.response

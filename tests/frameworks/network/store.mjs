@@ -64,7 +64,8 @@ export async function request(method, url, givenHeaders, body) {
     return reply(201, streams.get(name))
   }
   if (!stream) return problem(404, "stream_not_found")
-  if (Number(headers["stream-incarnation"] ?? stream.number) !== stream.number) return problem(412, "incarnation_mismatch")
+  if (Number(headers["stream-incarnation"] ?? stream.number) !== stream.number)
+    return problem(412, "incarnation_mismatch")
   if (method === "POST") return append(stream, headers, body)
   if (method === "GET") return read(name, stream, new URLSearchParams(query))
   if (method === "HEAD") return reply(200, stream)
@@ -79,5 +80,9 @@ export async function storeFetch(url, { method, headers, body = "" }) {
   if (!response) throw new TypeError("fetch failed")
   const pieces = [{ value: response.body }, { done: true }]
   const reader = { read: async () => pieces.shift() }
-  return { status: response.status, headers: new Map(Object.entries(response.headers)), body: { getReader: () => reader } }
+  return {
+    status: response.status,
+    headers: new Map(Object.entries(response.headers)),
+    body: { getReader: () => reader },
+  }
 }

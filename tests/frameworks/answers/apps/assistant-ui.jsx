@@ -1,7 +1,13 @@
 // A page with assistant-ui's runtime, in place of the example's page.jsx. Its login is a header.
 
 import { useChat } from "@ai-sdk/react"
-import { ActionBarPrimitive, AssistantRuntimeProvider, ComposerPrimitive, MessagePrimitive, ThreadPrimitive } from "@assistant-ui/react"
+import {
+  ActionBarPrimitive,
+  AssistantRuntimeProvider,
+  ComposerPrimitive,
+  MessagePrimitive,
+  ThreadPrimitive,
+} from "@assistant-ui/react"
 import { useAISDKRuntime } from "@assistant-ui/react-ai-sdk"
 import { StrictMode, useMemo } from "react"
 import { answerTransport, useAnswers } from "streamkeeper/answers/react"
@@ -11,16 +17,30 @@ const headers = async () => ({ Authorization: `Bearer ${localStorage.token ?? "a
 function Message({ role, children }) {
   return (
     <MessagePrimitive.Root>
-      <div className={role}><MessagePrimitive.Parts components={{ Text: ({ text }) => text }} /></div>
+      <div className={role}>
+        <MessagePrimitive.Parts components={{ Text: ({ text }) => text }} />
+      </div>
       <ActionBarPrimitive.Root>{children}</ActionBarPrimitive.Root>
     </MessagePrimitive.Root>
   )
 }
 
 const components = {
-  UserMessage: () => <Message role="user"><ActionBarPrimitive.Edit>Edit</ActionBarPrimitive.Edit></Message>,
-  AssistantMessage: () => <Message role="assistant"><ActionBarPrimitive.Reload>Regenerate</ActionBarPrimitive.Reload></Message>,
-  EditComposer: () => <ComposerPrimitive.Root><ComposerPrimitive.Input aria-label="Edited message" /></ComposerPrimitive.Root>,
+  UserMessage: () => (
+    <Message role="user">
+      <ActionBarPrimitive.Edit>Edit</ActionBarPrimitive.Edit>
+    </Message>
+  ),
+  AssistantMessage: () => (
+    <Message role="assistant">
+      <ActionBarPrimitive.Reload>Regenerate</ActionBarPrimitive.Reload>
+    </Message>
+  ),
+  EditComposer: () => (
+    <ComposerPrimitive.Root>
+      <ComposerPrimitive.Input aria-label="Edited message" />
+    </ComposerPrimitive.Root>
+  ),
 }
 
 function Chat({ id }) {
@@ -32,12 +52,18 @@ function Chat({ id }) {
       <p role="alert">{chat.error?.message}</p>
       <ComposerPrimitive.Root>
         <ComposerPrimitive.Input aria-label="Your message" disabled={!chat.isLoaded} />
-        <ThreadPrimitive.If running><ComposerPrimitive.Cancel>Stop</ComposerPrimitive.Cancel></ThreadPrimitive.If>
+        <ThreadPrimitive.If running>
+          <ComposerPrimitive.Cancel>Stop</ComposerPrimitive.Cancel>
+        </ThreadPrimitive.If>
       </ComposerPrimitive.Root>
     </AssistantRuntimeProvider>
   )
 }
 
 export default function Page({ id }) {
-  return <StrictMode><Chat id={id} /></StrictMode>
+  return (
+    <StrictMode>
+      <Chat id={id} />
+    </StrictMode>
+  )
 }
