@@ -123,7 +123,7 @@ for (const name of Object.keys(COMPONENTS)) {
     return open(`${app.url}/${chat}`, { context, expected: /status of 400/ })
   }
 
-  test(`${name} asks, replaces an answer, follows another device, stops and withdraws a refused question`, async (t) => {
+  test(`${name} asks, replaces an answer, follows a device, stops, and withdraws a refused question`, async (t) => {
     const laptop = await device(t, "trip")
     await shows(laptop, [])
     await ask(laptop, half("a")[0])
