@@ -1,10 +1,9 @@
 // A PostgreSQL server with a table of sessions. The session `secret` belongs to the user `ann`.
 
 import { execFileSync } from "node:child_process"
-import { chmodSync, mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { chmodSync } from "node:fs"
 import { join } from "node:path"
-import { Program, freePort } from "../../js/test/kit/index.mjs"
+import { Program, freePort, newFolder } from "../../js/test/kit/index.mjs"
 import { postgresFolder } from "./install.js"
 
 /** PostgreSQL refuses to run as root. */
@@ -13,9 +12,8 @@ const UNPRIVILEGED =
 
 export async function startPostgres() {
   const bin = postgresFolder()
-  const folder = mkdtempSync(join(tmpdir(), "streamkeeper-postgres-"))
+  const folder = newFolder()
   chmodSync(folder, 0o777)
-  process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
   const data = join(folder, "data")
   const [program, ...flags] = [...UNPRIVILEGED, join(bin, "initdb"), "-U", "postgres", data]
   execFileSync(program, [...flags, "--auth=trust", "--no-sync"], { cwd: folder })

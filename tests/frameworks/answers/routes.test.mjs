@@ -6,7 +6,7 @@ import { once } from "node:events"
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { join } from "node:path"
-import { after, describe, test } from "node:test"
+import { describe, test } from "node:test"
 import { promisify } from "node:util"
 import { Program, eventually, newFolder } from "../../../sdk/js/test/kit/index.mjs"
 import { startPostgres } from "../../../sdk/suite/kit/postgres.js"
@@ -20,8 +20,8 @@ const python = process.env.STREAMKEEPER_PYTHON ?? "python3"
 const scratch = newFolder()
 writeFileSync(join(scratch, "package.json"), '{"type":"module"}')
 symlinkSync(join(import.meta.dirname, "apps/node_modules"), join(scratch, "node_modules"))
+// All programs end with this process. An earlier end of Postgres would be an error in its open clients.
 const [server, postgres] = await Promise.all([Program.server().start(), startPostgres()])
-after(() => Program.endAll())
 Object.assign(process.env, {
   STREAM_URL: `${server.url}/v1/stream`,
   DATABASE: join(scratch, "chats.db"),
