@@ -76,7 +76,7 @@ fn a_start_removes_the_snapshot_of_a_killed_server() {
     assert!(has_secret(&data.join("backup.tmp")), "a refused start has removed a running backup");
 
     for folder in ["backup.tmp.partial", "importing", "restoring"] {
-        write(&data.join(folder).join("journal/0"), "my-secret");
+        write(&data.join(folder).join("journal/0000000000000000.journal"), "my-secret");
     }
     serve(home.path()).does(&["erase", "ada", "--all"]);
     assert!(!has_secret(&data));
@@ -114,7 +114,12 @@ fn the_files_of_users_remain_in_folders_with_temporary_names() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();
     drop(serve(home));
-    let kept = ["monday.partial/notes.txt", "other.partial/filed/0", "data/importing/notes.txt"];
+    let kept = [
+        "monday.partial/copy/notes.txt",
+        "other.partial/filed/0",
+        "data/importing/journal/2026.txt",
+        "data/restoring/notes.txt",
+    ];
     kept.iter().for_each(|file| write(&home.join(file), "mine"));
     assert!(refusal(home, &["backup", "data", "monday"]).contains("notes.txt"));
     succeeded(&mut command(home, &["backup", "data", "data/backup.tmp"]));
@@ -122,4 +127,22 @@ fn the_files_of_users_remain_in_folders_with_temporary_names() {
     drop(serve(home));
     succeeded(&mut command(home, &["log", "check", "data/backup.tmp"]));
     assert!(kept.iter().all(|file| home.join(file).exists()));
+}
+
+#[test]
+fn a_complete_backup_with_a_temporary_name_remains() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    drop(serve(home));
+    let backups = ["monday.partial", "data/restoring"];
+    for backup in backups {
+        succeeded(&mut command(home, &["backup", "data", backup, "--unchecked"]));
+    }
+    for arguments in [["backup", "data", "monday"], ["restore", "monday.partial", "monday"]] {
+        assert!(refusal(home, &arguments).contains("Move that folder away"));
+    }
+    drop(serve(home));
+    for backup in backups {
+        succeeded(&mut command(home, &["log", "check", backup]));
+    }
 }

@@ -4,12 +4,14 @@
 //! locked meanwhile. The inner name distinguishes the folder from those of users, and the lock
 //! distinguishes it from abandoned ones. So a backup can also clean up after one with another name.
 
+use std::borrow::Cow;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use streamkeeper_storage::durable;
 
+use super::staging::SNAPSHOT;
 use crate::env::{Env, RealEnv};
 
 const DRAFT: &str = "streamkeeper-draft";
@@ -113,21 +115,49 @@ pub fn expect_leftover(dir: &Path) -> io::Result<()> {
 }
 
 fn claim(dir: &Path) -> io::Result<Option<File>> {
+    let lock = lock(dir)?;
+    // A complete backup with a temporary name is a user's, unless it is the server's snapshot.
+    let inventory = dir.join("BACKUP");
+    let is_backup = inventory.exists() && !name_of(dir).starts_with(SNAPSHOT);
+    let foreign = if is_backup { Some(inventory) } else { find_foreign(dir)? };
+    let Some(foreign) = foreign else { return Ok(lock) };
+    Err(io::Error::other(format!(
+        "{} is needed as a temporary folder, but contains {foreign:?}. Move that folder away",
+        dir.display()
+    )))
+}
+
+/// Finds a file that no copy of a log contains.
+fn find_foreign(dir: &Path) -> io::Result<Option<PathBuf>> {
+    let has_segments = matches!(&*name_of(dir), "filed" | "journal");
     for entry in fs::read_dir(dir)? {
-        let name = entry?.file_name();
-        if !is_of_copy(&name.to_string_lossy()) {
-            return Err(io::Error::other(format!(
-                "{} is needed as a temporary folder, but contains {name:?}. Move that folder away",
-                dir.display()
-            )));
+        let path = entry?.path();
+        let name = name_of(&path);
+        let is_ours = if has_segments { is_segment(&name) } else { is_of_copy(&name) };
+        if !is_ours && name != ".DS_Store" {
+            return Ok(Some(path));
+        }
+        if matches!(&*name, "copy" | "filed" | "journal")
+            && let Some(foreign) = find_foreign(&path)?
+        {
+            return Ok(Some(foreign));
         }
     }
-    lock(dir)
+    Ok(None)
+}
+
+fn name_of(path: &Path) -> Cow<'_, str> {
+    path.file_name().unwrap_or_default().to_string_lossy()
 }
 
 fn is_of_copy(name: &str) -> bool {
     let stem = [".tmp", ".partial", ".copy"].iter().find_map(|end| name.strip_suffix(end));
-    OF_COPIES.contains(&stem.unwrap_or(name)) || name.starts_with("CLOCK-") || name == ".DS_Store"
+    OF_COPIES.contains(&stem.unwrap_or(name)) || name.starts_with("CLOCK-")
+}
+
+fn is_segment(name: &str) -> bool {
+    let has_number = name.bytes().take_while(u8::is_ascii_hexdigit).count() == 16;
+    has_number || name.ends_with(".tmp")
 }
 
 /// Locks a folder. Returns `None` if its file system cannot lock folders.

@@ -89,10 +89,6 @@ fn import_into(
 ) -> Result<ImportReport, ImportError> {
     let target = Target::of(dir, replace)?;
     discard(&target.staging)?;
-    if target.fills {
-        // An interrupted import may have begun before the directory existed.
-        drop(discard(&beside(dir, IMPORTING)));
-    }
     let env: Arc<dyn Env> = Arc::new(RealEnv);
     let staged = stage::stage(&env, input, &target.staging, progress, checking);
     let put = staged.and_then(|report| {
