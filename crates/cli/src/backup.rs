@@ -52,7 +52,8 @@ use crate::terminal::notes::{counted, note};
 /// If the command is killed, it leaves a folder whose name ends with .partial, beside TARGET or in
 /// TMPDIR. The next backup that uses the same parent directory removes it.
 ///
-/// To back up over HTTP, use the address of --admin-listen, such as http://127.0.0.1:4438.
+/// To back up over HTTP, use the address of --admin-listen, such as http://127.0.0.1:4438. The
+/// command gives up if that server is silent for two minutes.
 ///
 /// To back up a cluster, use nats://HOST. The result is also a data directory. To restore a cluster
 /// from it, use `log export` and `log import`.

@@ -11,4 +11,4 @@ mod name;
 pub(crate) mod nearest;
 pub(crate) mod server;
 pub(crate) mod trust;
-mod waiting;
+pub(crate) mod waiting;

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use futures::TryStreamExt;
@@ -12,11 +13,13 @@ use streamkeeper_client::transport::{TransportBody, TransportError};
 use streamkeeper_storage::durable;
 use streamkeeper_storage_log::Workspace;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use url::{Host, Url};
 
 use crate::progress;
 use crate::remote::explain::{CERTIFICATE_HINT, cause};
 use crate::remote::trust::Trust;
+use crate::remote::waiting::while_answering;
 use crate::terminal::exit::Failure;
 
 /// Maximum number of downloaded chunks that wait to be written.
@@ -24,6 +27,9 @@ const CHUNKS: usize = 16;
 
 /// Maximum number of redirects that are followed.
 const MAX_REDIRECTS: usize = 10;
+
+/// Time without a response after which a backup fails.
+const SILENCE: Duration = Duration::from_secs(120);
 
 /// Copies the log of the server with this admin listener into a new directory.
 pub(super) async fn copy(
@@ -33,10 +39,20 @@ pub(super) async fn copy(
     target: &Path,
 ) -> Result<(), Failure> {
     let url = format!("{base}/v1/admin/backup");
-    let response =
-        progress::with_time("waiting for the snapshot", request(&url, trust, authorization))
-            .await?;
-    download(&url, accepted(&url, response).await?, target).await
+    let transfer = async {
+        let sent = request(&url, trust, authorization);
+        let response = progress::with_time("waiting for the snapshot", sent).await?;
+        download(&url, accepted(&url, response).await?, target).await
+    };
+    let health = format!("{base}/healthz");
+    // A refusal is no silence, so only a timeout ends the backup.
+    let probe = async || match timeout(SILENCE, request(&health, trust, None)).await {
+        Ok(_) => Ok(()),
+        Err(_) => Err(Failure::general(format!(
+            "{url}: the server has not answered for {SILENCE:?}, so no backup was made"
+        ))),
+    };
+    while_answering(transfer, probe).await
 }
 
 /// Sends the request, and follows redirects. Only the first origin receives the credential.

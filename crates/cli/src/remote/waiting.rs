@@ -33,7 +33,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits for a request whose duration grows with the data. Gives up if `probe` fails, which sends
 /// a quick request to the same server.
-pub(super) async fn while_answering<T>(
+pub(crate) async fn while_answering<T>(
     request: impl Future<Output = Result<T, Failure>>,
     probe: impl AsyncFn() -> Result<(), Failure>,
 ) -> Result<T, Failure> {

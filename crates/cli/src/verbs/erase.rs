@@ -24,8 +24,9 @@ use crate::terminal::notes::note;
 /// Messages that were trimmed leave the disk, too. For a deleted stream, use --deleted; for
 /// all deleted streams of an account, --deleted --prefix users/ada/.
 ///
-/// The server rewrites files, which can take minutes. The command waits unless the server is silent
-/// for 30s. For one stream, --retry-for limits the wait to that time, but at least 30s.
+/// The server rewrites files, which can take minutes. The command gives up on a silent server
+/// within two minutes. With --retry-for TIME, it waits for one stream at most TIME or 30s, whichever
+/// is longer. The server continues after the command has given up.
 #[derive(Debug, Args)]
 pub(crate) struct Erase {
     /// Path of the stream, or its URL

@@ -133,3 +133,18 @@ fn deletions_succeed_within_the_limits_of_a_server() {
         assert_eq!(server.does(&["list"]), "");
     }
 }
+
+#[test]
+fn a_backup_gives_up_on_a_silent_server() {
+    if !rig::is_long() {
+        return;
+    }
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let output = Command::new(BINARY).args(["backup", &url]).arg(folder.path().join("a")).output();
+    let output = output.unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stderr).contains("has not answered for 120s"), "{output:?}");
+    assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+}
