@@ -44,7 +44,7 @@ jobs:
           - tools build newest-packages
           - tools client
           - tools build released
-          - tools build upgrade connections
+          - tools build upgrade connections growth
           - tools build model
           - tools build machine
           - tools assertions
