@@ -53,7 +53,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address = listener.local_addr()?;
     println!("http://{address}");
     let mut result = Ok(());
-    let stop = async { if once { result = look(address).await } else { shutdown_signal().await } };
+    // Inside `stop`, the handlers would be installed only after the first connections.
+    let signal = shutdown_signal();
+    let stop = async { if once { result = look(address).await } else { signal.await } };
     // At the stop, the listeners end, and with them their responses.
     serve_until(listener, app(room), &keeper, stop, DEADLINE).await?;
     keeper.shutdown(DEADLINE).await;
