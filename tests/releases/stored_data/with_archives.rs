@@ -75,6 +75,8 @@ async fn a_backup_with_a_list_of_files_is_restored_only_if_it_is_complete() {
     stored.tool(&["restore", "listed-backup", "from-backup"]);
     let mut recorded = stored.answers("ordered");
     forget_revisions(&mut recorded);
+    // After a restore, new messages receive other offsets.
+    recorded["writes"].take();
     stored.serves("from-backup", &recorded, &[]).await;
 
     // Only the list shows that the backup had this file.

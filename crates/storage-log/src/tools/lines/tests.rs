@@ -226,7 +226,7 @@ fn half_of_a_surrogate_pair_is_replaced_only_in_a_json_stream() {
             "stream": "a", "id": format!("{:032}", 1), "content_type": content_type,
             "created_at": 0, "touched_at": 0, "appended_at": 0, "closed": false, "soft_deleted": false,
             "earliest": 0, "tail": WRITTEN.len(), "messages": 1, "dropped": 0, "version": 1,
-            "marks": [], "producers": [], "forks": [],
+            "producers": [], "forks": [],
         });
         let mut text = Vec::new();
         let mut writer = ExportWriter::new(&mut text, 1, 1, WRITTEN.len() as u64).unwrap();
