@@ -5,6 +5,7 @@ import { execFileSync } from "node:child_process"
 import { cpSync, mkdirSync, readFileSync } from "node:fs"
 import { symlinkSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
+import { newFolder } from "../../../sdk/js/test/kit/index.mjs"
 
 const root = join(import.meta.dirname, "../../..")
 const example = (path) => join(root, "examples", path)
@@ -15,7 +16,7 @@ execFileSync("npm", ["run", "--silent", "build"], { cwd: example("chat-aisdk") }
 
 const inFolder = (folder, ...command) => ["sh", "-c", 'cd "$0" && exec "$@"', folder, ...command]
 
-function newFolder(name) {
+function subfolder(name) {
   const folder = join(scratch, name)
   mkdirSync(folder)
   return folder
@@ -28,7 +29,7 @@ function python(folder, file) {
 }
 
 function answersAiSdk() {
-  const folder = newFolder("answers-aisdk")
+  const folder = subfolder("answers-aisdk")
   const filter = (path) => !path.endsWith("node_modules")
   cpSync(example("answers-aisdk"), folder, { recursive: true, filter })
   writeFileSync(join(folder, "package.json"), '{"type":"module"}')
@@ -43,11 +44,11 @@ function answersAiSdk() {
 
 function llmChat() {
   const binary = process.env.STREAMKEEPER_LLM_CHAT ?? join(root, "target/debug/llm_chat")
-  return ["sh", "-c", 'exec "$0" "127.0.0.1:$PORT" "$1"', binary, newFolder("llm_chat")]
+  return ["sh", "-c", 'exec "$0" "127.0.0.1:$PORT" "$1"', binary, subfolder("llm_chat")]
 }
 
 function guide(page, file) {
-  const folder = newFolder(page)
+  const folder = subfolder(page)
   const text = readFileSync(join(root, "docs/ai", page), "utf8")
   const start = text.indexOf(`# ${file}\n`)
   writeFileSync(join(folder, file), text.slice(start, text.indexOf("```", start)))
@@ -58,9 +59,9 @@ function guide(page, file) {
 
 export const EXAMPLES = {
   "chat-aisdk": () => [process.execPath, example("chat-aisdk/server.js")],
-  "chat-fastapi": () => python(newFolder("chat-fastapi"), example("chat-fastapi/app.py")),
+  "chat-fastapi": () => python(subfolder("chat-fastapi"), example("chat-fastapi/app.py")),
   "answers-aisdk": answersAiSdk,
-  "answers-fastapi": () => python(newFolder("answers-fastapi"), example("answers-fastapi/app.py")),
+  "answers-fastapi": () => python(subfolder("answers-fastapi"), example("answers-fastapi/app.py")),
   llm_chat: llmChat,
 }
 

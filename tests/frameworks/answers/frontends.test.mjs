@@ -28,8 +28,10 @@ symlinkSync(here("apps/node_modules"), join(folder, "node_modules"))
 installPackage(example)
 
 /** The guide's block for a framework. A chat whose id ends with `queue` has the SDK's queue. */
-const linesOf = (name) => blockOf(`"@ai-sdk/${name}"`).replace("{ id, transport }", '{ id, transport, experimental_queue: id.endsWith("queue") }')
-  .replace(/(useAnswers\(.*)\)/, '$1, { queue: id.endsWith("queue") })')
+const linesOf = (name) =>
+  blockOf(`"@ai-sdk/${name}"`)
+    .replace("{ id, transport }", '{ id, transport, experimental_queue: id.endsWith("queue") }')
+    .replace(/(useAnswers\(.*)\)/, '$1, { queue: id.endsWith("queue") })')
 const EXPOSE = "globalThis.controls = { chat, stop: transport.stop }"
 
 const svelte = installed("svelte/compiler")

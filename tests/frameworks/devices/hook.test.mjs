@@ -38,8 +38,7 @@ async function duringAnswer(t, chatOptions, hookOptions) {
   }
 
   const transport = answerTransport("c", { fetch })
-  const onFinish = ({ messages, isAbort }) =>
-    page.calls.push([isAbort ? "aborted" : "finished", textsOf(messages)])
+  const onFinish = ({ messages, isAbort }) => page.calls.push([isAbort ? "aborted" : "finished", textsOf(messages)])
   function Page() {
     const chat = useChat({ id: "c", transport, onFinish, ...chatOptions })
     page.chat = useAnswers(transport, chat, hookOptions)
