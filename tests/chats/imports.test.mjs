@@ -161,3 +161,13 @@ test("the stored sample with an answer without parts opens", async () => {
   await put(`${chat.stream}/history`, sample.history)
   assert.deepEqual(await chat.load(), sample.messages)
 })
+
+test("the stored sample with an unexplained failure opens, and marks its question for the prompt", async () => {
+  const file = new URL("../../sdk/cases/chats/sample-unexplained.json", import.meta.url)
+  const sample = JSON.parse(readFileSync(file))
+  const chat = app.chat()
+  await put(`${chat.stream}/history`, sample.history)
+  assert.deepEqual(await chat.load(), sample.messages)
+  await chat.turn("q2", "two", { body: { events: say("ok") } })
+  assert.deepEqual(chat.model.calls[0].messages[0].metadata, { isUnexplained: true })
+})
