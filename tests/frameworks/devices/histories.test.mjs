@@ -27,8 +27,8 @@ const outline = (messages) => messages.map((message) => `${message.role}: ${mess
 
 const idsOf = (messages) => messages.map(({ id }) => id)
 const isQuestion = ({ role }) => role === "user"
-/** The question that the text of an answer repeats. It is empty before the first word. */
-const echoIn = (text) => text.split(":")[0]
+/** Whether the text of an answer repeats this question. Before its first word, an answer fits every question. */
+const mayAnswer = (answer, question) => [question, ""].includes(answer.split(":")[0])
 const withText = (message, text) => ({ ...message, parts: [{ type: "text", text }] })
 
 class History {
@@ -45,6 +45,8 @@ class History {
   #asking = new Set()
   /** The texts of a `regenerated` question and an `asked` one, for each overlap of their requests. */
   #races = []
+  /** The texts of the questions that users have deleted while their pages showed no answer to them. */
+  #deletedEarly = []
   /** The tabs that a reload has closed. */
   #closed = []
 
@@ -111,9 +113,7 @@ class History {
 
   /** Whether an answer may follow another question than its own: see the second race in sdk/js/answers/transport.js. */
   #hasRaced(question, answer) {
-    return this.#races.some(
-      ({ regenerated, asked }) => asked === question && [regenerated, ""].includes(echoIn(answer)),
-    )
+    return this.#races.some(({ regenerated, asked }) => asked === question && mayAnswer(answer, regenerated))
   }
 
   async #step(step) {
@@ -238,6 +238,7 @@ class History {
     )
     if (action === "edit") page.edit(question.id, text).catch(ignoreNotFound)
     else page.setMessages(list)
+    if (action === "delete" && turn.length === 1) this.#deletedEarly.push(textOf(question))
     if (action === "delete") return undefined
     const isEdit = action === "edit" || action === "rewrite"
     if (action === "rewrite") page.regenerate()
@@ -331,12 +332,14 @@ class History {
     for (const messages of versions) {
       for (const [at, answer] of messages.entries()) {
         if (isQuestion(answer)) continue
+        // The SDK shows an answer even if its question was deleted before it began. The page then stores that list.
+        if (this.#deletedEarly.some((text) => mayAnswer(textOf(answer), text))) continue
         const question = messages[at - 1]
         assert.equal(question?.role, "user", `an answer has no question: ${outline(messages)}`)
         const wordings = textOf(question).startsWith("amended")
           ? all.filter(({ id }) => id === question.id)
           : [question]
-        const fits = (text) => [text, ""].includes(echoIn(textOf(answer))) || this.#hasRaced(text, textOf(answer))
+        const fits = (text) => mayAnswer(textOf(answer), text) || this.#hasRaced(text, textOf(answer))
         assert.ok(wordings.map(textOf).some(fits), `an answer follows the wrong question: ${outline(messages)}`)
       }
     }
