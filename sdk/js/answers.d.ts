@@ -211,6 +211,7 @@ export interface LastMessageBody<Message> extends Omit<QuestionBody<Message>, "m
 
 /**
  * Merges a page's request into the history. Returns `null` if the page is too outdated for that.
+ *
  * The messages of `removed` are changed first. Then the page's last message decides:
  *
  * - A new question follows the stored messages. If the last of those has no answer, the page's copy
@@ -372,7 +373,11 @@ export interface AllAnswers extends Answers<FullRun> {
   url(this: void, name: AnswerName): string
 }
 
-/** Creates the functions. They hold no state, so each process or request may create its own. */
+/**
+ * Creates {@link Answers.keep | keep}, {@link Answers.resume | resume}, {@link Answers.stop | stop}
+ * and the {@link AllAnswers | other functions} for answers. They hold no state, so each process or
+ * request may create its own.
+ */
 export function createAnswers(options?: AnswersOptions): AllAnswers
 
 /**

@@ -59,8 +59,8 @@ export interface ResumableStreamContext {
 }
 
 /**
- * Creates the functions. They need no connection of their own, so a context may be created for each
- * request.
+ * Creates the {@link ResumableStreamContext | functions} of the package `resumable-stream`, without
+ * Redis. They need no connection of their own, so a context may be created for each request.
  */
 export function createResumableStreamContext(
   options?: CreateResumableStreamContextOptions,

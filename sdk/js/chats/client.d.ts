@@ -70,6 +70,7 @@ export type CallAnswer = { toolCallId: string } & (
  * `ChatError`.
  */
 export interface ChatClient<Message> extends ChatFollower<Message> {
+  /** Adds a question, which starts its answer. The route receives `body` with the turn. */
   ask(
     this: void,
     question: Omit<Message, "id" | "role"> & { id?: string },

@@ -161,7 +161,9 @@ export interface ChatJob {
 
 /** Give either `answer` or `enqueue`. */
 export interface ChatHandlers<Message> {
+  /** Calls the model in this process. */
   answer?: ChatAnswer<Message>
+  /** Puts the run into your job queue. The worker passes the job to {@link Chats.write}. */
   enqueue?: (job: ChatJob) => unknown
   /**
    * Called before a valid turn or a pending answer is stored, never for a stop. Return a response
@@ -270,5 +272,8 @@ export interface Chats<Message> {
   erase(this: void, owner: ChatName): Promise<Erasure>
 }
 
-/** Creates the functions. They share a cache of histories, so create them once for each process. */
+/**
+ * Creates {@link Chats.handle | handle} and the {@link Chats | other functions} for chats. They
+ * share a cache of histories, so create them once for each process.
+ */
 export function createChats<Message = PartsMessage>(options?: ChatsOptions<Message>): Chats<Message>

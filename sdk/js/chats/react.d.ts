@@ -22,10 +22,13 @@ export interface Followed {
    * rejects.
    */
   stop: () => Promise<boolean>
+  /** The ending of the newest run, if it has ended. */
   ending: ChatEnding | undefined
+  /** The state of this tab's connection to the chat. */
   connection: ChatConnection
   /** With the option `newest`: whether `loadEarlier` finds more messages. */
   hasEarlier: boolean
+  /** With the option `newest`: adds that many earlier messages. */
   loadEarlier: () => Promise<void>
 }
 

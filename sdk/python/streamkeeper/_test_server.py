@@ -46,10 +46,9 @@ def _wheel_scripts() -> Path:
 
 
 class TestServer:
-    """Runs the binary on a free port of 127.0.0.1, with temporary data: `with TestServer() as
-    server`.
+    """Runs the binary on a free port of 127.0.0.1, with temporary data.
 
-    The server and its data do not outlive this process.
+    Use it as `with TestServer() as server`. The server and its data do not outlive this process.
 
     Args:
         flags: More flags of the binary, such as `"--keys", "keys.json"`.

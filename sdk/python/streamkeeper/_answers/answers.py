@@ -199,7 +199,7 @@ class Answers:
 
         Args:
             key: Identifies the question. It joins an answer with this key, unless that has failed
-            or was interrupted.
+                or was interrupted.
             join: Whether it joins any answer that is running.
         """
         scope = scope_of(request)

@@ -53,8 +53,11 @@ class ChatEnd:
     """The end of a run."""
 
     name: List[str]
+    """The name of the chat."""
     run: str
+    """The id of this call of the model."""
     reply: str
+    """The id of the answer's message. Its continuations share it."""
     ending: Ending
     message: Optional[Message]
     """The stored answer, with its earlier continuations. `None` if the run has added none."""
@@ -94,7 +97,10 @@ class StreamedResponse(Protocol):
 Events = Union[AsyncIterable[object], StreamedResponse]
 
 Answer = Callable[[Turn], Union[Events, Awaitable[Events]]]
-"""Calls the model, at most once for each turn. A stop, a deletion or a shutdown cancels it."""
+"""Calls the model, at most once for each turn. A stop, a deletion or a shutdown cancels it.
+
+It returns the answer's events, or a streaming response of Starlette or Django.
+"""
 
 
 class Job(TypedDict):
