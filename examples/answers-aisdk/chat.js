@@ -4,7 +4,7 @@ import { markEnding, toPrompt } from "streamkeeper/prompt"
 import * as history from "./history.js"
 import { model } from "./model.js"
 
-// Reads STREAM_URL and STREAM_AUTH. With a hook, even an empty one, a stop waits until the answer is saved.
+// Reads STREAM_URL and STREAM_AUTH. With `onEnd`, even an empty one, a stop waits until the answer is saved.
 const answers = (waitUntil) => createAnswers({ history, format: "ai-sdk-tools", runAhead: true, waitUntil, onEnd() {} })
 const name = (id, user = "guest") => ["users", user, id]
 // The prompt's budget is in characters. Raise it to fit your model's context.
