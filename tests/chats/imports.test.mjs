@@ -1,5 +1,5 @@
-// Every export can be imported, and repeating an import changes nothing, whatever the user has done
-// in between.
+// An export can be imported unless all its messages lack an id. Repeating an import changes
+// nothing, whatever the user has done in between.
 
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
@@ -79,6 +79,9 @@ test("each export is imported as it is, and no repetition changes the chat", () 
       steps.push(kind)
       await ACTIONS[kind](chat, { id: `new${left}`, asked, any: pick(named) })
       const now = await exportOf(chat)
+      // Removals can leave only messages without an id. `add` could not recognise their repetition.
+      if (now.messages.length && now.messages.every(({ id }) => !id))
+        return assert.rejects(importInto(chat, now), { code: "invalid_request" })
       for (const earlier of [exports[0], pick(exports), now])
         assert.equal(await importInto(chat, earlier), 0, "a message has returned")
       assert.deepEqual(await exportOf(chat), now)
