@@ -45,7 +45,7 @@ class History {
   #asking = new Set()
   /** The texts of a `regenerated` question and an `asked` one, for each overlap of their requests. */
   #races = []
-  /** The texts of the questions that users have deleted while their pages showed no answer to them. */
+  /** The texts of the questions that users have deleted before their pages had read a whole answer to them. */
   #deletedEarly = []
   /** The tabs that a reload has closed. */
   #closed = []
@@ -223,6 +223,7 @@ class History {
     const at = shown.indexOf(question)
     const earlier = shown.slice(0, at)
     const turn = shown[at + 1]?.role === "assistant" ? shown.slice(at, at + 2) : [question]
+    const isEarly = turn.length === 1 || (page.view().isBusy && turn.includes(shown.at(-1)))
     const withoutTurn = shown.filter((message) => !turn.includes(message))
     const list = {
       edit: [...earlier, withText(question, text)],
@@ -238,7 +239,7 @@ class History {
     )
     if (action === "edit") page.edit(question.id, text).catch(ignoreNotFound)
     else page.setMessages(list)
-    if (action === "delete" && turn.length === 1) this.#deletedEarly.push(textOf(question))
+    if (action === "delete" && isEarly) this.#deletedEarly.push(textOf(question))
     if (action === "delete") return undefined
     const isEdit = action === "edit" || action === "rewrite"
     if (action === "rewrite") page.regenerate()
@@ -332,7 +333,7 @@ class History {
     for (const messages of versions) {
       for (const [at, answer] of messages.entries()) {
         if (isQuestion(answer)) continue
-        // The SDK shows an answer even if its question was deleted before it began. The page then stores that list.
+        // The SDK adds a running answer to the page even if its turn was deleted. The page then stores that list.
         if (this.#deletedEarly.some((text) => mayAnswer(textOf(answer), text))) continue
         const question = messages[at - 1]
         assert.equal(question?.role, "user", `an answer has no question: ${outline(messages)}`)
