@@ -79,9 +79,11 @@ const WORDS = [
   ..."@:+~=&,;!$'()*|^[]{}\"<>`",
 ]
 const word = oneof(fc.uuid(), fc.emailAddress({ size: "xsmall" }).map(encodeURIComponent), textOf(WORDS))
-const name = array(oneof(word, word.map(encodeURIComponent)), { minLength: 1, maxLength: 3 }).map((all) =>
-  all.join("/"),
-)
+/** We refuse these names on purpose: see differences.test.mjs. */
+const DOT_SEGMENT = /(^|\/|%2F)\.\.?($|\/|%2F)/
+const name = array(oneof(word, word.map(encodeURIComponent)), { minLength: 1, maxLength: 3 })
+  .map((all) => all.join("/"))
+  .filter((path) => !DOT_SEGMENT.test(path))
 
 // `fetch` accepts only the characters of Latin-1 in a header.
 const headerText = oneof(fc.uuid(), textOf(["tab-1", "josé", "Müller", "a b", "cli-", ...'@:/,;"%'], 1))
