@@ -92,11 +92,10 @@ export function generate(seed) {
   }
 }
 
-/** A new copy of the browser's module, for this document. */
+/** A new copy of the browser's module and all its imports, so that no two pages share a document. */
 function loadClient(document) {
   globalThis.document = document
-  for (const file of Object.keys(require.cache))
-    if (/(reconnect|answers\/(client|continuation))\.js$/.test(file)) delete require.cache[file]
+  for (const file of Object.keys(require.cache)) if (file.includes("/js/")) delete require.cache[file]
   return require(join(SDK, "js/answers/client.js"))
 }
 
