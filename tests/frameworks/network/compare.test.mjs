@@ -37,8 +37,9 @@ function hasFailedCheck({ events }, { network, text }) {
   const [last, previous] = network.links.filter(({ respondedAt }) => respondedAt < Infinity).reverse()
   if (!last?.hasClosed || !(events.length || network.hasRefused)) return false
   const isStillCut = previous?.releasedAt < last.respondedAt && !last.hasText
-  const checks = network.requests.filter((time) => time >= last.releasedAt)
-  return checks.length === 1 && !isStillCut && !/\{[^{}]*$/.test(text)
+  // An earlier retry may be due in the same tick as the check.
+  const checks = new Set(network.requests.filter((time) => time >= last.releasedAt))
+  return checks.size === 1 && !isStillCut && !/\{[^{}]*$/.test(text)
 }
 
 /** The number of tokens that the model has written in good time before the answer was ended. */
