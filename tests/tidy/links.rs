@@ -25,6 +25,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
 fn anchors_are_named_as_on_github() {
     let page = "# `--flag`, or [a link](b.md)?\n```sh\n# comment\n```\n## Same_1\n### Same_1\n";
     assert_eq!(anchors(page), ["--flag-or-a-link", "same_1", "same_1-1"].map(String::from).into());
+    assert_eq!(anchors("<a id=\"a\"></a><a id=\"b\"></a>"), ["a", "b"].map(String::from).into());
     assert_eq!(problem("README.md", "#tour"), None);
     assert!(problem("README.md", "#detour").is_some());
     assert!(problem("docs/README.md", "../README.md#detour").is_some());
@@ -86,9 +87,11 @@ fn links(page: &str) -> Vec<String> {
     inline.chain(definitions.map(|(_, target)| target)).map(str::to_owned).collect()
 }
 
-/// The anchors of the headings. A repeated one is numbered.
+/// The anchors of the headings, and those of `<a id="...">`. A repeated heading is numbered.
 fn anchors(page: &str) -> BTreeSet<String> {
-    let mut anchors = BTreeSet::new();
+    let after_tags = prose(page).flat_map(|line| line.split("<a id=\"").skip(1));
+    let ids = after_tags.filter_map(|rest| rest.split_once('"')).map(|(id, _)| id.to_owned());
+    let mut anchors: BTreeSet<String> = ids.collect();
     let headings = prose(page).filter(|line| line.starts_with('#'));
     for heading in headings.filter_map(|line| line.trim_start_matches('#').strip_prefix(' ')) {
         let first = slug(heading);
