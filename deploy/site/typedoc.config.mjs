@@ -15,11 +15,18 @@ function useImportPaths(app) {
   })
 }
 
+/** Omits the parameter `this: void`, which callers do not pass. */
+function omitThis(app) {
+  app.converter.on(Converter.EVENT_CREATE_SIGNATURE, (_context, signature) => {
+    signature.parameters = signature.parameters?.filter(({ name }) => name !== "this")
+  })
+}
+
 export default {
   name: "Streamkeeper's npm package",
   entryPoints: [...declarations].map((file) => `${folder}/${file}`),
   tsconfig: "tsconfig.json",
-  plugin: [useImportPaths],
+  plugin: [useImportPaths, omitThis],
   customCss: "typedoc.css",
   readme: "none",
   groupOrder: ["Functions", "Classes", "Variables", "*"],

@@ -1,4 +1,24 @@
 /**
+ * Stores a model's streamed response, so that it survives reloads and restarts.
+ *
+ * ```js
+ * import { createAnswers } from "streamkeeper/answers"
+ *
+ * const answers = createAnswers() // reads STREAM_URL and STREAM_AUTH
+ *
+ * // Three routes. `callModel` returns a streamed `Response`.
+ * export const ask = (request, user, id) =>
+ *   answers.keep(["users", user, id], ({ signal }) => callModel(request, signal), { request })
+ * export const resume = (request, user, id) => answers.resume(["users", user, id], request)
+ * export const stop = (user, id) => answers.stop(["users", user, id])
+ * ```
+ *
+ * {@link Answers} describes these functions, and {@link AnswersOptions} their options.
+ *
+ * @module
+ */
+
+/**
  * The name of an answer: a path such as `"chats/7"`, or its parts, such as `["users", user, chat]`.
  * Use the parts for text from outside: a part with a slash is refused, so it cannot name the answer
  * of another user.
@@ -48,15 +68,15 @@ export interface AnswersOptions {
    */
   keepAlive?: boolean
   /**
-   * Sends events to the asking client at once, and stores them every 100 ms. After a stop or a
-   * crash, that client may have seen text that is not stored. Default: false.
+   * Sends events at once to the client that sent the question, and stores them every 100 ms. After
+   * a stop or a crash, that client may have seen text that is not stored. Default: false.
    *
    * The end of the response, the last event and `onEnd` wait for storage. So do an error event,
    * `[DONE]`, and the types `finish`, `message_stop` and `RUN_FINISHED`. From the first event that
    * has your own id or a `sequence_number`, all events wait.
    *
    * While the server is down, the text keeps flowing until 1 MiB is waiting or `retryTimeout` has
-   * passed. If the asking client leaves, or leaves 1 MiB unread, events are stored as they arrive.
+   * passed. If that client leaves, or leaves 1 MiB unread, events are stored as they arrive.
    *
    * A client that is ahead can reconnect to any worker. If text that it has seen was never stored,
    * it receives an error event. After a stop, that event is `failed`, although `status` is

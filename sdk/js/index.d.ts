@@ -1,4 +1,10 @@
 /**
+ * Finds the `streamkeeper` binary, and runs it as a server for your tests.
+ *
+ * @module
+ */
+
+/**
  * The path of the `streamkeeper` binary for this platform.
  *
  * `STREAMKEEPER_BIN` names another one. Throws if the optional package with the binary is not
@@ -97,7 +103,7 @@ export class DurableStreamTestServer {
   /** Answers the next requests to a path with an error. */
   injectError(path: string, status: number, count?: number, retryAfter?: number): void
   /**
-   * Injects a fault into the next requests to a path. Hooks, `faults: true` or a fault before
+   * Injects a fault into the next requests to a path. Callbacks, `faults: true` or a fault before
    * `start()` make it possible.
    */
   injectFault(path: string, fault: InjectedFault): void

@@ -1,3 +1,9 @@
+/**
+ * The functions of the package `resumable-stream`, on a Durable Streams server instead of Redis.
+ *
+ * @module
+ */
+
 /** Options of {@link createResumableStreamContext}. */
 export interface CreateResumableStreamContextOptions {
   /**

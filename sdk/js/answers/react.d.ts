@@ -1,3 +1,9 @@
+/**
+ * The React hook for a page whose routes use `keep`, on several devices.
+ *
+ * @module
+ */
+
 import type { AnswerState, AnswerTransport } from "./transport"
 
 export { answerTransport, isIncomplete } from "./transport"

@@ -1,3 +1,9 @@
+/**
+ * A transport for the AI SDK that keeps a page equal to the history of `keep`, on several devices.
+ *
+ * @module
+ */
+
 import type { ResumableFetchOptions } from "./client"
 
 /** Options of {@link answerTransport}. They also apply to checks and reconnects. */
@@ -20,7 +26,8 @@ export interface AnswerTransportOptions extends ResumableFetchOptions {
    * sends the whole chat.
    *
    * The page does not know whether the route has saved its last answer. So it repeats that turn once
-   * if it has up to 16,000 characters, and loads the history after a larger one.
+   * if it has up to 16,000 characters, and loads the history after a larger one. A question that
+   * replaces a running answer always repeats that turn, with its files.
    */
   onlyChanges?: boolean
 }
@@ -62,7 +69,8 @@ export interface AnswerTransport {
    * Sends `messages`, and names those that the page has removed or edited. Returns the chunks.
    *
    * If the route responds 400, 413, 415 or 422, the new and edited questions of that request remain
-   * on the page for a retry. Any other question removes them, and is sent without them.
+   * on the page for a retry. Any other question removes them, and is sent without them. A refused
+   * edit loses nothing: the later turns that it has hidden return after the next answer.
    */
   sendMessages(options: {
     messages: any[]
@@ -96,6 +104,10 @@ export interface AnswerTransport {
 /**
  * Returns the transport for one chat whose routes use `keep`. It sends no request until it is used.
  * An unknown option throws `invalid_option`.
+ *
+ * If the page has another origin, allow the header `Streamkeeper-Answer`, and expose it and
+ * `Streamkeeper-History`. The latter is a checksum, which saves the page from loading the history
+ * after its own answer.
  *
  * In React, pass it to `useChat` and to `useAnswers` of `streamkeeper/answers/react`. It must be
  * stable, so create it with `useMemo`. A new one for each render reloads the history endlessly.

@@ -1,3 +1,9 @@
+/**
+ * Connects a page to a chat, with or without the AI SDK.
+ *
+ * @module
+ */
+
 import type { ChatEnding, ChatFormat, PartsMessage } from "./types"
 
 export * from "./types"

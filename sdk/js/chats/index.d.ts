@@ -1,3 +1,24 @@
+/**
+ * Stores a whole conversation with a model, and shows it live in all tabs and devices.
+ *
+ * ```js
+ * import { createChats, plainText } from "streamkeeper/chats"
+ *
+ * const chats = createChats({ format: plainText }) // reads STREAM_URL and STREAM_AUTH
+ *
+ * // One route for GET and POST.
+ * export const route = (request, user, id) =>
+ *   chats.handle(["users", user, id], request, async function* ({ messages }) {
+ *     yield `You said: ${messages.at(-1).content}`
+ *   })
+ * ```
+ *
+ * {@link Chats} describes the functions, and {@link ChatsOptions} their options. The page uses
+ * `streamkeeper/chats/client` or `streamkeeper/chats/react`.
+ *
+ * @module
+ */
+
 import type { AnswerName, AnswersOptions } from "../answers"
 import type { ChatEnding, ChatFormat, PartsMessage, TurnKind } from "./types"
 
@@ -68,7 +89,7 @@ export interface ChatsOptions<Message> extends Pick<AnswersOptions, Shared> {
    * - The chat is deleted just as the run ends. One of the calls has the ending `lost`.
    * - You restore a backup that was made before the run ended.
    *
-   * If the chat is deleted during a run, the hook receives `lost`, the run's `metadata`, and no
+   * If the chat is deleted during a run, `onEnd` receives `lost`, the run's `metadata`, and no
    * `message`.
    */
   onEnd?: (end: ChatEnd<Message>) => unknown

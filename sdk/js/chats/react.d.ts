@@ -1,3 +1,9 @@
+/**
+ * The React hook that connects the AI SDK's `useChat` to a chat.
+ *
+ * @module
+ */
+
 import type { ChatConnection, ChatEnding, FollowingTransport, SdkChat } from "./client"
 
 export { chatTransport } from "./client"

@@ -1,4 +1,8 @@
-// Converts a chat's history to the prompt of a model, for `keep` and for chats.
+/**
+ * Converts a chat's history to the prompt of a model, for `keep` and for chats.
+ *
+ * @module
+ */
 
 /** A UI message of the AI SDK, or a message with text as its `content`. */
 export interface PromptMessage {
@@ -23,14 +27,18 @@ export interface PromptOptions<Message> {
  * * System messages come first, as one message.
  * * Roles alternate, beginning with the user. A question without an answer is joined to the next
  *   one, so the model still sees it after a stop or a failure. Adjacent answers are joined too.
- * * Empty answers and blank text are left out. An open tool call becomes an error or a denial,
- *   except for an approval that the last message has just received.
- * * A short note replaces an empty or missing question. Another note is appended to an answer that
- *   has ended with a tool result.
+ * * Empty answers and blank text are left out. An answer with only data parts counts as empty.
+ * * An open tool call becomes an error or a denial, except for an approval that the last message
+ *   has just received.
+ * * A short note replaces an empty or missing question. An answer that ends with a tool result or
+ *   an image gains the text "[The answer ended here.]", even in a history without any failure.
  * * An earlier answer that {@link markEnding} has marked as refused is left out, with the questions
  *   that it answers. The newest question always remains, so a regeneration sends it again.
- * * If two answers in a row are empty and marked `isUnexplained`, the first counts as refused.
- *   A chat stores no such answers, and passes the mark in the metadata of their questions.
+ * * Some providers refuse a prompt without a status, which looks like a lost connection. So if two
+ *   answers in a row are empty and marked `isUnexplained`, the first counts as refused, and the next
+ *   prompt omits its question. A regeneration still sends both questions. Stops, 429 and 5xx never
+ *   count, however often they occur. A chat stores no empty answers, and passes the mark in the
+ *   metadata of their questions.
  * * With a `budget`, the oldest whole turns are left out until the rest fits. System messages and
  *   the newest turn remain, even if they exceed it.
  *

@@ -76,7 +76,8 @@ class Answers:
     thread.
 
     All times are in seconds. All operations raise `AnswerError`. The options behave as in the npm
-    package, whose reference of `AnswersOptions` describes the rare cases.
+    package, whose reference of `AnswersOptions` describes the rare cases. Requests use httpcore,
+    so tools that instrument httpx do not see them.
 
     Args:
         url: The base of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`.
@@ -98,9 +99,9 @@ class Answers:
         flush_interval: The minimum time between two appends of an answer, capped at `heartbeat`.
             Set it if each user has a credential, because appends are then not batched. Batching
             delays a token by up to 12 ms.
-        run_ahead: Whether the asking client receives events at once, while they are stored every
-            100 ms. After a stop or a crash, that client may have seen text that is not stored.
-            It does not apply to the writers, or to chats.
+        run_ahead: Whether the client that sent the question receives events at once, while they are
+            stored every 100 ms. After a stop or a crash, that client may have seen text that is not
+            stored. It does not apply to the writers, or to chats.
         last_event: Takes the code and the message of an ending. Returns the text that readers
             receive in place of the package's last event, or `None`.
         history: Keeps histories in your own database. `update`, `save`, `load` and `delete` then
@@ -198,9 +199,17 @@ class Answers:
         normal end, which only `resumableFetch` notices.
 
         Args:
-            key: Identifies the question. It joins an answer with this key, unless that has failed
-                or was interrupted.
-            join: Whether it joins any answer that is running.
+            request: The request of the current handler.
+            name: A path such as `chats/7`, or a list such as `["users", user, chat]`. Use a list if
+                any part comes from a user.
+            key: Identifies the question. The request joins an answer with this key, unless that has
+                failed or was interrupted.
+            join: Whether the request joins any answer that is running.
+            on_end: Runs once when this answer ends, and receives an `End`. Save the answer there.
+                Default: the option of `Answers`.
+            exact: Whether clients receive only your bytes, without added ids and comments. Default:
+                the option of `Answers`. For NDJSON and plain text, set it there, so that `resume`
+                knows it.
         """
         scope = scope_of(request)
         place = position(scope)
@@ -321,7 +330,8 @@ class Answers:
 
         `source` has the pieces of the body, and is read in a thread. It may be a function that
         takes a `SyncRun` and returns them. That is not called if the question joins an answer, and
-        its exception leaves the previous one. `content_type` selects NDJSON or plain text.
+        its exception leaves the previous one. `content_type` selects NDJSON or plain text. The
+        other parameters are those of `keep`.
         """
         place = wsgi_position(request)
         stream = self._stream(name, on_end, exact, place)

@@ -27,8 +27,8 @@ async def keep(
     on_end: OnEnd | None = None,
     exact: bool | None = None,
 ) -> Run:
-    """Records the response of this request, which then continues when its client leaves. See
-    `Answers.keep`.
+    """Records the response of this request, which then continues when its client leaves.
+    `Answers.keep` describes all parameters.
     """
     return await Answers().keep(request, name, key=key, join=join, on_end=on_end, exact=exact)
 
