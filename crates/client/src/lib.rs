@@ -32,6 +32,9 @@
 //! `tls-rustls` enables the feature `rustls-no-provider` of `reqwest` in your whole program. If you
 //! use `reqwest` without its default features, your own `reqwest::Client::new()` then panics until
 //! you install a crypto provider: `rustls::crypto::ring::default_provider().install_default()`.
+//! Do the same if you use `rustls` with its default features, because your
+//! `ClientConfig::builder()` then panics with
+//! `Could not automatically determine the process-level CryptoProvider`.
 //!
 //! # Write
 //!

@@ -163,7 +163,8 @@ async fn doctor_warns_before_the_limit_of_the_account() {
 
 /// Sends the guide's request that removes a NATS server.
 async fn remove_server(cluster: &Cluster, name: &str) {
-    let command = in_guide("SERVER.REMOVE").replace("\"c\"", &format!("\"{name}\""));
+    let command = line_with("docs/operations/cluster-repair.md", "SERVER.REMOVE");
+    let command = command.replace("\"c\"", &format!("\"{name}\""));
     let quoted: Vec<&str> = command.split('\'').collect();
     let admin = async_nats::ConnectOptions::with_user_and_password("admin".into(), "secret".into());
     let admin = admin.connect(&cluster.nats.urls()[0]).await.unwrap();

@@ -15,9 +15,9 @@ use super::nodes::LOOK;
 use crate::findings::{Findings, Severity};
 use crate::terminal::exit::Failure;
 
-const REMEDY: &str = "see \"A damaged replica\" in docs/operations/cluster.md";
-const FULL_REMEDY: &str = "see \"A full JetStream\" in docs/operations/cluster.md";
-const REPLACE_REMEDY: &str = "see \"Replace a NATS server\" in docs/operations/cluster.md";
+const REMEDY: &str = "see \"A damaged replica\" in docs/operations/cluster-repair.md";
+const FULL_REMEDY: &str = "see \"A full JetStream\" in docs/operations/cluster-repair.md";
+const REPLACE_REMEDY: &str = "see \"Replace a NATS server\" in docs/operations/cluster-repair.md";
 /// Usage of a limit, in percent, at which a warning is reported, as in `deploy/alerts.yaml`.
 const NEARLY_FULL_PERCENT: u64 = 75;
 
