@@ -43,6 +43,19 @@ for (const final of ["[DONE]", '{"type":"finish"}', '{"sequence_number":1}', "2\
   })
 }
 
+test("flushInterval spaces the appends, and does not delay a client that is ahead", async (context) => {
+  const one = await ahead(context, { flushInterval: 600 })
+  const answer = await ask(one)
+  const appends = () => one.front.requests.filter(({ method }) => method === "POST").length
+  await answer.say("first")
+  const before = appends()
+  // Without the option, an append would follow each of these words.
+  for (const word of ["1", "2", "3"]) await answer.say(word).then(() => sleep(150))
+  assert.equal(appends(), before)
+  await answer.finish()
+  assert.deepEqual(await data(other.resume(answer.name)), ["first", "1", "2", "3"])
+})
+
 test("a client that is ahead sees a stop as a stop, and other changes as a failure", async (context) => {
   const post = (headers, body) => (name) =>
     fetch(other.url(name), { method: "POST", headers, body })

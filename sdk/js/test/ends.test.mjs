@@ -4,8 +4,9 @@ import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { shutdown } from "streamkeeper/answers"
+import { deferred } from "../client/time.js"
 import { ask, data, dataIn, typed, watch, worker } from "./answers-kit.mjs"
-import { Program, eventually } from "./kit/index.mjs"
+import { Program, eventually, proxy } from "./kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())
@@ -133,4 +134,24 @@ test("a question that waits at a shutdown is interrupted for all readers, and ke
   assert.match(await (await response).text(), /streamkeeper interrupted/)
   assert.deepEqual(await other.load(name), ["new"])
   assert.match(await (await other.resume(name)).text(), /streamkeeper interrupted/)
+})
+
+test("an answer that is interrupted while it starts asks no model", async (context) => {
+  const firstRead = deferred()
+  const hook = deferred()
+  const front = await proxy(context, server, ({ method }) => method === "GET" && firstRead.promise)
+  const reasons = []
+  // While this runs, the stream is still open.
+  const onEnd = ({ reason }) => (reasons.push(reason), hook.promise)
+  let calls = 0
+  const model = () => (calls++, typed("data: late\n\n"))
+  const response = worker(front, { onEnd }).keep("starting", model)
+  await eventually("the first read", () => front.requests.some(({ method }) => method === "GET"))
+  const drained = shutdown({ timeout: 0 })
+  await eventually("the hook", () => reasons.length)
+  firstRead.resolve()
+  const client = watch(await response)
+  hook.resolve()
+  assert.match(await client.done, /streamkeeper interrupted/)
+  assert.deepEqual([calls, reasons, await drained], [0, ["interrupted"], { interrupted: 1 }])
 })

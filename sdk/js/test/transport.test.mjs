@@ -277,6 +277,7 @@ for (const [cause, refusal, expected] of [
   ["a refusal", status(401, "Log in."), /^Log in\.$/],
   ["no network", offline, /Failed to fetch/],
   ["a page of HTML", status(200, "<html>"), /must return a JSON array/],
+  ["a message without an id", status(200, '[{"id":"q1"},{"role":"user"}]'), /array of messages/],
 ]) {
   test(`a first load that meets ${cause} is an error, until a load works`, async (context) => {
     const page = await open(context, { prepare: (routes) => (routes.refusals.load = refusal) })
