@@ -10,7 +10,8 @@ use streamkeeper_protocol::StreamName;
 
 use crate::terminal::exit::Failure;
 
-pub(super) const CORRUPT_REMEDY: &str = "see \"A corrupt stream\" in docs/operations/cluster-repair.md";
+pub(super) const CORRUPT_REMEDY: &str =
+    "see \"A corrupt stream\" in docs/operations/cluster-repair.md";
 
 /// The streams whose data a snapshot lacks, each with a reason that names the message.
 pub(super) type Unreadable = BTreeMap<StreamName, String>;
