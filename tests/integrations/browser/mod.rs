@@ -1,5 +1,5 @@
 //! The pages in a real browser: each file of tests here is run by Node.js against the real binary,
-//! with Chromium.
+//! with Chromium. `.ci/long browsers` runs `snippets` and `examples` in Firefox and WebKit.
 //!
 //! Skipped, with a message, without Node.js or Chromium. `STREAMKEEPER_CHROMIUM` selects another
 //! Chromium, and `STREAMKEEPER_SCREENSHOTS` a folder for screenshots of every page.
@@ -46,6 +46,13 @@ fn many_streams_and_a_large_message() {
 #[test]
 fn many_streams_on_one_connection() {
     run("many_streams.test.mjs", |_| {});
+}
+
+#[test]
+fn readers_of_the_manual() {
+    if rig::require(Tool::Program("nginx")) {
+        run("snippets.test.mjs", |_| {});
+    }
 }
 
 #[test]
