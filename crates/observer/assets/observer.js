@@ -112,6 +112,8 @@ function listen() {
     return
   }
   source = new EventSource(feed.dataset.feed)
+  // A browser gives up for good after some failures, such as a proxy's 502.
+  source.onerror = ({ target }) => target.readyState === EventSource.CLOSED && setTimeout(reopen, 3000, target)
   for (const kind of ["crash", "life"]) {
     source.addEventListener(kind, ({ data }) => {
       const [link, name, ...text] = data.split("\n")
@@ -128,6 +130,12 @@ function listen() {
       for (const old of [...feed.querySelectorAll(".event")].slice(MOST)) old.remove()
     })
   }
+}
+
+function reopen(closed) {
+  if (source !== closed) return
+  source = null
+  listen()
 }
 
 if (feed) {

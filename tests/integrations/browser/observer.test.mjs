@@ -156,6 +156,14 @@ test("a stream shows its newest messages as they come, from any offset, and at m
   await page.getByText("secret").waitFor()
 })
 
+test("the feed connects again after a proxy's 502", async () => {
+  const page = await open(server.admin, { expected: /status of 502/ })
+  await page.route("**/feed", (route) => route.fulfill({ status: 502 }), { times: 1 })
+  const isConnected = (response) => response.url().endsWith("/feed") && response.ok()
+  await Promise.all([page.waitForResponse(isConnected), page.goto(`${server.admin}events`)])
+  assert.deepEqual(page.wrong, [])
+})
+
 test("an actor is killed behind a question, the feed tells it, and a quarantine is lifted", async () => {
   const feed = await open(`${server.admin}events`)
   const page = await open(`${server.admin}streams/chat/1`)
