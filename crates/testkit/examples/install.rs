@@ -12,6 +12,7 @@ fn main() -> io::Result<()> {
     let npm = thread::spawn(npm);
     python::install()?;
     python::install_moto()?;
+    python::install_official_client()?;
     let nats = nats::install()?;
     // The tests of the packages find the server by this variable.
     if let Some(link) = env::var_os("STREAMKEEPER_NATS") {

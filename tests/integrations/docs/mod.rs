@@ -2,6 +2,7 @@
 
 mod console;
 mod page;
+mod python;
 mod rehearsals;
 mod typescript;
 

@@ -29,6 +29,16 @@ pub fn install_moto() -> io::Result<PathBuf> {
     install_as("moto", "tests/faults/archive/moto-requirements.txt")
 }
 
+/// Installs the protocol's official client in an environment of its own, and returns its
+/// interpreter.
+///
+/// # Errors
+///
+/// As for [`install`].
+pub fn install_official_client() -> io::Result<PathBuf> {
+    install_as("python-client", "tests/integrations/docs/client-requirements.txt")
+}
+
 fn install_as(name: &str, requirements: &str) -> io::Result<PathBuf> {
     let requirements = rig::repository().join(requirements);
     let dir = rig::target_dir()?.join(name);

@@ -24,6 +24,8 @@ pub enum Tool<'a> {
     Python,
     /// moto, an S3 server in Python.
     Moto,
+    /// Python, with the protocol's official client.
+    OfficialPythonClient,
 }
 
 impl Tool<'_> {
@@ -38,6 +40,7 @@ impl Tool<'_> {
             Self::Nats => nats::install().map(drop),
             Self::Python => python::install().map(drop),
             Self::Moto => python::install_moto().map(drop),
+            Self::OfficialPythonClient => python::install_official_client().map(drop),
         }
     }
 }
