@@ -10,13 +10,18 @@ class Reader {
     this.#url = `/v1/stream/${stream}?offset=-1&live=raw`
   }
 
-  /** Reads until the stream is closed or `show` returns true. Another call continues there. */
+  /**
+   * Reads until the stream is closed or `show` returns true. Another call continues there. Only text and bytes report
+   * their close, because JSON has no ranges.
+   */
   async follow(show, report) {
     for (;;) {
       const connection = new AbortController()
       const { signal } = connection
+      const before = this.#read
+      let hasEnded = false
       const response = await fetch(this.#url, { signal, headers: { Range: `bytes=${this.#read}-` } }).catch(() => null)
-      // Closed, and there is no more.
+      // Closed, and there is no more. The end of a body does not prove that: Safari also ends a broken one normally.
       if (response?.status === 416) return
       if (response?.ok) {
         const start = response.headers.get("Stream-Start-Offset").slice(0, 17)
@@ -26,14 +31,16 @@ class Reader {
         let known = response.status === 206 ? 0 : this.#read
         const body = response.body.getReader()
         for (let piece; (piece = await body.read().catch(() => null)); ) {
-          if (piece.done) return
+          hasEnded = piece.done
+          if (hasEnded) break
           const fresh = piece.value.subarray(known)
           known = Math.max(0, known - piece.value.length)
           this.#read += fresh.length
           if (show(this.#decoder.decode(fresh, { stream: true }), offset())) return connection.abort()
         }
       }
-      report("disconnected")
+      if (hasEnded && this.#read > before) continue
+      if (!hasEnded) report("disconnected")
       await new Promise((resolve) => setTimeout(resolve, 500))
     }
   }

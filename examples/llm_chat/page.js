@@ -124,7 +124,9 @@ act("form", "submit", async () => {
 act("questions", "click", ({ target }) => target.matches("button") && ask(target.textContent))
 act("again", "click", showSecond)
 by("text").addEventListener("keydown", (pressed) => {
-  if (pressed.key === "Enter" && !pressed.shiftKey) {
+  // Safari reports the Enter that confirms an input method's text only by this code.
+  const isComposing = pressed.isComposing || pressed.keyCode === 229
+  if (pressed.key === "Enter" && !pressed.shiftKey && !isComposing) {
     pressed.preventDefault()
     by("form").requestSubmit()
   }

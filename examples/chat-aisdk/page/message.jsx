@@ -117,7 +117,9 @@ export function TextForm({ label, text, isBusy, onSubmit, children }) {
     onSubmit(value)
   }
   function submitOnEnter(event) {
-    if (event.key !== "Enter" || event.shiftKey || event.nativeEvent.isComposing) return
+    // Safari reports the Enter that confirms an input method's text only by this code.
+    const isComposing = event.nativeEvent.isComposing || event.keyCode === 229
+    if (event.key !== "Enter" || event.shiftKey || isComposing) return
     event.preventDefault()
     event.target.form.requestSubmit()
   }

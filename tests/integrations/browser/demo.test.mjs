@@ -12,6 +12,8 @@ after(async () => {
   await Program.endAll()
 })
 
+// A reader learns of the end from the status 416, which the browser logs.
+const AT_THE_END = /status of 416/
 const BROKEN = /Failed to load resource|ERR_/
 
 // Fast enough for many answers, and slow enough for what is done to them in the middle.
@@ -55,8 +57,8 @@ test("an answer survives reloads in the middle of a word, and a second tab and a
   await page.getByRole("button", { name: "What is a stream?" }).click()
   await longerThan(page, 0, 20)
   assert.match(page.url(), /\/chats\/1$/)
-  const second = await open(page.url(), { context: page.context() })
-  const other = await open(page.url())
+  const second = await open(page.url(), { context: page.context(), expected: AT_THE_END })
+  const other = await open(page.url(), { expected: AT_THE_END })
   for (let reload = 0; reload < 5; reload++) {
     const before = await length(page, 0)
     await page.reload()
@@ -138,8 +140,10 @@ test("leaving does not stop an answer, stopping does, and a replay is the same t
   assert.deepEqual(page.wrong, [])
 })
 
+const readWithClient = (chat) => promisify(execFile)("node", [process.env.STREAMKEEPER_OFFICIAL_CLIENT, demo.url, chat])
+
 test("the official client reads the same chat", async () => {
-  const { stdout } = await promisify(execFile)("node", [process.env.STREAMKEEPER_OFFICIAL_CLIENT, demo.url, "chats/1"])
+  const { stdout } = await readWithClient("chats/1")
   for (const number of [0, 1, 2]) {
     const text = await (await fetch(`${demo.url}/v1/stream/chats/1/answers/${number}?offset=-1`)).text()
     assert.ok(stdout.includes(text), stdout)
