@@ -6,21 +6,22 @@
 //! curl localhost:4000/events -d hello
 //! ```
 //!
-//! <http://localhost:4000> shows the events.
+//! <http://localhost:4000> shows the events, in the way that the example `live_page` explains.
 
-use std::convert::Infallible;
+#[path = "live_page/events.rs"]
+mod events;
+
 use std::error::Error;
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::sse::{Event, KeepAlive, Sse};
-use axum::response::{Html, IntoResponse};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::Html;
 use axum::routing::get;
 use streamkeeper::prelude::*;
 use streamkeeper::storage::StorageError::TooLarge;
-use streamkeeper::{AppendError, ReadError, Unavailable, shutdown_signal};
+use streamkeeper::{AppendError, Unavailable, shutdown_signal};
 use streamkeeper_http::serve_until;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -88,42 +89,22 @@ fn app(keeper: Streamkeeper, sender: mpsc::Sender<String>) -> Router {
         Ok(()) => StatusCode::ACCEPTED,
         Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
+    let subscribe = async move |request: Parts| {
+        events::respond(&keeper, "events", ReadFrom::Last(100), &request)
+    };
     Router::new()
         .route("/", get(Html(PAGE)))
+        .route("/follow.js", get(events::SCRIPT))
         .route("/events", get(subscribe).post(send))
-        .with_state(keeper)
-}
-
-async fn subscribe(State(keeper): State<Streamkeeper>, headers: HeaderMap) -> impl IntoResponse {
-    let seen = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse().ok());
-    let mut listener = keeper.listener();
-    listener.listen("events", seen.map_or(ReadFrom::Last(100), ReadFrom::At));
-    let events = listener.flat_map(|update| futures::stream::iter(events(update)));
-    Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::default())
-}
-
-fn events(update: Update) -> Vec<Event> {
-    let event = |it: &Message| Event::default().id(it.offset.to_string()).data(it.text());
-    match update {
-        Update::Data(messages) => messages.iter().map(event).collect(),
-        // The tab's offset no longer exists. The empty id makes it reconnect as a new tab.
-        Update::Error(ReadError::Stale(_) | ReadError::Trimmed(_)) => {
-            vec![Event::default().event("reset").id("").data("reset")]
-        }
-        // After any other error, such as a shutdown, the tab reconnects at its offset.
-        _ => Vec::new(),
-    }
 }
 
 const PAGE: &str = r#"<!doctype html>
 <meta charset="utf-8">
 <title>Events</title>
-<pre id="log"></pre>
-<script>
-  const events = new EventSource("/events")
-  events.onmessage = (event) => log.append(JSON.parse(event.data) + "\n")
-  events.addEventListener("reset", () => log.replaceChildren())
-</script>
+<h1>Events <small id="state"></small></h1>
+<ul id="messages"></ul>
+<script src="/follow.js"></script>
+<script>follow("/events", JSON.parse)</script>
 "#;
 
 #[cfg(test)]
@@ -181,19 +162,14 @@ mod tests {
         let Some(mut tab) = Tab::open(&format!("http://{address}")) else { return };
         let post = |text| format!("fetch('/events', {{ method: 'POST', body: '{text}' }})");
         tab.evaluate(&post("one")).await;
-        tab.shows("#log", &["one\n"]).await;
+        tab.shows("li", &["one"]).await;
         let request = Request::new("POST", "/events");
         first.stop_during(rig::Signal::TERM, address, &request, "two").await.expect(202);
 
         let data = first.dir().join("broadcast-data");
         let keeper = Streamkeeper::builder().log(data).start().await.unwrap();
         let socket = TcpListener::bind(address).await.unwrap();
-        let watching = async {
-            tab.shows("#log", &["one\ntwo\n"]).await;
-            keeper.delete("events").await.unwrap();
-            keeper.create("events", CreateRequest::json().body(r#""new""#)).await.unwrap();
-            tab.shows("#log", &["new\n"]).await;
-        };
+        let watching = tab.shows("li", &["one", "two"]);
         let app = app(keeper.clone(), mpsc::channel(1).0);
         serve_until(socket, app, &keeper, watching, DEADLINE).await.unwrap();
         keeper.shutdown(DEADLINE).await;

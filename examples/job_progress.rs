@@ -7,13 +7,15 @@
 //!
 //! Two tenants start jobs with `POST /jobs` and watch them with `GET /jobs/{id}/events`. Each job
 //! is a stream: the worker appends its progress, and every open page receives it as server-sent
-//! events, from the beginning or from where its browser lost the connection. Streams are stored in
-//! a directory, so progress survives a restart. They expire a day after their last use. The work
-//! itself is not resumed. <http://localhost:8080/?job=0> shows the first job of the tenant `acme`.
+//! events, in the way that the example `live_page` explains. Streams are stored in a directory, so
+//! progress survives a restart. They expire a day after their last use. The work itself is not
+//! resumed. <http://localhost:8080/?job=0> shows the first job of the tenant `acme`.
 
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
-use std::convert::Infallible;
+#[path = "live_page/events.rs"]
+mod events;
+
 use std::error::Error;
 use std::future::Future;
 use std::path::Path;
@@ -22,13 +24,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Path as UrlPath, State};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Html;
-use axum::response::sse::{Event, Sse};
+use axum::response::{Html, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use futures::Stream;
 use serde::{Deserialize, Serialize};
 use streamkeeper::prelude::*;
 use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, StandardPolicy, Verdict};
@@ -37,8 +37,6 @@ use streamkeeper_http::Problem;
 use tokio::net::TcpListener;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// The time after which a page reconnects. By default, browsers wait for seconds.
-const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A progress event, as stored in the job's stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +141,7 @@ async fn serve(
 fn router(app: App) -> Router {
     Router::new()
         .route("/", get(Html(PAGE)))
+        .route("/follow.js", get(events::SCRIPT))
         .route("/jobs", post(start).get(list))
         .route("/jobs/{id}/events", get(watch))
         .with_state(app)
@@ -198,70 +197,31 @@ async fn list(tenant: Tenant, State(app): State<App>) -> Result<Json<Vec<Job>>, 
     Ok(Json(jobs.iter().map(|name| Job { id: id(name) }).collect()))
 }
 
-/// Streams the progress of a job. The id of each event is the offset after it, and a browser that
-/// reconnects sends the id of the last event it saw.
+/// Streams the progress of a job.
 async fn watch(
     tenant: Tenant,
     State(app): State<App>,
     UrlPath(id): UrlPath<String>,
-    headers: HeaderMap,
-) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
+    request: Parts,
+) -> Result<Response, Problem> {
     let name = tenant.stream(&id);
     if !app.keeper.exists(&name).await? {
         return Err(ReadError::NotFound.into());
     }
-    let seen = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse::<Offset>().ok());
-    let mut listener = app.keeper.listener();
-    listener.listen(&name, seen.map_or(ReadFrom::Start, ReadFrom::from));
-    let events = listener.flat_map(|update| futures::stream::iter(events(update)).map(Ok));
-    Ok(Sse::new(events))
-}
-
-fn events(update: Update) -> Vec<Event> {
-    match update {
-        Update::Data(messages) => messages.iter().map(event).collect(),
-        // Lets the page show that it is waiting.
-        Update::Status(status) => {
-            vec![
-                Event::default().event("status").data(format!("{status:?}")).retry(RECONNECT_DELAY),
-            ]
-        }
-        // A browser ignores an event without data.
-        Update::Complete => vec![Event::default().event("complete").data("complete")],
-        // The page's offset no longer exists. The empty id makes it reconnect at the start.
-        Update::Error(ReadError::Stale(_) | ReadError::Trimmed(_)) => {
-            vec![Event::default().event("reset").id("").data("reset")]
-        }
-        // Unlike the error, a `Problem` contains no paths or stored data.
-        Update::Error(error) => {
-            vec![Event::default().event("error").data(Problem::from(error).to_string())]
-        }
-    }
-}
-
-fn event(message: &Message) -> Event {
-    Event::default().id(message.offset.to_string()).data(message.text())
+    Ok(events::respond(&app.keeper, &name, ReadFrom::Start, &request))
 }
 
 const PAGE: &str = r#"<!doctype html>
 <meta charset="utf-8">
 <title>Job</title>
 <h1>Job <small id="state"></small></h1>
-<pre id="progress"></pre>
+<ul id="messages"></ul>
+<script src="/follow.js"></script>
 <script>
   // In place of a login.
   document.cookie = "token=acme-token; SameSite=Strict"
   const job = Number(new URLSearchParams(location.search).get("job"))
-  const events = new EventSource(`/jobs/${job}/events`)
-  events.onmessage = (event) => progress.append(event.data + "\n")
-  events.onerror = () => { state.textContent = "Disconnected" }
-  events.addEventListener("status", (event) => { state.textContent = event.data })
-  events.addEventListener("reset", () => progress.replaceChildren())
-  events.addEventListener("complete", () => {
-    state.textContent = "Complete"
-    // Otherwise the browser would keep reconnecting.
-    events.close()
-  })
+  follow(`/jobs/${job}/events`)
 </script>
 "#;
 
@@ -270,7 +230,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use streamkeeper_testkit::browser::Tab;
-    use streamkeeper_testkit::{DEADLINE, Request, program, rig};
+    use streamkeeper_testkit::{Request, program, rig};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
     use tokio::sync::oneshot;
@@ -306,10 +266,7 @@ mod tests {
 
     impl Running {
         async fn start(data: &Path) -> Self {
-            Self::start_at(rig::address(), data).await
-        }
-
-        async fn start_at(address: SocketAddr, data: &Path) -> Self {
+            let address = rig::address();
             let listener = TcpListener::bind(address).await.expect("the port is free");
             let (stop, stopped) = oneshot::channel();
             let data = data.to_path_buf();
@@ -371,46 +328,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tab_continues_after_each_change_and_stops_when_its_job_is_complete() {
-        const JOB: &str = "acme/jobs/0";
+    async fn a_tab_shows_a_job_until_it_is_complete() {
         let data = tempfile::tempdir().unwrap();
-        let address = rig::address();
-        let open = async || Streamkeeper::builder().log(&data).start().await.unwrap();
-        let serve = async |keeper: Streamkeeper| {
-            keeper.shutdown(DEADLINE).await;
-            Running::start_at(address, data.path()).await
+        let running = Running::start(data.path()).await;
+        start_job(running.address, "acme").await;
+        let Some(mut tab) = Tab::open(&format!("http://{}/?job=0", running.address)) else {
+            return;
         };
-
-        let keeper = open().await;
-        keeper.create(JOB, CreateRequest::json().body("1")).await.unwrap();
-        let running = serve(keeper).await;
-        let Some(mut tab) = Tab::open(&format!("http://{address}/?job=0")) else { return };
-        tab.shows("#progress", &["1\n"]).await;
-        running.stop().await;
-
-        // The tab has missed nothing, so it keeps what it shows.
-        let keeper = open().await;
-        keeper.append(JOB, AppendRequest::json("2")).await.unwrap();
-        keeper.trim(JOB, ReadFrom::Last(1)).await.unwrap();
-        let running = serve(keeper).await;
-        tab.shows("#progress", &["1\n2\n"]).await;
-        running.stop().await;
-
-        let keeper = open().await;
-        keeper.append(JOB, AppendRequest::json("[3, 4]")).await.unwrap();
-        keeper.trim(JOB, ReadFrom::Last(1)).await.unwrap();
-        let running = serve(keeper).await;
-        tab.shows("#progress", &["4\n"]).await;
-        running.stop().await;
-
-        let keeper = open().await;
-        keeper.delete(JOB).await.unwrap();
-        keeper.create(JOB, CreateRequest::json()).await.unwrap();
-        work(&keeper, JOB, 0).await.unwrap();
-        let running = serve(keeper).await;
-        tab.shows("#progress", &["{\"event\":\"finished\"}\n"]).await;
+        tab.shows("li:last-child", &[r#"{"event":"finished"}"#]).await;
         tab.shows("#state", &["Complete"]).await;
-        assert_eq!(tab.evaluate("events.readyState === EventSource.CLOSED").await, "true");
         running.stop().await;
     }
 }

@@ -4,29 +4,30 @@
 //! PORT=8080 cargo run -p streamkeeper-examples --example live_page
 //! ```
 //!
-//! Open the address that it prints: text typed in one window appears in all of them. Each window
-//! has its own listener, which returns messages with their offsets. The offset is the event's id,
-//! so a browser that lost its connection continues where it was. The stream is in memory, so after
-//! a restart an open window begins again. Without `PORT`, each run selects another port. With
-//! `--once` the program requests the page itself and ends.
+//! Open the address that it prints: text typed in one window appears in all of them. The stream is
+//! in memory, so after a restart an open window begins again. Without `PORT`, each run selects
+//! another port. With `--once` the program requests the page itself and ends.
+//!
+//! To copy: `live_page/events.rs` sends the events, and `live_page/follow.js` shows them.
 
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
-use std::convert::Infallible;
+#[path = "live_page/events.rs"]
+mod events;
+
 use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::{Body, Bytes};
+use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{Html, IntoResponse, Response};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{Html, Response};
 use axum::routing::get;
-use futures::{Stream, StreamExt};
 use streamkeeper::{
-    AppendRequest, CreateRequest, Message, ReadError, ReadFrom, StreamName, Streamkeeper, Update,
-    shutdown_signal,
+    AppendRequest, CreateRequest, ReadFrom, StreamName, Streamkeeper, shutdown_signal,
 };
 use streamkeeper_http::{Problem, serve_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -63,8 +64,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn app(room: Room) -> Router {
-    let chat = get(listen).post(say);
-    Router::new().route("/", get(|| async { Html(PAGE) })).route("/chat", chat).with_state(room)
+    Router::new()
+        .route("/", get(Html(PAGE)))
+        .route("/follow.js", get(events::SCRIPT))
+        .route("/chat", get(listen).post(say))
+        .with_state(room)
 }
 
 async fn say(State(room): State<Room>, text: Bytes) -> Result<StatusCode, Problem> {
@@ -72,61 +76,23 @@ async fn say(State(room): State<Room>, text: Bytes) -> Result<StatusCode, Proble
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Sends the updates of a listener as server-sent events.
-async fn listen(State(room): State<Room>, headers: HeaderMap) -> Response {
-    let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let from = last.and_then(|id| id.parse().ok()).map_or(ReadFrom::Start, ReadFrom::At);
-    let mut listener = room.keeper.listener();
-    listener.listen(&room.name, from);
-    let body = Body::from_stream(events(listener).map(Ok::<_, Infallible>));
-    ([(header::CONTENT_TYPE, "text/event-stream")], body).into_response()
-}
-
-fn events(updates: impl Stream<Item = Update>) -> impl Stream<Item = String> {
-    updates.map(|update| match update {
-        Update::Data(messages) => messages.iter().map(event).collect(),
-        // Without `retry`, a browser waits for seconds before it reconnects.
-        Update::Status(status) => format!("retry: 500\nevent: status\ndata: {status:?}\n\n"),
-        Update::Complete => "event: status\ndata: Complete\n\n".into(),
-        // The page's offset no longer exists. The empty id makes it reconnect at the start.
-        Update::Error(ReadError::Stale(_) | ReadError::Trimmed(_)) => {
-            "id:\nevent: reset\ndata: reset\n\n".into()
-        }
-        // Unlike the error, a `Problem` contains no paths or stored data.
-        Update::Error(error) => format!("event: status\ndata: {}\n\n", Problem::from(error)),
-    })
-}
-
-/// Formats a message as an event, with one `data` field per line.
-fn event(message: &Message) -> String {
-    let text = message.text();
-    let lines = text.split(['\n', '\r']).map(|line| format!("data: {line}\n"));
-    format!("id: {}\n{}\n", message.offset, lines.collect::<String>())
+async fn listen(State(room): State<Room>, request: Parts) -> Response {
+    events::respond(&room.keeper, room.name.as_str(), ReadFrom::Start, &request)
 }
 
 const PAGE: &str = r#"<!doctype html>
 <meta charset="utf-8">
 <title>Lobby</title>
-<h1>Lobby <small id="status"></small></h1>
+<h1>Lobby <small id="state"></small></h1>
 <ul id="messages"></ul>
 <form id="form"><input id="text" autofocus autocomplete="off"></form>
+<script src="/follow.js"></script>
 <script>
-  const by = (id) => document.getElementById(id)
-  const events = new EventSource("/chat")
-  events.onmessage = (event) => {
-    const item = document.createElement("li")
-    item.textContent = event.data
-    by("messages").append(item)
-  }
-  events.addEventListener("status", (event) => {
-    by("status").textContent = event.data
-    if (event.data === "Complete") events.close()
-  })
-  events.addEventListener("reset", () => by("messages").replaceChildren())
-  by("form").onsubmit = (event) => {
+  follow("/chat")
+  form.onsubmit = (event) => {
     event.preventDefault()
-    fetch("/chat", { method: "POST", body: by("text").value })
-    by("text").value = ""
+    fetch("/chat", { method: "POST", body: text.value })
+    text.value = ""
   }
 </script>
 "#;
@@ -155,7 +121,6 @@ async fn look(address: SocketAddr) -> Result<(), Box<dyn Error>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use streamkeeper::Offset;
     use streamkeeper_testkit::browser::Tab;
     use streamkeeper_testkit::{Request, program, rig};
 
@@ -171,14 +136,6 @@ mod tests {
         look(address).await.expect("a page");
         keeper.shutdown(Duration::from_secs(5)).await;
         server.abort();
-    }
-
-    #[test]
-    fn a_message_of_two_lines_is_one_event_and_its_id_the_offset() {
-        let start = Offset::new(0);
-        let offset = Offset::new(3);
-        let message = Message { start, offset, data: Bytes::from_static(b"a\nb") };
-        assert_eq!(event(&message), format!("id: {offset}\ndata: a\ndata: b\n\n"));
     }
 
     #[tokio::test]
@@ -199,7 +156,7 @@ mod tests {
         let first = program::Program::start(&[("PORT", &port)]);
         let address = first.printed_address().await;
         let Some(mut tab) = Tab::open(&format!("http://{address}")) else { return };
-        let say = |text| format!("by('text').value = '{text}'; by('form').requestSubmit()");
+        let say = |text| format!("text.value = '{text}'; form.requestSubmit()");
         tab.evaluate(&say("before")).await;
         tab.shows("li", &["welcome", "before"]).await;
         drop(first);
@@ -231,11 +188,13 @@ mod tests {
         let watching = async {
             tab.shows("li", &["two"]).await;
             keeper.delete(&name).await.unwrap();
-            keeper.create(&name, CreateRequest::text().body("new")).await.unwrap();
-            tab.shows("li", &["new"]).await;
+            keeper.create(&name, CreateRequest::text().body("two\nlines")).await.unwrap();
+            tab.shows("li", &["two\nlines"]).await;
             keeper.close(&name).await.unwrap();
-            tab.shows("#status", &["Complete"]).await;
-            assert_eq!(tab.evaluate("events.readyState === EventSource.CLOSED").await, "true");
+            tab.shows("#state", &["Complete"]).await;
+            let is_reopened = "new Promise((done) => { \
+                EventSource = function () { done(true) }; setTimeout(done, 3500, false) })";
+            assert_eq!(tab.evaluate(is_reopened).await, "false");
         };
         let listener = TcpListener::bind(address).await.unwrap();
         serve_until(listener, app(&keeper), &keeper, watching, DEADLINE).await.unwrap();
