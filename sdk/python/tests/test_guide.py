@@ -3,9 +3,11 @@
 import os
 import re
 import runpy
+import shutil
 import socket
 import subprocess
 import sys
+import textwrap
 from contextlib import contextmanager
 from types import SimpleNamespace
 
@@ -16,7 +18,7 @@ from fastapi.middleware.cors import CORSMiddleware
 from fastapi.middleware.gzip import GZipMiddleware
 
 import streamkeeper
-from kit import ROOT, Chat, fetch, install
+from kit import ROOT, Chat, fetch, install, until
 from site_kit import RawTab, Site, events, silent_after
 
 PAGES = [
@@ -211,6 +213,31 @@ def test_the_fallback_answers_while_the_server_is_down(folder):
             return events(["data: 1\n\n"])
 
         assert RawTab(f"{site.url}/ask", {}).end().raw == b"data: 1\n\n"
+
+
+def test_the_fallback_continues_the_history_of_the_example_and_saves_each_turn(folder):
+    example = ROOT / "examples/answers-fastapi"
+    code, count = re.subn(
+        r"    run = await answers\.keep\(.*\n",
+        textwrap.indent(block("# In your route, in place of `keep`"), "    "),
+        (example / "app.py").read_text(),
+    )
+    assert count == 1
+    code = code.replace("question: Question,", "question: Question, tasks: BackgroundTasks,")
+    code = code.replace("Answers(", "Answers(start_timeout=0, ")
+    imports = "from fastapi import BackgroundTasks\nfrom fallback import UnkeptRun, try_keep\n"
+    (folder / "outage.py").write_text(imports + code)
+    shutil.copy(example / "history.py", folder)
+    down = "http://127.0.0.1:1/v1/stream"
+    with uvicorn(folder, "outage:app", STREAM_URL=down, PACE="0") as worker:
+        chat = Chat()
+        chat.ask(worker, "one").end()
+        until(lambda: len(chat.history(worker)) == 2, "the first answer")
+        chat.ask(worker, "two").end()
+        until(lambda: len(chat.history(worker)) == 4, "the second answer")
+        first, answer, second, next_answer = chat.history(worker)
+    assert (first, second, next_answer) == ("one", "two", answer)
+    assert answer.endswith("for every tab. ")
 
 
 def test_excerpts_are_from_the_example():

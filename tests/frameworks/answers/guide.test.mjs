@@ -7,7 +7,7 @@ import { dirname, join } from "node:path"
 import { after, test } from "node:test"
 import { Program, eventually, newFolder, serveHttp } from "../../../sdk/js/test/kit/index.mjs"
 import { endBrowser, open } from "../../integrations/browser/kit.mjs"
-import { Chat, example } from "./kit.mjs"
+import { Chat, blockOf, example, question } from "./kit.mjs"
 import { outageRows } from "./outages.mjs"
 
 const root = join(import.meta.dirname, "../../..")
@@ -151,6 +151,24 @@ test("the fallback recipe does not wait for a server that hangs, and withdraws i
   release()
   await eventually("the withdrawal", () => methods.includes("DELETE"))
   assert.deepEqual([await answers.status("hanging"), calls], [null, 1])
+})
+
+test("the fallback recipe continues the history of the example, and saves each turn", async () => {
+  const code = chatJs
+    .replace(/"ai"|"\.\/model\.js"/g, '"./tools.js"')
+    .replace("createAnswers({", '$& url: "http://127.0.0.1:1", startTimeout: 0,')
+    .replace(/answers\(waitUntil\)\.keep(\(.*?\)),/, "keepOrAnswer$1, request,")
+  const recipe = blockOf("function keepOrAnswer", "existing").replace("answers.keep", "answers().keep")
+  writeFileSync(join(folder, "fallback.js"), code + recipe)
+  const { send } = await import(join(folder, "fallback.js"))
+  const { load } = await import(join(folder, "history.js"))
+  const roles = () => load(["users", "guest", "outage"]).map(({ role }) => role)
+  for (const count of [2, 4]) {
+    const body = JSON.stringify({ id: "outage", trigger: "submit-message", messages: [question("Hello")] })
+    await (await send(new Request("http://localhost", { method: "POST", body }))).text()
+    await eventually("the saved answer", () => roles().length === count)
+  }
+  assert.deepEqual(roles(), ["user", "assistant", "user", "assistant"])
 })
 
 test("the recipes for an existing application work", async () => {
