@@ -3,7 +3,8 @@
 //!
 //! ccd8d3b9 added `client`, `consumer`, `quarantine`, `resume` and `serve`. Its other programs make
 //! the same calls as those of 749bce9. 5781d377 added `authorizer` and `supervised`, and 420b0f1f
-//! added `answers`. 5c7900de added `actor`, `backups` and `own_login`. f53fb4e5 added `ledger`.
+//! added `answers`. 5c7900de added `actor`, `backups` and `own_login`. f53fb4e5 added `ledger`, and
+//! 27d23579 added `broadcast`.
 //!
 //! `through_failures` contains programs for 5c7900de that depend on what happens after an error.
 #![allow(dead_code, reason = "programs that serve until they are stopped are only compiled")]
@@ -13,6 +14,7 @@ mod actor;
 mod answers;
 mod authorizer;
 mod backups;
+mod broadcast;
 mod client;
 mod consumer;
 mod custom_restart_policy;
