@@ -121,7 +121,8 @@ pub trait Authorizer: Send + Sync + 'static {
 
     /// Whether everyone may read a stream, so that shared caches may store its pages. With `false`,
     /// which is the default, pages are `private`, whatever
-    /// [`HttpConfig::cache`](crate::HttpConfig::cache) says.
+    /// [`HttpConfig::cache`](crate::HttpConfig::cache) says, and get `Vary: Authorization, Cookie`.
+    /// If your credential is in another header, add its name to `Vary` in a layer.
     fn is_public(&self, stream: &StreamName) -> bool {
         let _ = stream;
         false
@@ -141,6 +142,7 @@ pub struct Caller {
     /// Expiry time of the credential. Open requests end at this time.
     pub expires_at: Option<Timestamp>,
     identity: Option<Arc<dyn Any + Send + Sync>>,
+    pub(crate) is_of_connection: bool,
 }
 
 impl Caller {
@@ -159,6 +161,14 @@ impl Caller {
     #[must_use]
     pub fn expires_at(self, expires_at: Option<Timestamp>) -> Self {
         Self { expires_at, ..self }
+    }
+
+    /// Declares whether the credential belongs to the connection, as a client certificate does.
+    /// Caches cannot tell such callers apart, so they must revalidate private pages.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_connection(self, is_of_connection: bool) -> Self {
+        Self { is_of_connection, ..self }
     }
 
     /// The data of the authorizer, if it has this type.

@@ -27,6 +27,9 @@ pub(crate) enum Caching {
     History(CacheVisibility, u64),
     /// The same at a URL whose response depends on the sender's credentials.
     PerCredential(CacheVisibility, u64),
+    /// The response depends on a credential that `Vary` cannot name. A browser may store it, but
+    /// must ask the server before each use.
+    Revalidated,
     /// The next response may differ.
     NoStore,
 }
@@ -47,13 +50,18 @@ impl Caching {
             Expiry::Ttl(ttl) => ttl.seconds(),
             Expiry::At(at) => at.since(api.keeper.now()).as_secs(),
         };
-        let varies = || api.authorizer().is_some_and(|one| one.has_name_prefixes());
-        match authorization.cache(name, &api.options) {
-            _ if seconds == 0 => Self::NoStore,
-            // `Vary` keeps a browser from showing the page to the next user who logs in.
-            _ if api.has_own_login() => Self::PerCredential(CacheVisibility::Private, seconds),
-            public @ CacheVisibility::Public if varies() => Self::PerCredential(public, seconds),
-            visibility => Self::History(visibility, seconds),
+        let visibility = authorization.cache(name, &api.options);
+        // `Vary` keeps a browser from showing the page to the next user who logs in.
+        if seconds == 0 {
+            Self::NoStore
+        } else if api.has_own_login() {
+            Self::PerCredential(CacheVisibility::Private, seconds)
+        } else if !authorization.affects_pages(name) {
+            Self::History(visibility, seconds)
+        } else if visibility == CacheVisibility::Private && authorization.is_of_connection() {
+            Self::Revalidated
+        } else {
+            Self::PerCredential(visibility, seconds)
         }
     }
 
@@ -62,6 +70,7 @@ impl Caching {
             Self::History(visibility, seconds) | Self::PerCredential(visibility, seconds) => {
                 (visibility, seconds)
             }
+            Self::Revalidated => return HeaderValue::from_static("private, no-cache"),
             Self::NoStore => return HeaderValue::from_static("no-store"),
         };
         let visibility = match visibility {
@@ -167,10 +176,15 @@ pub(crate) fn start(headers: &mut HeaderMap, from: ReadFrom, start: Offset) {
 /// Adds the caching headers of a page and its entity tag.
 pub(crate) fn caching(headers: &mut HeaderMap, caching: Caching, etag: Option<ETag>) {
     headers.insert(CACHE_CONTROL, caching.header());
-    if let Caching::PerCredential(..) = caching {
-        header::add_vary(headers, "Authorization, Cookie");
+    if let Caching::PerCredential(..) | Caching::Revalidated = caching {
+        vary_by_credential(headers);
     }
     if let Some(etag) = etag {
         headers.insert(ETAG, header::etag(etag));
     }
+}
+
+/// Makes the sender's credential a part of the key under which caches store a response.
+pub(crate) fn vary_by_credential(headers: &mut HeaderMap) {
+    header::add_vary(headers, "Authorization, Cookie");
 }

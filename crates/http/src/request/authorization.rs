@@ -120,6 +120,20 @@ impl Authorization {
         }
     }
 
+    /// Whether another credential may receive another response for a page of this stream: a
+    /// refusal, or the page of another stream.
+    pub(crate) fn affects_pages(&self, stream: &StreamName) -> bool {
+        let Some(authorizer) = &self.authorizer else { return false };
+        !authorizer.is_public(stream)
+            || authorizer.has_name_prefixes()
+            || !self.name_prefix().is_empty()
+    }
+
+    /// Whether the caller was identified by its connection, and not by the request.
+    pub(crate) fn is_of_connection(&self) -> bool {
+        self.caller.is_of_connection
+    }
+
     /// Whether an action is certainly allowed. If not, [`Self::authorize`] decides.
     pub(crate) fn allows(&self, action: Action, resource: Resource<'_>, request: &Parts) -> bool {
         let Some(authorizer) = &self.authorizer else { return true };
