@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use crate::delivery::{Content, Delivery, DeliveryResponse};
-use crate::guard::{self, Resolve, SystemResolver, UrlPolicy};
+use crate::guard::{self, Reach, Resolve, SystemResolver, UrlPolicy, WebhookUrl};
 use crate::tls::Tls;
 use crate::webhooks::{CONNECT_TIMEOUT, DELIVERY_TIMEOUT, NoTls};
 
@@ -16,6 +16,24 @@ pub struct Fetcher {
     policy: UrlPolicy,
     resolver: Arc<dyn Resolve>,
     tls: Tls,
+}
+
+/// A URL from the server's configuration. Unlike a client's URL, it may lead into the private
+/// network, and there it may use plain HTTP.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct OperatorUrl(WebhookUrl);
+
+impl OperatorUrl {
+    /// Checks a URL, without resolving its host name.
+    pub fn parse(url: &str) -> Result<Self, String> {
+        WebhookUrl::of_operator(url).map(Self)
+    }
+
+    /// Whether requests may cross a network without TLS.
+    pub fn is_unprotected(&self) -> bool {
+        self.0.reach() == Reach::Private
+    }
 }
 
 impl Fetcher {
@@ -45,6 +63,16 @@ impl Fetcher {
     ///
     /// The URL is not allowed, the response is late or not 200, or it is larger than `max_bytes`.
     pub async fn get(&self, url: &str, max_bytes: usize) -> Result<Vec<u8>, String> {
+        self.fetch(&self.policy.judge(url).map_err(|error| error.to_string())?, max_bytes).await
+    }
+
+    /// Like [`Self::get`], for a URL to which the policy does not apply.
+    #[doc(hidden)]
+    pub async fn get_own(&self, url: &OperatorUrl, max_bytes: usize) -> Result<Vec<u8>, String> {
+        self.fetch(&url.0, max_bytes).await
+    }
+
+    async fn fetch(&self, url: &WebhookUrl, max_bytes: usize) -> Result<Vec<u8>, String> {
         let fetched = timeout(DELIVERY_TIMEOUT, self.attempt(url, max_bytes)).await;
         let DeliveryResponse { status, body } =
             fetched.map_err(|_| format!("no response within {DELIVERY_TIMEOUT:?}"))??;
@@ -55,11 +83,14 @@ impl Fetcher {
         }
     }
 
-    async fn attempt(&self, url: &str, max_bytes: usize) -> Result<DeliveryResponse, String> {
-        let url = self.policy.judge(url).map_err(|error| error.to_string())?;
-        let addresses = guard::target(&url, &*self.resolver).await;
+    async fn attempt(
+        &self,
+        url: &WebhookUrl,
+        max_bytes: usize,
+    ) -> Result<DeliveryResponse, String> {
+        let addresses = guard::target(url, &*self.resolver).await;
         let delivery = Delivery {
-            url: &url,
+            url,
             addresses: &addresses.map_err(|error| error.to_string())?,
             content: Content::Nothing,
             connect_timeout: CONNECT_TIMEOUT,

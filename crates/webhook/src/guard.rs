@@ -15,7 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 pub use self::resolve::{Resolve, SystemResolver};
 pub use self::url::{UrlPolicy, UrlRejection};
 
-pub(crate) use self::url::WebhookUrl;
+pub(crate) use self::url::{Reach, WebhookUrl};
 
 /// Reason why a name has no usable address.
 #[derive(Debug, thiserror::Error)]

@@ -35,6 +35,8 @@ mod token;
 mod webhooks;
 
 pub use fetch::Fetcher;
+#[doc(hidden)]
+pub use fetch::OperatorUrl;
 pub use guard::{Resolve, SystemResolver, UrlPolicy, UrlRejection};
 pub use keyring::{KeyOptions, Keyring, KeyringError, PUBLISH_AHEAD, REPLAY_WINDOW};
 pub use webhooks::{CONNECT_TIMEOUT, DELIVERY_TIMEOUT, MAX_RESPONSE_BYTES, NoTls, SignedWebhooks};

@@ -21,7 +21,7 @@ impl Tls {
     pub(crate) fn with_native_roots() -> Result<Self, Error> {
         let roots = streamkeeper_tls::system_roots();
         if roots.is_empty() {
-            tracing::warn!("no trusted root certificates: https webhooks will fail");
+            tracing::warn!("no trusted root certificates: requests to https URLs will fail");
         }
         Self::with_roots(roots)
     }

@@ -71,6 +71,11 @@ pub(super) fn not_public(address: IpAddr) -> Option<&'static str> {
     }
 }
 
+/// Returns a description of the address if it is public, so that plain HTTP is not safe.
+pub(super) fn not_private(address: IpAddr) -> Option<&'static str> {
+    not_public(address).is_none().then_some("a public address, which needs https://")
+}
+
 /// Returns a description of the address if it is not a loopback address.
 pub(super) fn not_loopback(address: IpAddr) -> Option<&'static str> {
     if address.is_loopback() { None } else { Some("not a loopback address") }

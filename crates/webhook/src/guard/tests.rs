@@ -248,3 +248,24 @@ async fn a_literal_address_is_not_resolved_and_an_empty_answer_is_an_error() {
     assert!(matches!(target(&named, &Scripted::new(&[&[]])).await, Err(TargetError::NoAddress)));
     assert!(matches!(target(&named, &Scripted::new(&[])).await, Err(TargetError::Unresolved(_))));
 }
+
+#[tokio::test]
+async fn an_operators_url_reaches_any_address_by_https_and_only_private_ones_by_http() {
+    for (answer, is_private) in [
+        (&["10.0.0.1"][..], true),
+        (&["172.18.0.2", "fd00::2"], true),
+        (&["100.64.0.1"], true),
+        (&["127.0.0.1"], true),
+        (&["8.8.8.8"], false),
+        (&["10.0.0.1", "2606:4700::1111"], false),
+        (&["::ffff:8.8.8.8"], false),
+    ] {
+        for (scheme, expected) in [("https", true), ("http", is_private)] {
+            let url = WebhookUrl::of_operator(&format!("{scheme}://keycloak:8080/certs")).unwrap();
+            let found = target(&url, &Scripted::new(&[answer])).await;
+            assert_eq!(found.is_ok(), expected, "{scheme} {answer:?}");
+        }
+    }
+    let refused = WebhookUrl::of_operator("http://8.8.8.8/").unwrap_err();
+    assert_eq!(refused, "the URL points to 8.8.8.8, a public address, which needs https://");
+}

@@ -52,6 +52,10 @@ pub(crate) enum Reach {
     Public,
     /// Loopback addresses only.
     Loopback,
+    /// Addresses outside the public internet. Never for webhooks.
+    Private,
+    /// All addresses. Never for webhooks.
+    Any,
 }
 
 /// A URL that the policy allows. The addresses of its host name are not checked yet.
@@ -68,6 +72,8 @@ impl Reach {
         match self {
             Self::Public => address::not_public(address),
             Self::Loopback => address::not_loopback(address),
+            Self::Private => address::not_private(address),
+            Self::Any => None,
         }
     }
 }
@@ -92,18 +98,39 @@ impl UrlPolicy {
             "http" if is_localhost(&host) => Reach::Loopback,
             _ => return Err(UrlRejection::NotHttps),
         };
-        match reach {
-            Reach::Loopback if !self.allow_localhost => Err(UrlRejection::LocalhostNotAllowed),
-            Reach::Loopback => Ok(WebhookUrl { url, host, reach }),
-            Reach::Public => {
-                judge_public(&host)?;
-                Ok(WebhookUrl { url, host, reach })
-            }
+        if reach == Reach::Public {
+            judge_public(&host)?;
+        } else if !self.allow_localhost {
+            return Err(UrlRejection::LocalhostNotAllowed);
         }
+        Ok(WebhookUrl { url, host, reach })
     }
 }
 
 impl WebhookUrl {
+    /// Parses a URL from the server's own configuration. It may lead to any address with `https`,
+    /// and to private addresses with `http`. Errors do not quote it, because it may have a password.
+    pub(crate) fn of_operator(text: &str) -> Result<Self, String> {
+        let url = Url::parse(text).map_err(|error| format!("the URL is malformed: {error}"))?;
+        let (host, reach) = match (url.host().map(|host| host.to_owned()), url.scheme()) {
+            (Some(host), "https") => (host, Reach::Any),
+            (Some(host), "http") if is_localhost(&host) => (host, Reach::Loopback),
+            (Some(host), "http") => (host, Reach::Private),
+            _ => return Err("the URL must begin with https:// or http://".to_owned()),
+        };
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err("the URL must not contain a user name or password".to_owned());
+        }
+        if url.port() == Some(0) {
+            return Err("the URL must not have the port 0".to_owned());
+        }
+        let url = Self { url, host, reach };
+        match url.literal().and_then(|address| Some((address, reach.forbids(address)?))) {
+            Some((address, why)) => Err(format!("the URL points to {address}, {why}")),
+            None => Ok(url),
+        }
+    }
+
     pub(crate) fn reach(&self) -> Reach {
         self.reach
     }
