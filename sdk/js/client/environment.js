@@ -17,7 +17,7 @@ function environment() {
  */
 function allHeaders(auth, given) {
   try {
-    const headers = new Headers(given)
+    const headers = fixedHeaders(given)
     if (auth && !headers.has("authorization"))
       headers.set("authorization", `Bearer ${auth.trim().replace(/^Bearer /, "")}`)
     return Object.fromEntries(headers)
@@ -30,4 +30,23 @@ function allHeaders(auth, given) {
   }
 }
 
-module.exports = { allHeaders, environment }
+let hasWarned = false
+
+/**
+ * The option `headers`. Browser clients accept a function there, so users try one here too.
+ * `Headers` would ignore it, or send its source as a value.
+ * @param {Record<string, string>} [given]
+ */
+function fixedHeaders(given) {
+  const values = [given, ...Object.values(given ?? {})]
+  if (!hasWarned && values.some((value) => typeof value === "function")) {
+    hasWarned = true
+    console.warn(
+      "streamkeeper: the option `headers` contains a function, which is never called. " +
+        "Pass an object whose values are strings",
+    )
+  }
+  return new Headers(given)
+}
+
+module.exports = { allHeaders, environment, fixedHeaders }

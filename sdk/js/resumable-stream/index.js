@@ -3,7 +3,7 @@
 // Redis.
 "use strict"
 
-const { allHeaders, environment } = require("../client/environment.js")
+const { allHeaders, environment, fixedHeaders } = require("../client/environment.js")
 const { guardedOnError } = require("../client/error.js")
 const { create, find, replace, uniqueId } = require("../client/lives.js")
 const { follow } = require("./follower.js")
@@ -40,7 +40,7 @@ function createResumableStreamContext({ keyPrefix = "resumable-stream", ...optio
       url: `${base}/${encodeURIComponent(id)}`,
       headers: auth
         ? allHeaders(auth, options.headers)
-        : Object.fromEntries(new Headers(options.headers)),
+        : Object.fromEntries(fixedHeaders(options.headers)),
       retryMs: RETRY_MS,
     }
   }
