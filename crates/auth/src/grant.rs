@@ -11,9 +11,6 @@ use crate::{Permission, Permissions};
 /// Characters that are escaped in names: separators of grants, and `*`, which marks a prefix.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'*').add(b',');
 
-/// The placeholder for the subject of a token.
-const SUBJECT: &str = "{sub}";
-
 /// Permissions that are allowed on one name, or on all names with a prefix.
 ///
 /// As text: actions with commas between them, or `*` for all but `admin`; a colon; the scope. A
@@ -77,17 +74,66 @@ impl AccessGrant {
     /// Returns `None` if the grant would include streams of another subject: if `subject` is empty
     /// or has a slash, or if the grant is a prefix without a slash after `{sub}`.
     pub fn for_subject(&self, subject: &str) -> Option<Self> {
+        self.fill(&[("sub", subject)])
+    }
+
+    /// Replaces each placeholder, such as `{org_id}`, by the text that `claim` returns for its name.
+    ///
+    /// Returns `None` if a claim is missing, in the cases of [`Self::for_subject`], and if two
+    /// different placeholders have no slash between them.
+    #[doc(hidden)]
+    pub fn for_claims(&self, claim: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let (Scope::Name(text) | Scope::Prefix(text)) = &self.scope;
-        let Some((_, rest)) = text.rsplit_once(SUBJECT) else { return Some(self.clone()) };
-        let name = text.replace(SUBJECT, subject);
+        let mut values = Vec::new();
+        for (name, _) in text.split('{').skip(1).filter_map(|rest| rest.split_once('}')) {
+            values.push((name, claim(name)?));
+        }
+        self.fill(&values)
+    }
+
+    /// Replaces the placeholders of these claims in one pass, so that a value is never searched for
+    /// further placeholders. Different values never lead to grants with a common stream.
+    fn fill(&self, values: &[(&str, impl AsRef<str>)]) -> Option<Self> {
+        let (Scope::Name(text) | Scope::Prefix(text)) = &self.scope;
+        let mut filled = String::new();
+        let mut claim_of_segment = None;
+        let mut rest = text.as_str();
+        while let Some(character) = rest.chars().next() {
+            let Some((claim, value, after)) = leading_placeholder(rest, values) else {
+                if character == '/' {
+                    claim_of_segment = None;
+                }
+                filled.push(character);
+                rest = &rest[character.len_utf8()..];
+                continue;
+            };
+            // With `{org}-{sub}`, the user `b-c` of `a` would be the user `c` of `a-b`.
+            let shares_segment = claim_of_segment.is_some_and(|other| other != claim);
+            if value.is_empty() || value.contains('/') || shares_segment {
+                return None;
+            }
+            claim_of_segment = Some(claim);
+            filled.push_str(value);
+            rest = after;
+        }
         let scope = match self.scope {
-            _ if subject.is_empty() || subject.contains('/') => return None,
-            Scope::Prefix(_) if !rest.contains('/') => return None,
-            Scope::Prefix(_) => Scope::Prefix(name),
-            Scope::Name(_) => Scope::Name(name),
+            Scope::Prefix(_) if claim_of_segment.is_some() => return None,
+            Scope::Prefix(_) => Scope::Prefix(filled),
+            Scope::Name(_) => Scope::Name(filled),
         };
         Some(Self { actions: self.actions, scope })
     }
+}
+
+/// If `text` begins with the placeholder of one of these claims, returns the claim's name, its value,
+/// and the rest of the text.
+fn leading_placeholder<'a>(
+    text: &'a str,
+    values: &'a [(&str, impl AsRef<str>)],
+) -> Option<(&'a str, &'a str, &'a str)> {
+    let (name, rest) = text.strip_prefix('{')?.split_once('}')?;
+    let (_, value) = values.iter().find(|(claim, _)| *claim == name)?;
+    Some((name, value.as_ref(), rest))
 }
 
 impl Scope {

@@ -3,6 +3,9 @@
 //! The signature is checked with a key of the configured issuer. References to keys in the token
 //! itself (`jku`, `jwk`, `x5u`, `x5c`) are ignored.
 
+mod claims;
+mod fault;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +13,15 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, JwkSet, KeyAlgorithm, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, crypto};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use streamkeeper_protocol::Timestamp;
 
-use crate::{AccessGrant, Grants, Principal, Rejected};
+use self::claims::Claims;
+#[doc(hidden)]
+pub use self::fault::{ClaimFault, TokenFault};
+use crate::{AccessGrant, Principal, Rejected};
 
 /// The difference between clocks that is tolerated.
 pub const LEEWAY: Duration = Duration::from_secs(60);
@@ -36,6 +42,20 @@ pub struct TokenPolicy {
     pub issuer: String,
     /// This server, as in `aud`.
     pub audience: String,
+}
+
+/// The tokens that a server accepts, and the grants that they receive.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+pub struct TokenRules {
+    /// The required issuer and audience.
+    pub policy: TokenPolicy,
+    /// Whether `azp` or `client_id` may name the audience of a token without `aud`.
+    pub has_audience_fallback: bool,
+    /// The grants of every valid token, with placeholders for claims.
+    pub grants: Vec<AccessGrant>,
+    /// Whether the grants in `scope` and `authorization_details` are ignored.
+    pub ignores_own_grants: bool,
 }
 
 /// The public keys of an issuer.
@@ -67,40 +87,6 @@ struct Header {
 
 fn present<'de, D: Deserializer<'de>>(value: D) -> Result<bool, D::Error> {
     IgnoredAny::deserialize(value).map(|_| true)
-}
-
-/// The claims that count.
-#[derive(Deserialize)]
-struct Claims {
-    iss: String,
-    aud: OneOrMany,
-    sub: String,
-    exp: f64,
-    #[serde(default)]
-    nbf: Option<f64>,
-    /// Words in a text (RFC 9068), or a list of them. Anything else grants nothing.
-    #[serde(default)]
-    scope: Value,
-    /// Only the elements of our type are parsed: the type defines the members (RFC 9396, section
-    /// 2).
-    #[serde(default)]
-    authorization_details: Value,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum OneOrMany {
-    One(String),
-    Many(Vec<String>),
-}
-
-/// An element of `authorization_details` with the type [`DETAIL_TYPE`].
-#[derive(Deserialize)]
-struct Detail {
-    #[serde(default)]
-    actions: Vec<String>,
-    #[serde(default)]
-    locations: Vec<String>,
 }
 
 impl TokenKeys {
@@ -217,12 +203,52 @@ pub fn verify(
     policy: &TokenPolicy,
     now: Timestamp,
 ) -> Result<Principal, JwtError> {
+    let rules = TokenRules {
+        policy: policy.clone(),
+        has_audience_fallback: false,
+        grants: Vec::new(),
+        ignores_own_grants: false,
+    };
+    rules.verify(token, keys, now).map_err(|fault| match fault {
+        TokenFault::UnknownKey => JwtError::UnknownKey,
+        fault => fault.rejected().into(),
+    })
+}
+
+/// Whether a token says that it has expired, so that no key can make it valid. Its signature is not
+/// checked.
+#[doc(hidden)]
+pub fn has_expired(token: &str, now: Timestamp) -> bool {
+    let Ok(json) = decode(token.split('.').nth(1).unwrap_or_default()) else { return false };
+    Claims::parse(&json).is_ok_and(|claims| claims.expires_at().is_ok_and(|end| end <= now))
+}
+
+impl TokenRules {
+    /// The principal of a token.
+    ///
+    /// # Errors
+    ///
+    /// The token is not signed by one of the keys, or one of its claims is wrong.
+    pub fn verify(
+        &self,
+        token: &str,
+        keys: &TokenKeys,
+        now: Timestamp,
+    ) -> Result<Principal, TokenFault> {
+        let json = signed_claims(token, keys)?;
+        Claims::parse(&json)?.accept(self, now).map_err(TokenFault::Claim)
+    }
+}
+
+/// Checks the signature of a token, and returns the JSON of its claims.
+fn signed_claims(token: &str, keys: &TokenKeys) -> Result<Vec<u8>, TokenFault> {
     if !looks_like_token(token) {
         return Err(Rejected::Malformed.into());
     }
     let (signed, signature) = token.rsplit_once('.').ok_or(Rejected::Malformed)?;
     let (header, claims) = signed.split_once('.').ok_or(Rejected::Malformed)?;
-    let header: Header = part(header)?;
+    let header: Header =
+        serde_json::from_slice(&decode(header)?).map_err(|_| Rejected::Malformed)?;
     let is_access_token = |kind: &str| {
         let kind = kind.to_ascii_lowercase();
         ["jwt", "at+jwt", "application/at+jwt"].contains(&kind.as_str())
@@ -230,17 +256,17 @@ pub fn verify(
     if header.has_extensions || !header.typ.as_deref().is_none_or(is_access_token) {
         return Err(Rejected::Malformed.into());
     }
-    let algorithm = algorithm(&header.alg).ok_or(Rejected::Malformed)?;
+    let algorithm = algorithm(&header.alg).ok_or(TokenFault::Algorithm(header.alg))?;
     let mut is_known = false;
     for key in keys.candidates(header.kid.as_deref(), algorithm) {
         match crypto::verify(signature, signed.as_bytes(), &key.key, algorithm) {
-            Ok(true) => return accept(part(claims)?, policy, now).map_err(Into::into),
+            Ok(true) => return Ok(decode(claims)?),
             // Without matching ids the signing key may be one that only a newer set has.
             Ok(false) => is_known |= key.kid.is_some() && key.kid == header.kid,
             Err(_) => return Err(Rejected::Malformed.into()),
         }
     }
-    Err(if is_known { Rejected::Mismatch.into() } else { JwtError::UnknownKey })
+    Err(if is_known { Rejected::Mismatch.into() } else { TokenFault::UnknownKey })
 }
 
 /// The supported signature algorithms. All are asymmetric.
@@ -263,68 +289,8 @@ fn with_known_algorithm(mut key: Value) -> Value {
 }
 
 /// Decodes the header or the claims of a token.
-fn part<T: DeserializeOwned>(text: &str) -> Result<T, Rejected> {
-    let json = URL_SAFE_NO_PAD.decode(text).map_err(|_| Rejected::Malformed)?;
-    serde_json::from_slice(&json).map_err(|_| Rejected::Malformed)
-}
-
-fn accept(claims: Claims, policy: &TokenPolicy, now: Timestamp) -> Result<Principal, Rejected> {
-    let is_for_us = match &claims.aud {
-        OneOrMany::One(audience) => *audience == policy.audience,
-        OneOrMany::Many(audiences) => audiences.contains(&policy.audience),
-    };
-    if claims.iss != policy.issuer || !is_for_us {
-        return Err(Rejected::NotForUs);
-    }
-    let expires_at = time(claims.exp)?.plus(LEEWAY);
-    if expires_at <= now {
-        return Err(Rejected::Expired);
-    }
-    if let Some(begins) = claims.nbf
-        && time(begins)? > now.plus(LEEWAY)
-    {
-        return Err(Rejected::NotYet);
-    }
-    let details = match claims.authorization_details {
-        Value::Array(details) => details,
-        one => vec![one],
-    };
-    let mut ours = details.into_iter().filter(|detail| detail["type"] == DETAIL_TYPE).peekable();
-    let grants = match ours.peek() {
-        Some(_) => detailed(ours),
-        // A scope is for many servers; what is no grant of ours is for another.
-        None => words(&claims.scope).into_iter().filter_map(|one| one.parse().ok()).collect(),
-    };
-    Ok(Principal { id: claims.sub, grants, tenant: String::new(), expires_at: Some(expires_at) })
-}
-
-fn words(scope: &Value) -> Vec<&str> {
-    match scope {
-        Value::Array(list) => list.iter().filter_map(Value::as_str).collect(),
-        text => text.as_str().unwrap_or_default().split_ascii_whitespace().collect(),
-    }
-}
-
-/// The grants of the details with our type. A malformed detail grants nothing.
-fn detailed(details: impl Iterator<Item = Value>) -> Grants {
-    let understood = details.filter_map(|detail| serde_json::from_value::<Detail>(detail).ok());
-    let grants = understood.flat_map(|Detail { actions, locations }| {
-        let actions = actions.join(",").parse();
-        let scopes = locations.into_iter().map(|location| location.parse());
-        scopes.filter_map(move |scope| {
-            Some(AccessGrant { actions: actions.clone().ok()?, scope: scope.ok()? })
-        })
-    });
-    grants.collect()
-}
-
-/// A time in seconds since the Unix epoch, with a fraction perhaps.
-fn time(seconds: f64) -> Result<Timestamp, Rejected> {
-    let millis = (seconds * 1000.0).floor();
-    // Beyond it a float has no whole milliseconds; no token is for so long.
-    let is_time = millis.is_finite() && millis.abs() < 9e15;
-    #[expect(clippy::cast_possible_truncation, reason = "it was just checked to be in range")]
-    if is_time { Ok(Timestamp::from_millis(millis as i64)) } else { Err(Rejected::Malformed) }
+fn decode(text: &str) -> Result<Vec<u8>, Rejected> {
+    URL_SAFE_NO_PAD.decode(text).map_err(|_| Rejected::Malformed)
 }
 
 /// Whether the modulus of an RSA key, in base64, has enough bits.

@@ -127,7 +127,13 @@ impl Server {
         let mut background = Background::new(config, clock, shared_keys);
         background.remember_start(&backend).await;
         let data_dir = config.storage.directory().map(Into::into);
-        let health = Health { backend, readiness: Arc::default(), data_dir, hides_names: false };
+        let health = Health {
+            backend,
+            gatekeeper: gatekeeper.clone(),
+            readiness: Arc::default(),
+            data_dir,
+            hides_names: false,
+        };
 
         let http = http_options(config, sockets.is_public());
         let traffic = Arc::<Traffic>::default();

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
-use streamkeeper_auth::jwt::{self, JwtError, LEEWAY, TokenKeys, TokenPolicy};
+use streamkeeper_auth::jwt::{self, JwtError, LEEWAY, TokenKeys, TokenPolicy, TokenRules};
 use streamkeeper_auth::{Permission, Principal, Rejected};
 use streamkeeper_protocol::Timestamp;
 
@@ -69,7 +69,7 @@ impl Issuer {
         json!({ "alg": alg, "typ": "at+jwt", "kid": self.kid })
     }
 
-    fn sign(&self, header: &Value, claims: &Value) -> String {
+    fn sign(&self, header: &Value, claims: &impl ToString) -> String {
         let text = format!("{}.{}", base64(header.to_string()), base64(claims.to_string()));
         let signature = match &self.signer {
             Signer::Ed(key) => key.sign(text.as_bytes()).as_ref().to_vec(),
@@ -335,4 +335,66 @@ fn texts_that_are_not_tokens_are_malformed() {
         assert_eq!(verify(token, &issuer.keys()), rejected(Rejected::Malformed));
     }
     assert!(LEEWAY < Duration::from_secs(120));
+}
+
+/// The rules of a server that gives tokens only these grants.
+fn rules(grants: &str) -> TokenRules {
+    TokenRules {
+        policy: policy(),
+        has_audience_fallback: true,
+        grants: grants.split_whitespace().map(|grant| grant.parse().unwrap()).collect(),
+        ignores_own_grants: true,
+    }
+}
+
+#[test]
+fn a_client_counts_only_in_a_token_without_an_audience() {
+    let issuer = Issuer::ed("k");
+    let values = [Value::Null, json!("streams"), json!("other"), json!([]), json!(["streams"])];
+    for (audience, client) in values.iter().flat_map(|one| values.iter().map(move |two| (one, two)))
+    {
+        for name in ["azp", "client_id"] {
+            let mut claims = with("aud", audience.clone());
+            claims[name] = client.clone();
+            let expected = match audience {
+                Value::Null => client == "streams",
+                audience => audience == "streams" || audience[0] == "streams",
+            };
+            let verified = rules("").verify(&issuer.token(&claims), &issuer.keys(), NOW);
+            assert_eq!(verified.is_ok(), expected, "{claims}");
+        }
+    }
+}
+
+#[test]
+fn only_claims_that_are_text_fill_a_grant() {
+    let issuer = Issuer::ed("k");
+    let rules =
+        rules("read:u/{sub}/ read:o/{org}/ read:c/{o.id}/ read:n/{https://a.example/o.id}/");
+    let own = json!([{ "type": "durable_streams", "actions": ["read"], "locations": ["*"] }]);
+    for (name, value, added) in [
+        ("org", json!("acme"), " read:o/acme/"),
+        ("o", json!({ "id": "acme" }), " read:c/acme/"),
+        ("https://a.example/o.id", json!("acme"), " read:n/acme/"),
+        ("https://a.example/o", json!({ "id": "acme" }), " read:n/acme/"),
+        ("org", json!(""), ""),
+        ("org", json!(7), ""),
+        ("org", json!(["acme"]), ""),
+        ("o", json!("acme"), ""),
+        ("o", json!({ "id": null }), ""),
+        ("scope", json!("*:* admin:*"), ""),
+        ("authorization_details", own, ""),
+    ] {
+        let claims = with(name, value);
+        let principal = rules.verify(&issuer.token(&claims), &issuer.keys(), NOW).unwrap();
+        assert_eq!(principal.grants.to_string(), format!("read:u/alice/{added}"), "{claims}");
+    }
+}
+
+#[test]
+fn an_unused_claim_may_be_anything_that_is_json() {
+    let issuer = Issuer::ed("k");
+    let claims = claims().to_string().replace('}', r#","name":"half \ud83d","size":1e999}"#);
+    let token = issuer.sign(&issuer.header(), &claims);
+    assert!(verify(&token, &issuer.keys()).is_ok());
 }

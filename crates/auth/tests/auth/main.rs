@@ -4,3 +4,5 @@
 mod decisions;
 mod jwt;
 mod keys;
+mod placeholders;
+mod tenants;

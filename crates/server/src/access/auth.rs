@@ -18,6 +18,7 @@ use http::Method;
 use http::request::Parts;
 use parking_lot::RwLock;
 use streamkeeper::{Clock, StreamName, Streamkeeper, SystemClock};
+use streamkeeper_auth::jwt::TokenFault;
 use streamkeeper_auth::signed_url::SignedUrl;
 use streamkeeper_auth::{AccessGrant, Permission, Permissions, Principal, Rejected, Scope};
 use streamkeeper_http::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
@@ -69,25 +70,25 @@ struct Inner {
 impl Gatekeeper {
     /// Creates the gatekeeper for a configuration.
     pub(crate) fn open(config: &ServerConfig) -> Result<Self, AuthError> {
-        let ServerConfig { auth: config, limits, routes, .. } = config;
+        let ServerConfig { auth, limits, routes, .. } = config;
         let rate = request_rate(limits);
         let byte_rate = byte_rate(limits);
         let quotas = Arc::<CurrentQuotas>::default();
         quotas.set(&limits.quota);
         let token_cache = Arc::new(TokenCache::new());
-        let keys = config.keys.as_deref().map(|path| Keys::open(path, token_cache.clone()));
+        let keys = auth.keys.as_deref().map(|path| Keys::open(path, token_cache.clone()));
         let keys = keys.transpose()?;
-        let tokens = Tokens::open(&config.jwt, &routes.jwt_grant, token_cache.clone())?;
+        let tokens = Tokens::open(config, token_cache.clone())?;
         let everything =
             || AccessGrant { actions: Permissions::STREAMS, scope: Scope::Prefix(String::new()) };
-        let grants = if config.is_on() {
-            config.anonymous_grants()
+        let grants = if auth.is_on() {
+            auth.anonymous_grants()
         } else {
             // At most rates or quotas are configured, so everything is allowed.
             [everything()].into_iter().collect()
         };
         let anonymous = Arc::new(Principal::anonymous(grants));
-        let conceal = config.conceal;
+        let conceal = auth.conceal;
         let clock = Arc::new(SystemClock);
         let is_limiting = Arc::new(AtomicBool::new(rate.is_some() || byte_rate.is_some()));
         let rate = RwLock::new(rate);
@@ -101,7 +102,7 @@ impl Gatekeeper {
                 byte_rate,
                 is_limiting,
                 quotas,
-                restricts_access: config.is_on(),
+                restricts_access: auth.is_on(),
                 anonymous,
                 conceal,
                 links_pages: signed::has_page_paths(&routes.base_path),
@@ -114,6 +115,11 @@ impl Gatekeeper {
     pub(crate) fn is_needed(&self) -> bool {
         let Inner { restricts_access, is_limiting, quotas, .. } = &*self.inner;
         *restricts_access || is_limiting.load(Ordering::Relaxed) || quotas.is_limiting()
+    }
+
+    /// Whether the server accepts tokens, but has no key to verify them.
+    pub(crate) fn lacks_token_keys(&self) -> bool {
+        self.inner.tokens.as_ref().is_some_and(|tokens| !tokens.has_keys())
     }
 
     pub(crate) fn quotas(&self) -> &Arc<CurrentQuotas> {
@@ -227,17 +233,27 @@ impl Inner {
     ) -> Result<(), Denied> {
         let principal = match sender {
             Some(Sender::Known { principal, .. }) => principal,
-            Some(Sender::Rejected(rejected)) => {
-                failed(rejected.as_str());
-                tracing::debug!(reason = rejected.as_str(), "credential rejected");
-                let detail = "the credential is malformed, unknown, revoked or expired".into();
-                return Err(Denied::InvalidCredential { detail });
-            }
+            Some(Sender::Rejected(fault)) => return Err(self.refusal(fault)),
             Some(Sender::Unavailable) => return Err(Denied::Unavailable),
             Some(Sender::Anonymous) | None if allows(&self.anonymous) => return Ok(()),
             Some(Sender::Anonymous) | None => return Err(Denied::unauthenticated("Bearer")),
         };
         if allows(principal) || allows(&self.anonymous) { Ok(()) } else { Err(Denied::Forbidden) }
+    }
+
+    /// Counts and logs an invalid credential, and returns what its sender may learn.
+    fn refusal(&self, fault: &TokenFault) -> Denied {
+        let reason = fault.rejected().as_str();
+        failed(reason);
+        tracing::debug!(reason, "credential rejected");
+        if let Some(tokens) = &self.tokens {
+            tokens.report(fault);
+        }
+        let detail = match fault {
+            TokenFault::Claim(claim) => claim.to_string().into(),
+            _ => "the credential is malformed, unknown, revoked or expired".into(),
+        };
+        Denied::InvalidCredential { detail }
     }
 
     async fn sender(&self, request: &Parts) -> Arc<Sender> {
@@ -248,13 +264,13 @@ impl Inner {
                 Some(ClientCertificate(names)) => Proof::Certificate(names.clone()),
                 None => return Arc::new(Sender::Anonymous),
             },
-            Err(rejected) => return Arc::new(Sender::Rejected(rejected)),
+            Err(rejected) => return Arc::new(Sender::Rejected(rejected.into())),
         };
         let keys_before = self.token_cache.keys();
         Arc::new(match self.verify(&proof) {
             Ok(Some(principal)) => Sender::known(principal, proof, keys_before),
             Ok(None) => Sender::Anonymous,
-            Err(rejected) => Sender::Rejected(rejected),
+            Err(rejected) => Sender::Rejected(rejected.into()),
         })
     }
 
@@ -274,7 +290,7 @@ impl Inner {
         match verified {
             Ok(principal) => self.token_cache.insert(token.as_bytes(), principal, keys_before),
             Err(NoPrincipal::Unavailable) => Arc::new(Sender::Unavailable),
-            Err(NoPrincipal::Rejected(rejected)) => Arc::new(Sender::Rejected(rejected)),
+            Err(NoPrincipal::Rejected(fault)) => Arc::new(Sender::Rejected(fault)),
         }
     }
 

@@ -56,7 +56,7 @@ pub struct JwtConfig {
     #[arg(long, value_name = "TEXT", value_parser = value::text)]
     pub jwt_audience: Option<String>,
 
-    /// Public keys of the issuer: a public `https` URL, an `http` URL on this machine, or a file.
+    /// Public keys of the issuer: an `https` URL, an `http` URL in your private network, or a file.
     ///
     /// A file is reloaded when it changes.
     ///

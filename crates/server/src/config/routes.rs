@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use streamkeeper_auth::AccessGrant;
 use streamkeeper_http::HttpConfig;
 
@@ -49,12 +50,14 @@ pub struct RouteConfig {
 
     /// Refuse batch requests (`POST __ds/batch`). Use it if your proxy checks access by URL path,
     /// because batches bypass that check
-    #[arg(long, value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(long, value_parser = BoolishValueParser::new())]
     pub no_batch: bool,
 
     /// Permission that every valid token receives, such as `read:users/{sub}/`.
     ///
-    /// It adds to the token's own permissions. `{sub}` stands for the token's subject.
+    /// It adds to the token's own permissions. A placeholder stands for a claim that is text, such
+    /// as `{sub}`, `{org_id}` or `{o.id}`. A token does not receive the permission if that claim is
+    /// missing or empty, or contains a slash.
     ///
     /// May be repeated, or be a list with spaces.
     // Not in `JwtConfig`, because programs that write all fields of that struct must still compile.
@@ -64,9 +67,32 @@ pub struct RouteConfig {
         help_heading = "Authentication",
         value_name = "GRANT",
         value_delimiter = ' ',
-        value_parser = subject_grant
+        value_parser = claim_grant
     )]
     pub jwt_grant: Vec<AccessGrant>,
+
+    /// Give tokens only the permissions of --jwt-grant, and ignore those in their `scope` and
+    /// `authorization_details`.
+    ///
+    /// Use it for the tokens of users, because a login page can often choose its own scope.
+    #[arg(
+        long,
+        env = "STREAMKEEPER_JWT_GRANT_ONLY",
+        help_heading = "Authentication",
+        value_parser = BoolishValueParser::new()
+    )]
+    pub jwt_grant_only: bool,
+
+    /// Accept a token without `aud` if its `azp` or `client_id` is the value of --jwt-audience.
+    ///
+    /// A token that has another `aud` is still refused.
+    #[arg(
+        long,
+        env = "STREAMKEEPER_JWT_AUDIENCE_FALLBACK",
+        help_heading = "Authentication",
+        value_parser = BoolishValueParser::new()
+    )]
+    pub jwt_audience_fallback: bool,
 
     /// Reaction to a crash of a stream's actor, such as `restarts=100,then=escalate:orders/`.
     ///
@@ -113,18 +139,19 @@ impl RouteConfig {
     }
 }
 
-/// Parses a grant that may contain `{sub}`.
-fn subject_grant(text: &str) -> Result<AccessGrant, String> {
+/// Parses a grant that may contain placeholders for claims.
+fn claim_grant(text: &str) -> Result<AccessGrant, String> {
     let grant = bare(text).parse::<AccessGrant>();
     let grant = grant.map_err(|error| format!("{error}; expected ACTIONS:NAME"))?;
-    match grant.for_subject("x") {
-        Some(filled) if !filled.to_string().contains(['{', '}']) => Ok(grant),
-        Some(_) => Err("expected only the placeholder {sub}, as in read:users/{sub}/".to_owned()),
-        None => Err(
-            "expected a slash after {sub} in a prefix, or `ada` would get the streams of `adam`"
-                .to_owned(),
-        ),
+    let Some(filled) = grant.for_claims(|_| Some("x".to_owned())) else {
+        return Err("expected a slash between two placeholders, and after the last one in a \
+                    prefix, or `ada` would get the streams of `adam`"
+            .to_owned());
+    };
+    if filled.to_string().contains(['{', '}']) || grant.to_string().contains("{}") {
+        return Err("expected the name of a claim in braces, as in read:users/{sub}/".to_owned());
     }
+    Ok(grant)
 }
 
 #[cfg(test)]
@@ -132,12 +159,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grant_that_would_include_other_subjects_is_refused() {
-        for good in ["read:users/{sub}/", "*:{sub}/chat-*", "read:inbox/{sub}", "read:news/"] {
-            assert!(subject_grant(good).is_ok(), "{good}");
+    fn a_grant_that_would_include_other_holders_is_refused() {
+        for good in [
+            "read:users/{sub}/",
+            "*:{sub}/chat-*",
+            "read:inbox/{sub}",
+            "read:news/",
+            "read:{sub}-{sub}/",
+            "read:orgs/{o.id}/{sub}/",
+            "read:orgs/{https://app.example/org}/",
+            "read:orgs/{custom:org}/",
+        ] {
+            assert!(claim_grant(good).is_ok(), "{good}");
         }
-        for bad in ["read:users/{sub}*", "read:{sub}-*", "read:users/{user}/", "{sub}"] {
-            assert!(subject_grant(bad).is_err(), "{bad}");
+        for bad in [
+            "read:users/{sub}*",
+            "read:{sub}-*",
+            "{sub}",
+            "read:{org}-{sub}/",
+            "read:{org}{sub}",
+            "read:orgs/{https://app.example/org}*",
+            "read:users/{}/",
+            "read:users/{sub/",
+            "read:users/sub}/",
+            "read:users/{{sub}}/",
+        ] {
+            assert!(claim_grant(bad).is_err(), "{bad}");
         }
     }
 }

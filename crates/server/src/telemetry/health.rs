@@ -23,6 +23,7 @@ use streamkeeper_storage::StorageProblem;
 
 use super::disk::DiskSpace;
 use super::logging;
+use crate::access::auth::Gatekeeper;
 use crate::backend::Backend;
 use crate::cluster::ClusterReport;
 use crate::retention::clock;
@@ -76,6 +77,7 @@ impl Readiness {
 #[derive(Clone)]
 pub(crate) struct Health {
     pub(crate) backend: Backend,
+    pub(crate) gatekeeper: Gatekeeper,
     pub(crate) readiness: Arc<Readiness>,
     /// The data directory, if the storage is on disk.
     pub(crate) data_dir: Option<Arc<Path>>,
@@ -188,6 +190,11 @@ impl Health {
             let detail = "the last reload has refused the configuration, and the next start would \
                           too; the log and `streamkeeper config check` show why";
             warn("reload_failed", detail.to_owned());
+        }
+        if self.gatekeeper.lacks_token_keys() {
+            let detail =
+                "the server has no usable key of --jwks, so all tokens fail; the log shows why";
+            warn("jwks_unavailable", detail.to_owned());
         }
         clock::warnings(keeper).into_iter().for_each(|detail| warn("clock_stepped", detail));
         warnings

@@ -44,8 +44,8 @@ const ROWS: &[Row] = &[
     ),
     (
         "--jwt-grant",
-        &["read:users/{sub}/", "read:a list:b"],
-        &["", "0", "read:{sub}*", "read:{user}/"],
+        &["read:users/{sub}/", "read:a list:b", "read:{o.id}/"],
+        &["", "0", "read:{sub}*", "read:{org}-{sub}/"],
     ),
     ("--jwt-issuer", &["https://issuer.example", "0"], &[""]),
     ("--jwt-audience", &["streams", "0"], &[""]),

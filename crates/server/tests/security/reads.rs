@@ -2,7 +2,8 @@
 
 use streamkeeper_auth::KeyEntry;
 
-use crate::security::kit::{Keys, code, send, start};
+use crate::security::authority::Authority;
+use crate::security::kit::{Keys, code, send, start, start_secure};
 
 #[tokio::test]
 async fn a_type_with_a_comma_gets_the_sandbox() {
@@ -40,6 +41,25 @@ async fn a_shared_cache_keeps_tenants_apart() {
         matches!(vary[..], [line] if line.as_bytes().starts_with(b"Authorization, Cookie, ")),
         "{vary:?}"
     );
+}
+
+#[tokio::test]
+async fn a_page_for_a_client_certificate_is_revalidated_before_each_use() {
+    let keys = Keys::new();
+    let root = keys.valid("*:*");
+    keys.certified("read:a", "spiffe://test/ada", false);
+    keys.certified("read:b", "spiffe://test/bob", false);
+    let authority = Authority::new();
+    let server = start_secure(keys, &authority, |_| {}).await;
+    server.create(&root, "a").await;
+    let url = format!("{}/v1/stream/a?offset=-1&live=long-poll", server.url);
+    let read = |name: &str| authority.client_of(&format!("spiffe://test/{name}")).get(&url);
+    let page = send(read("ada")).await;
+    assert_eq!(page.headers()["cache-control"], "private, no-cache");
+    for (name, expected) in [("ada", 304), ("bob", 403)] {
+        let again = send(read(name).header("if-none-match", &page.headers()["etag"])).await;
+        assert_eq!(again.status(), expected, "{name}");
+    }
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 
 use crate::security::issuer::{Issuer, apply};
-use crate::security::kit::{Keys, Running, code, future, send, start};
+use crate::security::kit::{Keys, Running, code, future, past, send, start};
 
 async fn status(server: &Running, token: &str) -> u16 {
     send(server.request("GET", "/v1/stream/x").bearer_auth(token)).await.status().as_u16()
@@ -33,7 +33,9 @@ async fn keys_are_fetched_and_unknown_ones_do_not_cause_a_storm() {
     let server = start(Keys::new(), |config| apply(config, url)).await;
     assert_eq!(status(&server, &issuer.token("read:x", future())).await, 404);
     for kid in ["b", "c", "d", "e"] {
-        assert_eq!(status(&server, &issuer.token_by(kid, "read:x", future())).await, 401);
+        // The issuer may have added this key since the fetch. No key can help an expired token.
+        assert_eq!(status(&server, &issuer.token_by(kid, "read:x", future())).await, 503);
+        assert_eq!(status(&server, &issuer.token_by(kid, "read:x", past())).await, 401);
     }
     assert_eq!(status(&server, &issuer.token("read:x", future())).await, 404);
     assert!(asked.load(Ordering::SeqCst) <= 2, "{asked:?}");

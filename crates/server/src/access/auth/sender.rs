@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use http::{Method, Uri};
+use streamkeeper_auth::jwt::TokenFault;
 use streamkeeper_auth::{Principal, Rejected};
 use streamkeeper_http::Caller;
 
@@ -21,11 +22,11 @@ pub(super) enum Sender {
     },
     /// The request has no credential.
     Anonymous,
-    /// The request has a token, but the keys of its issuer are not available yet.
+    /// The request has a token whose key is unknown, and its issuer cannot be asked now.
     Unavailable,
     /// The credential is invalid. It may be the token of a subscription worker, which is verified
     /// elsewhere.
-    Rejected(Rejected),
+    Rejected(TokenFault),
 }
 
 /// A credential that outlives the head of its request.
@@ -65,10 +66,11 @@ impl Sender {
 
     /// The caller as the stream service sees it.
     pub(super) fn caller(self: Arc<Self>) -> Caller {
-        let Self::Known { principal, .. } = &*self else { return Caller::known(self) };
+        let Self::Known { principal, proof, .. } = &*self else { return Caller::known(self) };
         let tenant = principal.tenant.clone();
         let expires_at = principal.expires_at;
-        Caller::known(self).name_prefix(tenant).expires_at(expires_at)
+        let is_certificate = matches!(proof, Proof::Certificate(_));
+        Caller::known(self).name_prefix(tenant).expires_at(expires_at).of_connection(is_certificate)
     }
 
     /// Whether a change of the keys has made the credential invalid, or has taken a grant from it.

@@ -1,146 +1,132 @@
-//! Verifies the tokens of an issuer. Its keys are fetched by a single task at a limited rate.
+//! Verifies the tokens of an issuer, with keys from a file or a URL.
+
+mod fetches;
+mod mistakes;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use streamkeeper::Timestamp;
-use streamkeeper_auth::jwt::{self, JwtError, TokenKeys, TokenPolicy};
-use streamkeeper_auth::{AccessGrant, Principal, Rejected};
-use streamkeeper_webhook::{Fetcher, UrlPolicy};
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, timeout};
+use streamkeeper_auth::jwt::{self, TokenFault, TokenKeys, TokenPolicy, TokenRules};
+use streamkeeper_auth::{Principal, Rejected};
+use streamkeeper_webhook::{Fetcher, OperatorUrl, UrlPolicy};
 
+use self::fetches::Fetches;
+use self::mistakes::MistakeLog;
 use super::token_cache::TokenCache;
+use crate::config::ServerConfig;
 use crate::config::auth::JwtConfig;
 use crate::config::file_changes::WatchedFiles;
 use crate::error::AuthError;
-
-/// Minimum time between two fetches, even if tokens have unknown keys.
-const FETCH_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Time after which the keys are fetched again, so that withdrawn keys become invalid.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
-
-/// Maximum time that a request waits for a fetch.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of a key set in bytes.
 const MAX_SET_BYTES: usize = 256 << 10;
 
 /// Verifies the tokens of one issuer.
 pub(super) struct Tokens {
-    policy: TokenPolicy,
-    /// The grants of every valid token, with placeholders.
-    grants: Vec<AccessGrant>,
+    rules: TokenRules,
+    /// The value of `--jwks`.
+    jwks: String,
     source: KeySource,
     keys: RwLock<Arc<TokenKeys>>,
     token_cache: Arc<TokenCache>,
-    fetches: Fetches,
+    mistakes: MistakeLog,
 }
 
 enum KeySource {
     File { path: PathBuf, watched: WatchedFiles },
-    Url { url: String, fetcher: Fetcher },
-}
-
-/// Coordinates the fetches.
-struct Fetches {
-    requested: Notify,
-    /// The time of the last request for a fetch, or of its start.
-    last: Mutex<Option<Instant>>,
-    state: watch::Sender<FetchState>,
-}
-
-/// The progress of the fetches.
-#[derive(Debug, Clone, Copy)]
-struct FetchState {
-    is_running: bool,
-    /// Number of completed fetches.
-    ended: u64,
-    /// Whether any keys are available.
-    is_known: bool,
+    Url { url: Box<OperatorUrl>, fetcher: Fetcher, fetches: Fetches },
 }
 
 /// Reason why a token has no principal.
 pub(super) enum NoPrincipal {
-    Rejected(Rejected),
-    /// The keys of the issuer are not available yet.
+    Rejected(TokenFault),
+    /// The token's key is unknown, and the issuer could not be asked whether it has that key.
     Unavailable,
 }
 
 impl From<Rejected> for NoPrincipal {
     fn from(rejected: Rejected) -> Self {
-        Self::Rejected(rejected)
+        Self::Rejected(rejected.into())
+    }
+}
+
+impl KeySource {
+    /// Returns the source of `--jwks`, and its keys if it is a file.
+    fn open(jwks: &str) -> Result<(Self, TokenKeys), String> {
+        if !jwks.contains("://") {
+            let path = PathBuf::from(jwks);
+            let watched = WatchedFiles::new([path.as_path()]);
+            let set = std::fs::read(&path).map_err(|error| format!("{jwks}: {error}"))?;
+            let keys = parse_set(jwks, &set).map_err(|error| format!("{jwks}: {error}"))?;
+            return Ok((Self::File { path, watched }, keys));
+        }
+        let url = Box::new(OperatorUrl::parse(jwks)?);
+        if url.is_unprotected() {
+            tracing::warn!(
+                url = jwks,
+                "--jwks uses plain HTTP, so anyone who can alter that traffic can forge tokens; \
+                 the server fetches it only from a private address"
+            );
+        }
+        let fetcher = Fetcher::new(UrlPolicy::default()).map_err(|error| error.to_string())?;
+        Ok((Self::Url { url, fetcher, fetches: Fetches::new() }, TokenKeys::default()))
     }
 }
 
 impl Tokens {
     pub(super) fn open(
-        config: &JwtConfig,
-        grants: &[AccessGrant],
+        config: &ServerConfig,
         token_cache: Arc<TokenCache>,
     ) -> Result<Option<Self>, AuthError> {
+        let ServerConfig { auth, routes, .. } = config;
         let JwtConfig { jwt_issuer: Some(issuer), jwt_audience: Some(audience), jwks: Some(jwks) } =
-            config
+            &auth.jwt
         else {
+            if routes.jwt_grant_only || routes.jwt_audience_fallback {
+                tracing::warn!(
+                    "--jwt-grant-only and --jwt-audience-fallback have no effect without --jwks"
+                );
+            }
             return Ok(None);
         };
-        let policy = TokenPolicy { issuer: issuer.clone(), audience: audience.clone() };
-        let (source, keys) = if jwks.contains("://") {
-            // The operator has configured the URL, so loopback addresses are allowed.
-            let fetcher = Fetcher::new(UrlPolicy { allow_localhost: true });
-            let fetcher = fetcher.map_err(|error| AuthError::Jwks(error.to_string()))?;
-            fetcher.check(jwks).map_err(|error| AuthError::Jwks(format!("{jwks}: {error}")))?;
-            (KeySource::Url { url: jwks.clone(), fetcher }, TokenKeys::default())
-        } else {
-            let path = PathBuf::from(jwks);
-            let watched = WatchedFiles::new([path.as_path()]);
-            let failed = |error: String| AuthError::Jwks(format!("{jwks}: {error}"));
-            let bytes = std::fs::read(&path).map_err(|error| failed(error.to_string()))?;
-            let keys = TokenKeys::parse(&bytes).map_err(|error| failed(error.to_string()))?;
-            (KeySource::File { path, watched }, keys)
+        let rules = TokenRules {
+            policy: TokenPolicy { issuer: issuer.clone(), audience: audience.clone() },
+            has_audience_fallback: routes.jwt_audience_fallback,
+            grants: routes.jwt_grant.clone(),
+            ignores_own_grants: routes.jwt_grant_only,
         };
-        let is_known = matches!(source, KeySource::File { .. });
-        let (state, _) = watch::channel(FetchState { is_running: false, ended: 0, is_known });
-        let fetches = Fetches { requested: Notify::new(), last: Mutex::new(None), state };
+        let (source, keys) = KeySource::open(jwks).map_err(AuthError::Jwks)?;
         Ok(Some(Self {
-            policy,
-            grants: grants.to_vec(),
+            rules,
+            jwks: jwks.clone(),
             source,
             keys: RwLock::new(Arc::new(keys)),
             token_cache,
-            fetches,
+            mistakes: MistakeLog::default(),
         }))
     }
 
-    /// Verifies a token and returns its principal.
+    /// Verifies a token and returns its principal. Only a token with an unknown key may wait.
     pub(super) async fn verify(
         &self,
         token: &str,
         now: Timestamp,
     ) -> Result<Arc<Principal>, NoPrincipal> {
-        // Only well-formed tokens may cause a fetch.
-        if !jwt::looks_like_token(token) {
-            return Err(NoPrincipal::Rejected(Rejected::Malformed));
+        let fetches = match (self.verify_now(token, now), &self.source) {
+            (Err(TokenFault::UnknownKey), KeySource::Url { fetches, .. }) => fetches,
+            (verified, _) => return verified.map_err(NoPrincipal::Rejected),
+        };
+        // A page that has slept through a rotation should renew its token at once.
+        if jwt::has_expired(token, now) {
+            return Err(Rejected::Unknown.into());
         }
-        let mut fetched = false;
-        loop {
-            match self.verify_now(token, now) {
-                Ok(principal) => return Ok(principal),
-                Err(JwtError::Rejected(rejected)) => return Err(NoPrincipal::Rejected(rejected)),
-                Err(JwtError::UnknownKey) if !fetched => {
-                    fetched = true;
-                    self.wait_for_keys().await;
-                }
-                Err(JwtError::UnknownKey) => break,
-            }
-        }
-        if self.fetches.state.borrow().is_known {
-            Err(NoPrincipal::Rejected(Rejected::Unknown))
-        } else {
-            Err(NoPrincipal::Unavailable)
+        let has_current_keys = fetches.request().await;
+        match self.verify_now(token, now) {
+            // Clients stop for good at a 401, and the key may be newer than our last fetch.
+            Err(TokenFault::UnknownKey) if !has_current_keys => Err(NoPrincipal::Unavailable),
+            verified => verified.map_err(NoPrincipal::Rejected),
         }
     }
 
@@ -149,77 +135,43 @@ impl Tokens {
         &self,
         token: &str,
         now: Timestamp,
-    ) -> Result<Arc<Principal>, JwtError> {
+    ) -> Result<Arc<Principal>, TokenFault> {
         let keys = self.keys.read().clone();
-        let principal = jwt::verify(token, &keys, &self.policy, now)?;
-        let added = self.grants.iter().filter_map(|grant| grant.for_subject(&principal.id));
-        let grants = principal.grants.iter().cloned().chain(added).collect();
-        Ok(Arc::new(Principal { grants, ..principal }))
+        self.rules.verify(token, &keys, now).map(Arc::new)
     }
 
-    /// Waits for the running fetch, or starts one if the last one is long enough ago.
-    async fn wait_for_keys(&self) {
-        let KeySource::Url { .. } = self.source else { return };
-        let mut state = self.fetches.state.subscribe();
-        let FetchState { is_running, ended, .. } = *state.borrow_and_update();
-        if !is_running && !self.request_fetch() {
-            return;
-        }
-        let done = state.wait_for(|state| state.ended != ended);
-        // Even after a timeout, the token is verified with the current keys.
-        let _ = timeout(FETCH_TIMEOUT, done).await;
+    /// Whether any key can verify tokens.
+    pub(super) fn has_keys(&self) -> bool {
+        !self.keys.read().is_empty()
     }
 
-    /// Requests a fetch. Returns `false` if the last one was too recent.
-    fn request_fetch(&self) -> bool {
-        let mut last = self.fetches.last.lock();
-        if last.is_some_and(|last| last.elapsed() < FETCH_INTERVAL) {
-            return false;
-        }
-        *last = Some(Instant::now());
-        self.fetches.requested.notify_one();
-        true
+    /// Logs the reason for a refusal if it suggests a mistake in the configuration.
+    pub(super) fn report(&self, fault: &TokenFault) {
+        self.mistakes.report(fault, &self.rules.policy);
     }
 
-    /// Fetches the keys regularly and on request. Never returns. Runs once, so there is only one
-    /// fetch at a time.
+    /// Fetches the keys regularly and on request. Never returns.
     pub(super) async fn run(&self) {
-        let KeySource::Url { url, fetcher } = &self.source else {
+        let KeySource::Url { url, fetcher, fetches } = &self.source else {
             return std::future::pending().await;
         };
-        loop {
-            *self.fetches.last.lock() = Some(Instant::now());
-            self.fetches.state.send_modify(|state| state.is_running = true);
-            let set = fetcher.get(url, MAX_SET_BYTES).await;
-            let set = set.and_then(|set| TokenKeys::parse(&set).map_err(|error| error.to_string()));
-            let is_known = match set {
-                Ok(keys) => {
-                    tracing::debug!(%url, keys = keys.len(), "fetched the keys of the token issuer");
-                    self.replace(keys);
-                    true
-                }
-                Err(error) => {
-                    tracing::warn!(%url, %error, "cannot fetch the keys of the token issuer (--jwks); the previous keys stay valid");
-                    metrics::counter!("streamkeeper_jwks_fetch_failures_total").increment(1);
-                    false
-                }
-            };
-            self.fetches.state.send_modify(|state| {
-                *state = FetchState {
-                    is_running: false,
-                    ended: state.ended + 1,
-                    is_known: state.is_known || is_known,
-                };
-            });
-            // Retry more often until the first keys are available.
-            let rest = if self.fetches.state.borrow().is_known {
-                REFRESH_INTERVAL
-            } else {
-                FETCH_INTERVAL
-            };
-            tokio::select! {
-                () = sleep(rest) => {}
-                () = self.fetches.requested.notified() => {}
+        fetches.run(|| self.fetch(fetcher, url)).await;
+    }
+
+    /// Fetches the keys once. Returns whether that succeeded.
+    async fn fetch(&self, fetcher: &Fetcher, url: &OperatorUrl) -> bool {
+        let set = fetcher.get_own(url, MAX_SET_BYTES).await;
+        let url = &self.jwks;
+        match set.and_then(|set| parse_set(url, &set)) {
+            Ok(keys) => {
+                tracing::debug!(%url, keys = keys.len(), "fetched the keys of the token issuer");
+                self.replace(keys);
+                true
+            }
+            Err(error) => {
+                tracing::warn!(%url, %error, "cannot fetch the keys of the token issuer (--jwks); the previous keys stay valid");
+                metrics::counter!("streamkeeper_jwks_fetch_failures_total").increment(1);
+                false
             }
         }
     }
@@ -231,8 +183,7 @@ impl Tokens {
             return Ok(false);
         }
         let read = tokio::fs::read(path).await.map_err(|error| error.to_string());
-        let keys = read.and_then(|set| TokenKeys::parse(&set).map_err(|error| error.to_string()));
-        match keys {
+        match read.and_then(|set| parse_set(&self.jwks, &set)) {
             Ok(keys) => {
                 self.replace(keys);
                 Ok(true)
@@ -249,4 +200,17 @@ impl Tokens {
         *self.keys.write() = Arc::new(keys);
         self.token_cache.clear();
     }
+}
+
+/// Parses the key set of `--jwks`, and warns if none of its keys is usable.
+fn parse_set(jwks: &str, set: &[u8]) -> Result<TokenKeys, String> {
+    let keys = TokenKeys::parse(set).map_err(|error| format!("not a JSON Web Key Set: {error}"))?;
+    if keys.is_empty() {
+        tracing::warn!(
+            jwks,
+            "the key set of --jwks has no usable key, so all tokens are refused; the server needs \
+             a key for EdDSA, ES256, or RS256 with at least 2048 bits"
+        );
+    }
+    Ok(keys)
 }

@@ -9,9 +9,9 @@ use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use ring::rand::SystemRandom;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json as value};
-use streamkeeper_auth::keys::{IssuedKey, NewKey, revoke as revoke_key};
+use streamkeeper_auth::keys::{IssuedKey, NewKey, revoke as revoke_key, tenant};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyFileError};
 
 use super::refusal::Refusal;
@@ -25,11 +25,16 @@ pub(super) struct KeyRequest {
     grants: Vec<String>,
     expires: Option<String>,
     name: Option<String>,
-    #[serde(default)]
-    tenant: String,
+    #[serde(default, deserialize_with = "never_null")]
+    tenant: Option<String>,
     #[serde(default)]
     sign: bool,
     certificate: Option<String>,
+}
+
+/// Refuses `null`, which a caller sends if it lacks the customer's id.
+fn never_null<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(value).map(Some)
 }
 
 pub(super) async fn list(State(api): Shared) -> ApiResult {
@@ -52,7 +57,9 @@ pub(super) async fn create(
     body: Body,
 ) -> ApiResult {
     let path = api.key_file()?;
-    let key = request::read::<KeyRequest>(body).await?.parse()?;
+    let wanted = request::read::<KeyRequest>(body).await?;
+    let warning = wanted.tenant.as_deref().and_then(tenant::of_new_key);
+    let key = wanted.parse()?;
     let now = api.keeper.machine_time();
     let grants = key.grants.clone();
     let issued = blocking(move || key.issue(&path, &SystemRandom::new(), now)).await;
@@ -65,7 +72,12 @@ pub(super) async fn create(
     tracing::warn!(target: "streamkeeper::audit", act = "create_key", key = id, grants, operator = operator.name(), "API key created");
     api.reloader.read_keys().await;
     let secret = secret.as_ref().map(|secret| secret.reveal());
-    Ok(json(StatusCode::CREATED, &value!({ "id": id, "secret": secret })))
+    let mut created = value!({ "id": id, "secret": secret });
+    if let Some(warning) = warning {
+        tracing::warn!(key = id, "{warning}");
+        created["warnings"] = value!([warning]);
+    }
+    Ok(json(StatusCode::CREATED, &created))
 }
 
 pub(super) async fn revoke(
@@ -115,6 +127,7 @@ impl KeyRequest {
             ));
         }
         let Self { name, tenant, sign, certificate, .. } = self;
+        let tenant = tenant.unwrap_or_default();
         Ok(NewKey { grants, lifetime, name, tenant, signs: sign, certificate })
     }
 }
