@@ -6,5 +6,6 @@ mod acme;
 mod browser;
 mod deploy;
 mod docs;
+mod login;
 mod proxies;
 mod restarts;
