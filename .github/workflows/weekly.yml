@@ -45,6 +45,7 @@ jobs:
           - tools client
           - tools build released
           - tools build upgrade connections growth
+          - tools build browsers
           - tools build model
           - tools build machine
           - tools assertions
