@@ -55,6 +55,10 @@
 //!   readers may receive 503 `overloaded`. `HEAD`, reads of streams up to 256 KiB, and the first
 //!   append to a dormant stream skip this queue. A stalled reader does not delay others.
 
+// This crate implements async traits without `#[async_trait]`: each method returns the boxed future
+// of an inherent function. Under the lifetime bounds that the macro adds, the compiler proves
+// again and again that `Node` is `Send`, which more than doubles the time to compile the crate.
+
 mod binding;
 mod commands;
 mod disk_usage;

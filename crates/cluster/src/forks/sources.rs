@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use streamkeeper::protocol::stream::{Fork, StreamId};
 use streamkeeper::{
@@ -48,54 +48,115 @@ impl ClusterSources {
             Unavailable::Restarting
         })
     }
+
+    fn find_point<'a>(
+        &'a self,
+        from: &'a ForkFrom,
+    ) -> BoxFuture<'a, Result<ForkPoint, CreateError>> {
+        Box::pin(async move {
+            let question = ForkQuestion::Point(from.clone());
+            let answer: Result<ForkPoint, Refusal> = self.ask(&from.source, question).await?;
+            Ok(answer?)
+        })
+    }
+
+    fn add_reference(&self, fork: Fork) -> BoxFuture<'_, Result<ForkReference, CreateError>> {
+        Box::pin(async move {
+            let source = fork.source.clone();
+            let question = ForkQuestion::Refer(fork);
+            let answer: Result<ForkReference, Refusal> = self.ask(&source, question).await?;
+            Ok(answer?)
+        })
+    }
+
+    fn release_reference<'a>(
+        &'a self,
+        source: &'a StreamName,
+        fork: StreamId,
+    ) -> BoxFuture<'a, Result<(), Unavailable>> {
+        Box::pin(self.ask(source, ForkQuestion::Release { source: source.clone(), fork }))
+    }
+
+    fn find_lost(&self, forks: Vec<StreamId>) -> BoxFuture<'_, Result<Vec<StreamId>, Unavailable>> {
+        Box::pin(async move {
+            let _permit = self.searches.acquire().await.map_err(|_| Unavailable::Stopped)?;
+            let search = || async { self.node.get()?.lost_forks(&forks).await };
+            repeat(SEARCH_TIMEOUT, search).await.map_err(|_| Unavailable::Restarting)
+        })
+    }
+
+    fn find_relative(&self, id: StreamId) -> BoxFuture<'_, Result<Option<Relative>, StorageError>> {
+        let question = Question::Relative { id, erase: Vec::new(), placeholders: Vec::new() };
+        Box::pin(async move { self.node.get()?.poll(&question).await })
+    }
+
+    fn erase_in_relative<'a>(
+        &'a self,
+        id: StreamId,
+        ranges: &'a [Range<u64>],
+        mut placeholders: &'a [u64],
+    ) -> BoxFuture<'a, Result<(), StorageError>> {
+        Box::pin(async move {
+            for ranges in ranges.chunks(MAX_RANGES) {
+                let end = ranges.last().map_or(0, |range| range.end);
+                let (within, later) =
+                    placeholders.split_at(placeholders.partition_point(|at| *at < end));
+                placeholders = later;
+                let question = Question::Relative {
+                    id,
+                    erase: ranges.to_vec(),
+                    placeholders: within.to_vec(),
+                };
+                self.node.get()?.poll(&question).await?.ok_or(StorageError::NotFound)?;
+            }
+            Ok(())
+        })
+    }
 }
 
-#[async_trait]
 impl ForkSources for ClusterSources {
-    async fn point(&self, from: &ForkFrom) -> Result<ForkPoint, CreateError> {
-        let question = ForkQuestion::Point(from.clone());
-        let answer: Result<ForkPoint, Refusal> = self.ask(&from.source, question).await?;
-        Ok(answer?)
+    fn point<'a: 'f, 'b: 'f, 'f>(
+        &'a self,
+        from: &'b ForkFrom,
+    ) -> BoxFuture<'f, Result<ForkPoint, CreateError>> {
+        self.find_point(from)
     }
 
-    async fn refer(&self, fork: Fork) -> Result<ForkReference, CreateError> {
-        let source = fork.source.clone();
-        let question = ForkQuestion::Refer(fork);
-        let answer: Result<ForkReference, Refusal> = self.ask(&source, question).await?;
-        Ok(answer?)
+    fn refer<'a: 'f, 'f>(
+        &'a self,
+        fork: Fork,
+    ) -> BoxFuture<'f, Result<ForkReference, CreateError>> {
+        self.add_reference(fork)
     }
 
-    async fn release(&self, source: &StreamName, fork: StreamId) -> Result<(), Unavailable> {
-        let question = ForkQuestion::Release { source: source.clone(), fork };
-        self.ask(source, question).await
+    fn release<'a: 'f, 'b: 'f, 'f>(
+        &'a self,
+        source: &'b StreamName,
+        fork: StreamId,
+    ) -> BoxFuture<'f, Result<(), Unavailable>> {
+        self.release_reference(source, fork)
     }
 
-    async fn lost(&self, forks: Vec<StreamId>) -> Result<Vec<StreamId>, Unavailable> {
-        let _permit = self.searches.acquire().await.map_err(|_| Unavailable::Stopped)?;
-        let search = || async { self.node.get()?.lost_forks(&forks).await };
-        repeat(SEARCH_TIMEOUT, search).await.map_err(|_| Unavailable::Restarting)
+    fn lost<'a: 'f, 'f>(
+        &'a self,
+        forks: Vec<StreamId>,
+    ) -> BoxFuture<'f, Result<Vec<StreamId>, Unavailable>> {
+        self.find_lost(forks)
     }
 
-    async fn find(&self, id: StreamId) -> Result<Option<Relative>, StorageError> {
-        let question = Question::Relative { id, erase: Vec::new(), placeholders: Vec::new() };
-        self.node.get()?.poll(&question).await
-    }
-
-    async fn erase_in(
-        &self,
+    fn find<'a: 'f, 'f>(
+        &'a self,
         id: StreamId,
-        ranges: &[Range<u64>],
-        mut placeholders: &[u64],
-    ) -> Result<(), StorageError> {
-        for ranges in ranges.chunks(MAX_RANGES) {
-            let end = ranges.last().map_or(0, |range| range.end);
-            let (within, later) =
-                placeholders.split_at(placeholders.partition_point(|at| *at < end));
-            placeholders = later;
-            let question =
-                Question::Relative { id, erase: ranges.to_vec(), placeholders: within.to_vec() };
-            self.node.get()?.poll(&question).await?.ok_or(StorageError::NotFound)?;
-        }
-        Ok(())
+    ) -> BoxFuture<'f, Result<Option<Relative>, StorageError>> {
+        self.find_relative(id)
+    }
+
+    fn erase_in<'a: 'f, 'b: 'f, 'c: 'f, 'f>(
+        &'a self,
+        id: StreamId,
+        ranges: &'b [Range<u64>],
+        placeholders: &'c [u64],
+    ) -> BoxFuture<'f, Result<(), StorageError>> {
+        self.erase_in_relative(id, ranges, placeholders)
     }
 }

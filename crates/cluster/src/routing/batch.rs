@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::iter::repeat;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
@@ -87,10 +86,13 @@ impl Cluster {
     }
 }
 
-#[async_trait]
 impl BatchRouter for ToOwners {
-    async fn run(&self, request: &Parts, streams: Vec<StreamEntries>) -> EntryResults {
-        self.route_all(request, streams, Instant::now() + StreamEntries::PATIENCE).await
+    fn run<'a: 'f, 'b: 'f, 'f>(
+        &'a self,
+        request: &'b Parts,
+        streams: Vec<StreamEntries>,
+    ) -> BoxFuture<'f, EntryResults> {
+        self.route_all(request, streams, Instant::now() + StreamEntries::PATIENCE)
     }
 }
 
