@@ -358,7 +358,7 @@ impl Node {
 
     /// Handles the loss of a shard to another node. Its streams on this node answer the requests
     /// whose outcome is known, and stop.
-    fn lost(self: &Arc<Self>, shard: u32) {
+    pub(crate) fn lost(self: &Arc<Self>, shard: u32) {
         // A running handover releases the shard anyway.
         let is_held =
             |state: &mut State, _| state.owned.contains_key(&shard) && !state.busy.contains(&shard);

@@ -3,6 +3,9 @@
 //! Heartbeats travel through NATS, so they do not show that a firewall, a wrong URL or a
 //! certificate blocks the requests between nodes. A probe takes the path of those requests. Its
 //! failure is only reported: the fault may be on either side, so no shard moves.
+//!
+//! The answers list shards and terms. They are the only way for a node that cannot reach NATS to
+//! learn that it has lost a shard, and to disconnect its readers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +16,7 @@ use streamkeeper_supervisor::ChildFailure;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::node::Node;
+use crate::peers::terms::Terms;
 use crate::peers::unreachable::Probed;
 use crate::peers::wire::{Envelope, ForkQuestion, Question, UnknownForks, read};
 
@@ -50,9 +54,10 @@ impl Node {
     }
 
     /// Checks that an owner responds at its URL. Returns the reason if it does not.
-    async fn probe(&self, owner: &Probed) -> Result<(), String> {
+    async fn probe(self: &Arc<Self>, owner: &Probed) -> Result<(), String> {
         let answer = timeout(TIMEOUT, self.ask_for_shards(&owner.url)).await;
         let answer = answer.map_err(|_| format!("no response within {TIMEOUT:?}"))??;
+        self.give_up_outdated(&answer.shards);
         // With a URL such as `localhost`, the probe reaches the wrong node.
         let responder = self.state(|state, now| {
             answer.shards.iter().find_map(|(shard, term)| {
@@ -64,6 +69,16 @@ impl Node {
                 Err(format!("node {} responds there", other.node))
             }
             _ => Ok(()),
+        }
+    }
+
+    /// Gives up the shards that another node owns in a later term. Only a takeover begins a term,
+    /// so an election or an outage of NATS drops no reader.
+    fn give_up_outdated(self: &Arc<Self>, theirs: &Terms) {
+        for (shard, later) in theirs {
+            if self.state(|state, _| state.terms().get(shard).is_some_and(|own| own < later)) {
+                self.lost(*shard);
+            }
         }
     }
 
