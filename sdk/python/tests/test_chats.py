@@ -188,6 +188,23 @@ def test_a_key_without_the_grant_list_is_enough(tmp_path, errors):
     assert errors == []
 
 
+def test_the_synchronous_methods_work_below_another_base_path():
+    with streamkeeper.TestServer("--base-path", "/v1/stream/b") as server:
+        chats = Chats(Answers(f"{server.url}/b", auth=""), format=PlainText())
+        jobs = []
+        asyncio.run(chats.handle(post(), "ada/one", enqueue=jobs.append))
+        assert chats.sync_write(jobs[0], hello) == "done"
+        assert not chats.sync_stop("ada/one")
+        assert chats.sync_add("ada/two", chats.sync_load("ada/one")) == 2
+        assert chats.sync_rename("ada/two", "Copy")
+        assert chats.sync_touch("ada/two")
+        assert chats.sync_remove("ada/two", "q")
+        chats.sync_delete("ada/one")
+        assert [chat.title for chat in chats.sync_list("ada").chats] == ["Copy"]
+        erasure = chats.sync_erase("ada")
+        assert (erasure.chats, erasure.not_erased, chats.sync_load("ada/two")) == (1, [], [])
+
+
 def test_a_listing_that_fails_slowly_is_repeated(server, chats, name, job):
     failures = [503]
 

@@ -2,8 +2,9 @@
 // Deletes all chats of an owner, and removes their text from the server's files.
 "use strict"
 
-const { locate } = require("../../answers/names.js")
+const { chatListOf, locate } = require("../../answers/names.js")
 const { AnswerError } = require("../../client/error.js")
+const { find } = require("../../client/lives.js")
 const { allOf, eraseAll, eraseDeleted, erasePrefix, untilDecided } = require("./log.js")
 const { addressOf, partsOf } = require("./options.js")
 const { isListed, isRunName, judgeChat, judgeList } = require("./ownership.js")
@@ -12,6 +13,7 @@ const { namesBelow, prefixOf } = require("./streams.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("./ownership.js").Judged} Judged */
+/** @typedef {import("./streams.js").Prefix} Prefix */
 
 /** Chats that are deleted at the same time. */
 const AT_ONCE = 16
@@ -58,11 +60,11 @@ class Eraser {
 
   /** @returns {Promise<import("../index").Erasure>} */
   async erase() {
-    const prefix = prefixOf(this.#settings.answers.url, this.#parent)
+    const prefix = await prefixOf(this.#settings.answers.url, this.#parent, this.#parent.url)
     // A cluster answers 501, and a server before 0.1.4 answers 404.
     this.#canErasePrefix = ![404, 501].includes(await erasePrefix(prefix))
     // A turn in progress may create a stream again, so this repeats until none is left.
-    await untilDecided(this.#parent, () => this.#pass())
+    await untilDecided(this.#parent, () => this.#pass(prefix))
 
     const notErased = []
     if (!this.#canErasePrefix) notErased.push("deleted_earlier")
@@ -72,14 +74,37 @@ class Eraser {
     return { chats: this.#chats.size, notErased, ...(doubtful.length > 0 && { doubtful }) }
   }
 
-  /** Resolves to true if it has found nothing to delete. */
-  async #pass() {
+  /**
+   * The names below the owner. Rejects if the listing misses a stream that is known to exist.
+   * @param {Prefix} prefix
+   */
+  async #names(prefix) {
+    const { url } = this.#parent
+    const list = await find(chatListOf(this.#settings.answers, this.#owner.map(String)))
+    const names = await namesBelow(prefix)
+    if (!names)
+      throw new AnswerError(
+        "forbidden",
+        `${url}/ cannot be listed. \`erase\` needs the grant \`list\``,
+      )
+    if (!list || names.includes(".chats")) return names
+    // Another call may have deleted the list meanwhile.
+    const later = await find(list.stream)
+    if (!later || later.id !== list.id) return names
+    throw new AnswerError(
+      "refused",
+      `${url}/ is not erased: the listing at ${prefix.root.url} omits its streams. ` +
+        "Set `url` to the base URL of the server that stores them",
+    )
+  }
+
+  /**
+   * Resolves to true if it has found nothing to delete.
+   * @param {Prefix} prefix
+   */
+  async #pass(prefix) {
     const parent = this.#parent
-    const names = await namesBelow(this.#settings.answers.url, parent)
-    if (!names) {
-      const message = `${parent.url}/ cannot be listed. \`erase\` needs the grant \`list\``
-      throw new AnswerError("forbidden", message)
-    }
+    const names = await this.#names(prefix)
     this.#hasDeleted = false
     this.#doubtful.clear()
     const chats = candidatesOf(names)

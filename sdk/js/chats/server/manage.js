@@ -26,7 +26,7 @@ const { announce } = require("./new-chats.js")
 const { isRunName, judgeChat, judgeKept, judgeLog } = require("./ownership.js")
 const { deleteRun } = require("./runs.js")
 const { readSettled, reportUnsettled } = require("./settle.js")
-const { namesBelow } = require("./streams.js")
+const { namesBelow, prefixOf } = require("./streams.js")
 
 /** @typedef {import("./options.js").Address} Address */
 
@@ -105,7 +105,8 @@ async function add(chat, messages, { title, at }) {
  * @param {Address} chat
  */
 async function listedRuns({ answers, kept }) {
-  const names = await namesBelow(answers.url, { ...kept, url: `${kept.url}/runs` })
+  const runs = { ...kept, url: `${kept.url}/runs` }
+  const names = await namesBelow(await prefixOf(answers.url, runs, answers.url))
   return (names ?? []).filter(isRunName)
 }
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from urllib.parse import quote, unquote
 
-from ..._answers.names import Name, locate
+from ..._answers.names import Name, chat_list_of, locate
 from ..._client.errors import AnswerError
 from ..._client.stream import Stream
 from .._types import Erasure
@@ -40,11 +40,11 @@ class _Eraser:
         self._has_left_listed_chat = False
 
     async def erase(self) -> Erasure:
-        root, prefix = prefix_of(self._parent)
+        root, prefix = await prefix_of(self._parent, self._parent.url)
         # A cluster answers 501, and a server before 0.1.4 answers 404.
         self._can_erase_prefix = await erase_prefix(root, prefix) not in (404, 501)
         # A turn in progress may create a stream again, so this repeats until none is left.
-        await until_decided(self._parent, self._pass)
+        await until_decided(self._parent, lambda: self._pass(root, prefix))
 
         not_erased = []
         if not self._can_erase_prefix:
@@ -55,11 +55,27 @@ class _Eraser:
             not_erased.append("unrecognized")
         return Erasure(len(self._chats), not_erased, sorted(self._doubtful))
 
-    async def _pass(self) -> bool | None:
+    async def _names(self, root: Stream, prefix: str) -> list[str]:
+        """The names below the owner. Raises if the listing misses a stream that is known to
+        exist.
+        """
+        url = self._parent.url
+        retry_for = self._settings.options.start_timeout
+        chat_list = await chat_list_of(self._parent).find(retry_for)
+        if (names := await names_below(root, prefix)) is None:
+            raise AnswerError("forbidden", f"{url}/ cannot be listed. erase needs the grant list")
+        # Another call may have deleted the list meanwhile.
+        if chat_list and ".chats" not in names and await chat_list.exists(retry_for):
+            message = (
+                f"{url}/ is not erased: the listing at {root.url} omits its streams. "
+                "Set url to the base URL of the server that stores them"
+            )
+            raise AnswerError("refused", message)
+        return names
+
+    async def _pass(self, root: Stream, prefix: str) -> bool | None:
         """Returns true if it has found nothing to delete."""
-        if (names := await names_below(self._parent)) is None:
-            message = f"{self._parent.url}/ cannot be listed. erase needs the grant list"
-            raise AnswerError("forbidden", message)
+        names = await self._names(root, prefix)
         self._has_deleted = False
         self._doubtful.clear()
         chats = _candidates_of(names)

@@ -1,0 +1,137 @@
+// Chats of groups of users, each with its own server behind one proxy, and other base paths.
+
+import assert from "node:assert/strict"
+import { spawnSync } from "node:child_process"
+import { join } from "node:path"
+import { test } from "node:test"
+import { IS_LONG, Program, eventually, newFolder } from "../../sdk/js/test/kit/index.mjs"
+import { WORKER, ask, becomes, lines, put, question, withVariables } from "./kit/app.mjs"
+import { Relay } from "./kit/relay.mjs"
+import { app } from "./kit/shared.mjs"
+
+const ERASED = { chats: 1, notErased: [] }
+
+async function startServer(t, ...flags) {
+  const server = await Program.server(...flags).start()
+  t.after(() => server.kill())
+  return server
+}
+
+/** A proxy that sends the paths below `path` to `server`, and all others to the first server. */
+const startProxy = (path, server) =>
+  new Relay((url) => new URL((url.startsWith(`${path}/`) ? server : app.server).url).origin).start()
+
+/** A worker with a client for a base URL, and its function `call`. */
+async function startClient(t, url, variables) {
+  const worker = await withVariables(
+    {
+      STREAM_URL: url,
+      MODEL_URL: app.modelUrl,
+      PROFILES: JSON.stringify({ chat: { startTimeout: 60 }, queue: { queue: true } }),
+      ...variables,
+    },
+    WORKER,
+  ).start()
+  t.after(() => worker.kill())
+  return { url: worker.url, call: (verb, ...args) => app.call(verb, args, worker) }
+}
+
+const stores = (server, text) => spawnSync("grep", ["-raq", text, server.data]).status === 0
+
+/** Calls every method of chats for one user of the group at `url`. */
+async function useEveryMethod(t, url, server, user) {
+  const { call, url: worker } = await startClient(t, url)
+  const secret = `text-of-${user}`
+  const { name, path, model } = app.chat(user)
+  const owner = name.slice(0, -1)
+  const post = async (profile, body) => {
+    const headers = { "Content-Type": "application/json" }
+    const init = { method: "POST", headers, body: JSON.stringify({ tab: "raw", ...body }) }
+    assert.ok((await fetch(`${worker}/${profile}/${path}`, init)).ok)
+  }
+  const texts = async () => lines(await call("load", name))
+
+  await post("queue", ask("q1", secret))
+  await eventually("the job", () => model.jobs.length)
+  assert.equal(await call("write", model.jobs[0]), "done")
+  await post("chat", ask("q2", "half #wait"))
+  await becomes(texts, [secret, secret, "half #wait", "half"])
+  assert.equal(await call("stop", name), true)
+  await eventually("both runs end", () => model.ends.length >= 2)
+  assert.equal(await call("remove", name, "q2"), true)
+  assert.equal(await call("rename", name, "Plans"), true)
+  assert.equal(await call("touch", name, 7), true)
+
+  // Only the listing shows a run whose worker died during its claim.
+  const other = [...owner, "other"]
+  assert.equal(await call("add", other, [question("q", secret)]), 1)
+  const run = `${url}/${other.join("/")}/runs/${model.jobs[0].run}`
+  await put(run, "", { "Content-Type": "text/event-stream", "Stream-TTL": "600" })
+  await call("delete", other)
+  assert.equal((await fetch(run)).status, 404)
+  assert.deepEqual((await call("list", owner)).chats, [{ id: name[2], title: "Plans", at: 7 }])
+
+  assert.ok(stores(server, secret))
+  assert.deepEqual(await call("erase", owner), ERASED)
+  assert.deepEqual([await texts(), stores(server, secret)], [[], false])
+}
+
+test("every method works in a new group, and on the server that existed before", async (t) => {
+  const earlier = app.chat("resident")
+  await earlier.turn("q", "before")
+  const second = await startServer(t, "--base-path", "/b/v1/stream")
+  const proxy = await startProxy("/b", second)
+  await useEveryMethod(t, `${proxy.url}/v1/stream`, app.server, "first-group")
+  await useEveryMethod(t, `${proxy.url}/b/v1/stream`, second, "second-group")
+  assert.deepEqual(lines(await earlier.load()), ["before", "before"])
+})
+
+for (const [basePath, folder] of [
+  ["/v1/stream/b", ""],
+  ["/v1/stream", "/app/eu"],
+  ...(IS_LONG
+    ? [
+        ["/api/streams", "/app"],
+        ["/", "/v1/stream/app"],
+      ]
+    : []),
+]) {
+  test(`every method works with the base path ${basePath} and the folder "${folder}"`, async (t) => {
+    const server = await startServer(t, "--base-path", basePath)
+    const path = basePath.replace(/\/$/, "")
+    const proxy = await startProxy(path, server)
+    await useEveryMethod(t, proxy.url + path + folder, server, `user-${path.length}`)
+  })
+}
+
+test("a key for one owner finds the base path, and is sent to no shorter one", async (t) => {
+  const keys = ["--keys", join(newFolder(), "keys.json")]
+  const grant = "create,append,close,read,delete,list:app/users/keyed/"
+  const key = Program.run("key", "create", ...keys, "--grant", grant).trim()
+  const server = await startServer(t, "--base-path", "/api/streams", ...keys)
+  const proxy = await startProxy("/api/streams", server)
+  const { call } = await startClient(t, `${proxy.url}/api/streams/app`, { STREAM_AUTH: key })
+  await call("add", ["users", "keyed", "chat"], [question("q", "one")])
+  assert.deepEqual(await call("erase", ["users", "keyed"]), ERASED)
+  await assert.rejects(call("erase", ["users", "another"]), { code: "forbidden" })
+  assert.ok(proxy.requests.every(({ url }) => url.startsWith("/api/streams/")))
+})
+
+test("an account is erased on its own server if its group is a part of its name", async (t) => {
+  const second = await startServer(t, "--base-path", "/v1/stream/b")
+  const proxy = await startProxy("/v1/stream/b", second)
+  const { call } = await startClient(t, `${proxy.url}/v1/stream`)
+  const secret = "text-in-a-named-group"
+  await call("add", ["b", "ada", "project", "chat"], [question("q", secret)])
+  assert.deepEqual(await call("erase", ["b", "ada"]), ERASED)
+  assert.ok(!stores(second, secret))
+})
+
+test("an erasure fails if the listing comes from another server", async (t) => {
+  const second = await startServer(t)
+  const proxy = await startProxy("/v1/stream/b", second)
+  const { call } = await startClient(t, `${proxy.url}/v1/stream`)
+  await call("add", ["b", "ada", "chat"], [question("q", "one")])
+  await assert.rejects(call("erase", ["b", "ada"]), { code: "refused" })
+  assert.deepEqual(await call("erase", ["b", "nobody"]), { chats: 0, notErased: [] })
+})
