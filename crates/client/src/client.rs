@@ -110,18 +110,23 @@ impl Client {
     /// The options of the policy are inconsistent.
     pub fn with_retry(&self, policy: RetryPolicy) -> Result<Self, InvalidOption> {
         policy.validate()?;
+        Ok(self.derive(self.url(), policy))
+    }
+
+    /// A client with the same connections and credentials.
+    pub(crate) fn derive(&self, url: &str, retry: RetryPolicy) -> Self {
         let shared = &self.0;
-        Ok(Self(Arc::new(Shared {
-            base: shared.base.clone(),
+        Self(Arc::new(Shared {
+            base: url.into(),
             transport: shared.transport.clone(),
             headers: shared.headers.clone(),
             parameters: shared.parameters.clone(),
-            retry: policy,
+            retry,
             timeout: shared.timeout,
             live_timeout: shared.live_timeout,
             max_answer_bytes: shared.max_answer_bytes,
             random: Random::seeded(shared.random.next()),
-        })))
+        }))
     }
 
     /// The base URL, without a slash at its end.

@@ -124,10 +124,12 @@ impl Import {
     }
 
     fn to_server(&self, url: &str) -> Result<(), Failure> {
-        let client = self.access.client(url)?;
-        let file = self.open_seekable()?;
-        let summary =
-            terminal::block_on(remote_import::write(&client, &self.file, &file, self.replace))?;
+        let (client, summary) = terminal::block_on(async {
+            let client = self.access.client(url).await?;
+            let file = self.open_seekable()?;
+            let summary = remote_import::write(&client, &self.file, &file, self.replace).await?;
+            Ok((client, summary))
+        })?;
         let streams = counted(summary.streams, "stream");
         let bytes = ByteSize::b(summary.bytes);
         note(format_args!("imported {streams}, {bytes} of messages, into {}", client.url()));

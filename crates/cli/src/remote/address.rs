@@ -33,12 +33,16 @@ pub(crate) fn base(text: &str) -> Result<String, Failure> {
     if observer(path).is_some() {
         return Err(of_observer(text));
     }
-    let is_page = path.strip_prefix(PAGES).is_some_and(|name| !name.is_empty());
-    if is_page || path.trim_matches('/').is_empty() {
+    if is_like_page(&url) || path.trim_matches('/').is_empty() {
         Ok(format!("{origin}{MOUNT}"))
     } else {
         Ok(url)
     }
+}
+
+/// Whether a URL has the form of a stream's page. A base path such as `/streams/eu` has it too.
+pub(crate) fn is_like_page(url: &str) -> bool {
+    split(url).1.strip_prefix(PAGES).is_some_and(|name| !name.is_empty())
 }
 
 /// Whether a URL is that of a whole server.

@@ -7,12 +7,12 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use streamkeeper_client::{Client, RetryPolicy, Stream};
 
-use super::address::base;
-use super::credential;
+use super::address::{base, is_like_page};
 use super::name::{self, Named};
 use super::server::{FlagValue, ServerChoice, Target};
 use super::trust::Trust;
 use super::waiting::{OutageReporter, REQUEST_TIMEOUT, UNLIMITED};
+use super::{base_path, credential};
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
@@ -69,13 +69,13 @@ pub(crate) struct Access {
 }
 
 impl Connection {
-    pub(crate) fn client(&self) -> Result<Client, Failure> {
-        self.access.client_of(&self.server.target()?)
+    pub(crate) async fn client(&self) -> Result<Client, Failure> {
+        self.access.connect(&self.server.target()?).await
     }
 
     /// The stream of a path or a URL. A URL names the server, too.
-    pub(crate) fn stream(&self, name: &str) -> Result<Stream, Failure> {
-        let (client, path) = self.locate(name)?;
+    pub(crate) async fn stream(&self, name: &str) -> Result<Stream, Failure> {
+        let (client, path) = self.locate(name).await?;
         Ok(client.stream(&path))
     }
 
@@ -96,8 +96,8 @@ impl Connection {
     }
 
     /// The client of a worker, which connects again for as long as an outage lasts.
-    pub(crate) fn worker_client(&self) -> Result<Client, Failure> {
-        let client = self.client()?;
+    pub(crate) async fn worker_client(&self) -> Result<Client, Failure> {
+        let client = self.client().await?;
         self.access.outage_reporter.set_limit(None);
         Ok(client)
     }
@@ -115,28 +115,45 @@ impl Connection {
     }
 
     /// The server and the path of a stream.
-    pub(crate) fn locate(&self, name: &str) -> Result<(Client, String), Failure> {
-        self.locate_by(name, name::read)
+    pub(crate) async fn locate(&self, name: &str) -> Result<(Client, String), Failure> {
+        let (client, path) = self.locate_by(name, name::read).await?;
+        match name::url_of(name, client.url()) {
+            // The URL was taken for that of a page.
+            Some(url) if !url.starts_with(client.url()) => {
+                base_path::within(client, path, &url).await
+            }
+            // The stream has the same URL with any base path.
+            _ => Ok((client, path)),
+        }
     }
 
     /// The server and the beginning of names, which may be empty.
-    pub(crate) fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
-        self.locate_by(prefix, name::read_prefix)
+    pub(crate) async fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
+        let (client, path) = self.locate_by(prefix, name::read_prefix).await?;
+        let Some(url) = name::url_of(prefix, client.url()) else { return Ok((client, path)) };
+        let may_be_server = !path.is_empty() && !url.ends_with('/');
+        if may_be_server && let Some(found) = client.at_base_url(&url).await? {
+            return Ok((found, String::new()));
+        }
+        base_path::within(client, path, &url).await
     }
 
-    fn locate_by(
+    async fn locate_by(
         &self,
         name: &str,
-        read: impl Fn(&str, &str) -> Result<Named, Failure>,
+        read: fn(&str, &str) -> Result<Named, Failure>,
     ) -> Result<(Client, String), Failure> {
         let target = self.server.target()?;
-        let named = read(name, &base(&target.url)?)?;
+        let own = base(&target.url)?;
+        let named = read(name, &own)?;
+        if name::url_of(name, &own).is_none() {
+            return Ok((self.access.connect(&target).await?, named.path));
+        }
         let target = match named.base {
             None => target,
             Some(other) if self.server.is_typed() => {
-                let server = base(&target.url)?;
                 return Err(Failure::usage(format!(
-                    "{name} is on {other}, and --url or --context names {server}: give one of them"
+                    "{name} is on {other}, and --url or --context names {own}: give one of them"
                 )));
             }
             Some(other) => {
@@ -150,8 +167,17 @@ impl Connection {
 
 impl Access {
     /// A client of the server at a URL that was typed. It gets no token of another server.
-    pub(crate) fn client(&self, url: &str) -> Result<Client, Failure> {
-        self.client_of(&ServerChoice::of_url(url).target()?)
+    pub(crate) async fn client(&self, url: &str) -> Result<Client, Failure> {
+        self.connect(&ServerChoice::of_url(url).target()?).await
+    }
+
+    /// The URL of a page stands for its server, unless it is a base path itself.
+    async fn connect(&self, target: &Target) -> Result<Client, Failure> {
+        let client = self.client_of(target)?;
+        if !is_like_page(&target.url) {
+            return Ok(client);
+        }
+        Ok(client.at_base_url(&target.url).await?.unwrap_or(client))
     }
 
     fn client_of(&self, target: &Target) -> Result<Client, Failure> {

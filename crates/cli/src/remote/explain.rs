@@ -39,14 +39,16 @@ fn outcome(context: &RequestContext, is_unknown: bool) -> &'static str {
     }
 }
 
-/// The grant that a request needs, as far as its method and URL show.
-fn grant(context: &RequestContext) -> &'static str {
+/// The grant that a request needs, as far as its method, its URL and the server's reason show.
+fn grant(context: &RequestContext, detail: &str) -> &'static str {
     match context.method {
         _ if context.url.contains("/__ds/") => "the grants `subscribe` and `read`",
         Method::PUT => "the grant `create`",
         Method::POST => "the grant `append`, or `close` to close the stream",
         Method::DELETE | Method::PATCH => "the grant `delete`",
-        _ if context.url.ends_with(MOUNT) => "the grants `list` and `read`",
+        _ if context.url.ends_with(MOUNT) || detail.contains("list:") => {
+            "the grants `list` and `read`"
+        }
         _ => "the grant `read`",
     }
 }
@@ -98,7 +100,7 @@ impl From<RequestError> for Failure {
                 // The response to HEAD has no explanation.
                 let why = if context.method == Method::HEAD { "the token may not read the stream" } else { detail.as_str() };
                 // Other servers and proxies have no grants.
-                let needs = if why.starts_with("the credential") { format!(". The request needs {}", grant(&context)) } else { String::new() };
+                let needs = if why.starts_with("the credential") { format!(". The request needs {}", grant(&context, why)) } else { String::new() };
                 let what = format!("forbidden (403): {why}{needs}");
                 let next = "Set another token with STREAM_AUTH or --token-file; `streamkeeper key --help` explains the grants";
                 (Code::Unauthorized, context, what, next)

@@ -3,7 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 use super::address;
-use crate::terminal::exit::Failure;
+use crate::terminal::exit::{Failure, MOUNT};
 
 /// The first part of the paths of the protocol itself.
 const RESERVED: &str = "__ds";
@@ -39,16 +39,10 @@ pub(crate) fn read(name: &str, base: &str) -> Result<Named, Failure> {
 
 /// Parses the beginning of names, which may be empty.
 pub(crate) fn read_prefix(name: &str, base: &str) -> Result<Named, Failure> {
-    let is_url = ["http://", "https://"].iter().any(|scheme| name.starts_with(scheme));
-    let url = match is_url {
-        true => name.to_owned(),
-        // Names may have colons, but hardly a port before a path.
-        false if address::has_port(name) && is_below_a_server(name) => address::with_scheme(name),
+    let Some(url) = url_of(name, base) else {
         // As in the path of a URL, a slash in front is not a part of the name.
-        false => {
-            let path = name.trim_start_matches('/').to_owned();
-            return Ok(Named { base: None, path });
-        }
+        let path = name.trim_start_matches('/').to_owned();
+        return Ok(Named { base: None, path });
     };
     let below = url.strip_prefix(base.trim_end_matches('/'));
     let (base, path) = match below.and_then(|rest| rest.strip_prefix('/')) {
@@ -73,13 +67,22 @@ pub(crate) fn read_prefix(name: &str, base: &str) -> Result<Named, Failure> {
     }
 }
 
+/// The name with its scheme, if it is a URL.
+pub(crate) fn url_of(name: &str, base: &str) -> Option<String> {
+    if ["http://", "https://"].iter().any(|scheme| name.starts_with(scheme)) {
+        return Some(name.to_owned());
+    }
+    let url = address::with_scheme(name);
+    // Names may have colons, but hardly a port before a path.
+    let is_url = address::has_port(name) && (is_below_a_server(name) || url.starts_with(base));
+    is_url.then_some(url)
+}
+
 /// Whether a text without a scheme is a server, or the path of a stream or page on one.
 fn is_below_a_server(name: &str) -> bool {
     let path = name.find('/').map_or("", |path| &name[path..]);
     let is_local = ["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| name.starts_with(host));
-    is_local
-        || path.len() <= 1
-        || ["/v1/stream", "/streams/"].iter().any(|begin| path.starts_with(begin))
+    is_local || path.len() <= 1 || path.contains(MOUNT) || path.starts_with("/streams/")
 }
 
 #[cfg(test)]
@@ -97,6 +100,7 @@ mod tests {
             ("http://a:1/v1/stream/greetings", None, "greetings"),
             ("http://a:1/v1/stream/a%20b/%C3%BC", None, "a b/ü"),
             ("a:1/v1/stream/x", None, "x"),
+            ("a:1/b/v1/stream/x", Some("http://a:1/b/v1/stream"), "x"),
             ("http://a:1/streams/x?offset=1", None, "x"),
             ("https://b/v1/stream/x", Some("https://b/v1/stream"), "x"),
             ("https://b/deep/streams/x/y", Some("https://b/deep/v1/stream"), "x/y"),
@@ -106,6 +110,7 @@ mod tests {
             let expected = Named { base: base.map(str::to_owned), path: path.to_owned() };
             assert_eq!(named, expected);
         }
+        assert_eq!(read("a:1/s/x", "http://a:1/s").expect("a stream").path, "x");
         assert_eq!(read("http://a/s/x", "http://a/s/").expect("a stream").path, "x");
     }
 

@@ -7,6 +7,7 @@ use futures::TryStreamExt;
 use futures::future::join_all;
 use streamkeeper_client::{Client, RequestError, Stream, StreamError};
 
+use crate::remote::base_path;
 use crate::remote::binding::Binding;
 use crate::remote::connection::Connection;
 use crate::remote::nearest::or_nearest;
@@ -47,8 +48,10 @@ impl Delete {
             return self.delete_below(prefix).await;
         }
         // A wrong name is an error before anything is deleted.
-        let found = self.streams.iter().map(|name| self.connection.locate(name));
-        let found: Vec<(Client, String)> = found.collect::<Result<_, _>>()?;
+        let mut found = Vec::new();
+        for name in &self.streams {
+            found.push(self.connection.locate(name).await?);
+        }
         let mut done = Ok(());
         for (client, path) in &found {
             match or_nearest(client, path, self.delete(client, path).await).await {
@@ -61,7 +64,7 @@ impl Delete {
     }
 
     async fn delete_below(&self, prefix: &str) -> Result<(), Failure> {
-        let (client, prefix) = self.connection.locate_prefix(prefix)?;
+        let (client, prefix) = self.connection.locate_prefix(prefix).await?;
         if prefix.is_empty() {
             // An unset variable of a script must not delete everything.
             return Err(Failure::usage("--prefix must not be empty. Nothing was deleted."));
@@ -69,8 +72,7 @@ impl Delete {
         let names = client.list(&prefix).streams().map_ok(|stream| stream.name);
         let names: Vec<String> = names.try_collect().await?;
         let (Some(first), Some(last)) = (names.first(), names.last()) else {
-            note(format_args!("nothing to delete: no name begins with {}", for_shell(&prefix)));
-            return Ok(());
+            return report_none(client, &prefix).await;
         };
         let what = match names.len() {
             1 => format!("1 stream, {}", for_shell(first)),
@@ -91,6 +93,20 @@ impl Delete {
         report(&stream);
         Ok(())
     }
+}
+
+/// Reports an empty listing. That is an error if another server stores the streams.
+async fn report_none(client: Client, prefix: &str) -> Result<(), Failure> {
+    let (owner, rest) = base_path::of_prefix(client, prefix.to_owned()).await?;
+    if rest != prefix {
+        return Err(Failure::usage(format!(
+            "these streams have another base URL: pass --url {} --prefix {}. Nothing was deleted.",
+            for_shell(owner.url()),
+            for_shell(&rest)
+        )));
+    }
+    note(format_args!("nothing to delete: no name begins with {}", for_shell(prefix)));
+    Ok(())
 }
 
 /// Deletes streams concurrently, and reports them in order. Returns the first failure.

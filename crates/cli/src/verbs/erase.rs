@@ -12,6 +12,7 @@ use crate::messages::conditions::Conditions;
 use crate::messages::items::has_lines;
 use crate::messages::position::PAGE_SIZE;
 use crate::progress;
+use crate::remote::base_path;
 use crate::remote::binding::Binding;
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_nearest;
@@ -93,7 +94,7 @@ impl Erase {
                 "name the messages to erase, such as now-1 or message:7, or give --where 'user=ada', --all or --deleted",
             ));
         }
-        let (client, path) = self.connection.locate(name)?;
+        let (client, path) = self.connection.locate(name).await?;
         let stream = self.binding.apply(client.stream(&path)).await?;
         for messages in self.messages.iter().filter(|_| !self.all_lines) {
             expect_single_lines(&stream, messages).await?;
@@ -116,7 +117,8 @@ impl Erase {
     /// Erases what is deleted below the prefix, or under all names.
     async fn erase_below(&self) -> Result<(), Failure> {
         let (client, prefix) =
-            self.connection.locate_prefix(self.prefix.as_deref().unwrap_or_default())?;
+            self.connection.locate_prefix(self.prefix.as_deref().unwrap_or_default()).await?;
+        let (client, prefix) = base_path::of_prefix(client, prefix).await?;
         if prefix.is_empty() && !self.all_streams {
             // An unset variable of a script must not reach all streams.
             return Err(Failure::usage(

@@ -33,8 +33,10 @@ pub(crate) struct Ping {
 impl Ping {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let stream = match &self.server {
-            Some(server) => self.connection.locate_prefix(&with_scheme(server))?.0.stream(NAME),
-            None => self.connection.stream(NAME)?,
+            Some(server) => {
+                self.connection.locate_prefix(&with_scheme(server)).await?.0.stream(NAME)
+            }
+            None => self.connection.stream(NAME).await?,
         };
         let mut times = Vec::new();
         for _ in 0..self.count.max(1) {

@@ -23,7 +23,7 @@ const MAX_LINE_BYTES: usize = 64 << 10;
 impl Tail {
     /// Prints the updates of all streams that the command line names.
     pub(super) async fn run_many(self, form: Form) -> Result<(), Failure> {
-        let (client, batches) = self.updates()?;
+        let (client, batches) = self.updates().await?;
         let mut batches = Incoming::new(batches.map_err(explain), true);
         let mut printer = Printer::new(Output::stdout(), form, true);
         // The server counts messages. Lines and matches are counted here, when the end of all
@@ -172,13 +172,13 @@ impl Tail {
     }
 
     /// The server and the updates. The prefix and the names of the streams may come from URLs.
-    fn updates(&self) -> Result<(Client, FollowMany), Failure> {
+    async fn updates(&self) -> Result<(Client, FollowMany), Failure> {
         let connection = &self.reader.connection;
         let (client, prefix) = match (&self.prefix, self.streams.first()) {
-            (None, Some(first)) => (connection.locate(first)?.0, None),
+            (None, Some(first)) => (connection.locate_prefix(first).await?.0, None),
             (prefix, _) => {
                 let (client, prefix) =
-                    connection.locate_prefix(prefix.as_deref().unwrap_or_default())?;
+                    connection.locate_prefix(prefix.as_deref().unwrap_or_default()).await?;
                 (client, Some(prefix))
             }
         };
