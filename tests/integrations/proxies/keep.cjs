@@ -17,7 +17,7 @@ async function check(name) {
   )
   await kept.text()
   const stored = await (await fetch(answers.url(name))).text()
-  assert.deepEqual(stored.match(/^data: [ab]\/.*\n\n/gm), tokens)
+  assert.deepEqual(stored.match(/^data: answers\/.*\n\n/gm), tokens)
 }
 
 Promise.all(process.argv.slice(2).map(check)).then(() => process.exit())
