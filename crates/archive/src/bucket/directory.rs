@@ -11,6 +11,7 @@ use std::time::Duration;
 use url::Url;
 
 use super::Bucket;
+use crate::format::Name;
 
 const FOLDERS: [&str; 5] = ["cuts", "filed", "journal", "keys", "steps"];
 
@@ -31,7 +32,7 @@ impl Bucket {
         self.for_each_folder(move |folder| {
             for file in fs::read_dir(folder)? {
                 let file = file?;
-                if file.file_name().to_string_lossy().contains('#')
+                if is_unfinished_upload(&file.path())
                     && file.metadata()?.modified()?.elapsed().is_ok_and(|idle| idle >= age)
                 {
                     fs::remove_file(file.path())?;
@@ -54,4 +55,13 @@ impl Bucket {
         };
         drop(tokio::task::spawn_blocking(all).await);
     }
+}
+
+/// Whether a file has the name under which the store writes an object: `FOLDER/OBJECT#NUMBER`.
+fn is_unfinished_upload(path: &Path) -> bool {
+    let mut parts = path.iter().rev().map(|part| part.to_string_lossy());
+    let (Some(file), Some(folder)) = (parts.next(), parts.next()) else { return false };
+    let Some((object, number)) = file.split_once('#') else { return false };
+    let is_number = !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit());
+    is_number && Name::parse(&format!("{folder}/{object}")).is_some()
 }

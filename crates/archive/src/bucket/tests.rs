@@ -221,10 +221,16 @@ async fn a_directory_is_private_and_keeps_no_unfinished_upload() {
     for folder in ["steps", "keys", "filed", "journal"] {
         assert_eq!(root.join(folder).metadata().unwrap().permissions().mode() & 0o007, 0);
     }
-    let unfinished = root.join("filed/name#1");
+    let of_users = ["keys/customer #2.key", "filed/name#1", "steps/1#1"].map(String::from);
+    let of_users = [of_users, ["#", "#1.bak", "#1#1"].map(|end| format!("{STEP}{end}"))].concat();
+    for file in &of_users {
+        std::fs::write(root.join(file), "mine").unwrap();
+    }
+    let unfinished = root.join(format!("{STEP}#12"));
     std::fs::write(&unfinished, "erased").unwrap();
     bucket.remove_unfinished(Duration::from_secs(3600)).await;
     assert!(unfinished.exists(), "it may still be written");
     bucket.remove_unfinished(Duration::ZERO).await;
     assert!(!unfinished.exists() && bucket.size(STEP).await.unwrap().is_some());
+    assert!(of_users.iter().all(|file| root.join(file).exists()));
 }
