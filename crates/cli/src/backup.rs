@@ -50,7 +50,8 @@ use crate::terminal::notes::{counted, note};
 /// the source. From an admin listener, it first downloads all data to TMPDIR.
 ///
 /// If the command is killed, it leaves a folder whose name ends with .partial, beside TARGET or in
-/// TMPDIR. The next backup that uses the same parent directory removes it.
+/// TMPDIR. The next backup that uses the same parent directory removes it. On a network share,
+/// another machine's folder remains, with a warning, until it has not changed for 12 hours.
 ///
 /// To back up over HTTP, use the address of --admin-listen, such as http://127.0.0.1:4438. The
 /// command gives up if that server is silent for two minutes.

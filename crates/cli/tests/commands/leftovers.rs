@@ -1,15 +1,18 @@
 //! The next run removes what a killed process has left, and nothing else.
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use crate::kit::client::{Started, read_head, succeeded, text};
 use crate::kit::{BINARY, Server};
 use crate::supervision::eventually;
+
+const UNFINISHED_UPLOAD: &str = "bucket/steps/00000000000000ff#1";
 
 fn serve(home: &Path) -> Server {
     let data = home.join("data");
@@ -93,10 +96,12 @@ fn a_backup_removes_the_copy_of_a_killed_one_but_not_of_a_running_one() {
         let running = stalled_backup(home, first);
         succeeded(&mut command(home, &["backup", &admin, second]));
         if first != bucket {
+            let lock = File::open(home.join("monday.partial/LOCK")).unwrap();
+            assert!(lock.try_lock().is_err(), "other machines see only the lock of a file");
             assert!(refusal(home, &["backup", "data", first]).contains("another process"));
             assert!(refusal(home, &["restore", second, first]).contains("another process"));
         } else {
-            write(&home.join("bucket/filed/unfinished#1"), "a part");
+            write(&home.join(UNFINISHED_UPLOAD), "a part");
         }
         drop(running);
         assert!(has_secret(home), "{first}");
@@ -106,7 +111,7 @@ fn a_backup_removes_the_copy_of_a_killed_one_but_not_of_a_running_one() {
     let mut names: Vec<_> = fs::read_dir(home).unwrap().map(|it| it.unwrap().file_name()).collect();
     names.sort();
     assert_eq!(names, ["bucket", "data", "tuesday", "wednesday"]);
-    assert!(!home.join("bucket/filed/unfinished#1").exists());
+    assert!(!home.join(UNFINISHED_UPLOAD).exists());
 }
 
 #[test]
@@ -145,4 +150,76 @@ fn a_complete_backup_with_a_temporary_name_remains() {
     for backup in backups {
         succeeded(&mut command(home, &["log", "check", backup]));
     }
+}
+
+#[test]
+fn the_files_of_users_remain_if_their_names_resemble_ours() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    drop(serve(home));
+    for file in [
+        "keys/customer.key",
+        "journal/notes.tmp",
+        "filed/2026010112000000.pdf",
+        "CLOCK-times.txt",
+        "copy.partial/notes.txt",
+        "FORMAT/notes.txt",
+        "journal.copy",
+    ] {
+        let mine = home.join("monday.partial").join(file);
+        write(&mine, "mine");
+        assert!(refusal(home, &["backup", "data", "monday"]).contains("Move that"), "{file}");
+        assert!(mine.exists(), "{file}");
+        fs::remove_dir_all(home.join("monday.partial")).unwrap();
+    }
+    let mine = home.join("bucket/keys/customer #2.key");
+    write(&mine, "mine");
+    set_age(&mine, 48);
+    succeeded(&mut command(
+        home,
+        &["backup", "data", &format!("file://{}/bucket", home.display())],
+    ));
+    assert!(mine.exists());
+}
+
+/// Backdates the last change of a path and of everything below it.
+fn set_age(path: &Path, hours: u64) {
+    let now = tempfile::tempfile().unwrap().metadata().unwrap().modified().unwrap();
+    File::open(path).unwrap().set_modified(now - Duration::from_secs(hours * 3600)).unwrap();
+    for entry in fs::read_dir(path).into_iter().flatten() {
+        set_age(&entry.unwrap().path(), hours);
+    }
+}
+
+/// This machine sees no lock on the folder, and sees that of the file only if the share has locks.
+#[test]
+fn the_draft_of_another_machine_remains_while_it_is_locked_or_has_changed_recently() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    drop(serve(home));
+    let outer = home.join("theirs.partial");
+    let segment = outer.join("streamkeeper-draft/journal/0000000000000000.journal");
+    write(&segment, "my-secret");
+    write(&outer.join("LOCK"), "device 52 of boot other");
+    let warns = |target| {
+        let output = command(home, &["backup", "data", target]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        text(&output.stderr).contains("theirs.partial")
+    };
+
+    set_age(&outer, 13);
+    let lock = File::open(outer.join("LOCK")).unwrap();
+    lock.lock().unwrap();
+    assert!(!warns("monday") && segment.exists());
+    assert!(refusal(home, &["backup", "data", "theirs"]).contains("another process"));
+    lock.unlock().unwrap();
+
+    set_age(&segment, 11);
+    assert!(warns("tuesday") && segment.exists());
+    set_age(&segment, 13);
+    assert!(!warns("wednesday") && !outer.exists());
+
+    write(&segment, "my-secret");
+    write(&outer.join("LOCK"), "device 52 of boot other");
+    assert!(!warns("theirs") && !has_secret(home), "a repeated backup replaces its own draft");
 }

@@ -3,23 +3,33 @@
 //! The copy for `TARGET` is built in `TARGET.partial/streamkeeper-draft`, and the outer folder is
 //! locked meanwhile. The inner name distinguishes the folder from those of users, and the lock
 //! distinguishes it from abandoned ones. So a backup can also clean up after one with another name.
+//!
+//! On a network share, a free [lock] may prove nothing. Another target's workspace then remains,
+//! with a warning, until it has not changed for [`ABANDONED_AFTER`].
 
-use std::borrow::Cow;
-use std::fs::{self, File, TryLockError};
+mod lock;
+mod names;
+
+use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use streamkeeper_storage::durable;
 
+use self::lock::FolderLock;
+use self::names::{find_foreign, name_of};
 use super::staging::SNAPSHOT;
 use crate::env::{Env, RealEnv};
 
 const DRAFT: &str = "streamkeeper-draft";
 
-/// The names in an unfinished copy of a log, without their extensions. Releases up to 0.1.9 built
-/// backups directly in `TARGET.partial`, and restores still use that folder.
-const OF_COPIES: [&str; 10] =
-    [DRAFT, "copy", "filed", "journal", "keys", "BACKUP", "FORMAT", "HISTORY", "LOCK", "MANIFEST"];
+/// The lock file. A staged log has one with the same name, so its lock counts too.
+const LOCK: &str = "LOCK";
+
+/// Time without a change after which an unlocked workspace counts as abandoned on any machine. It
+/// allows for pauses and wrong clocks, and ends before the next daily backup.
+const ABANDONED_AFTER: Duration = Duration::from_secs(12 * 3600);
 
 /// A private temporary folder. Dropping it removes it.
 #[doc(hidden)]
@@ -27,7 +37,7 @@ const OF_COPIES: [&str; 10] =
 pub struct Workspace {
     outer: PathBuf,
     target: PathBuf,
-    _lock: Option<File>,
+    lock: FolderLock,
 }
 
 impl Workspace {
@@ -38,11 +48,12 @@ impl Workspace {
     /// `TARGET.partial` is in use or contains foreign files, or the disk fails.
     pub fn create(target: &Path) -> io::Result<Self> {
         let outer = durable::partial(target);
+        let freed = remove_leftover(&outer);
         remove_abandoned(durable::folder_of(&outer));
-        remove_leftover(&outer)?;
+        freed?;
         RealEnv.create_dir_all(&outer)?;
-        let lock = lock(&outer)?;
-        let workspace = Self { outer, target: target.to_owned(), _lock: lock };
+        let lock = FolderLock::create(&outer)?;
+        let workspace = Self { outer, target: target.to_owned(), lock };
         RealEnv.create_dir_all(&workspace.path())?;
         Ok(workspace)
     }
@@ -74,34 +85,70 @@ impl Workspace {
 
 impl Drop for Workspace {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.outer) {
+        if let Err(error) = remove(&self.outer, &mut self.lock) {
             let dir = self.outer.display();
             tracing::warn!(%dir, %error, "cannot remove a temporary folder; the next run retries");
         }
     }
 }
 
-/// Removes the workspaces in a folder that no process uses. Those of other users may be
-/// inaccessible, so failures are ignored.
+/// Removes the workspaces in a folder that no process uses, and warns about doubtful ones.
 fn remove_abandoned(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let outer = entry.path();
-        if outer.extension().is_some_and(|extension| extension == "partial")
+        let is_workspace = outer.extension().is_some_and(|extension| extension == "partial")
             && !outer.is_symlink()
-            && outer.join(DRAFT).is_dir()
-            && let Ok(Some(_lock)) = lock(&outer)
-        {
-            drop(fs::remove_dir_all(outer.join(DRAFT)).and_then(|()| fs::remove_dir(&outer)));
+            && outer.join(DRAFT).is_dir();
+        if !is_workspace {
+            continue;
+        }
+        match remove_if_abandoned(&outer) {
+            Ok(()) => {}
+            // Its process is running, or has just finished.
+            Err(error) if matches!(error.kind(), ErrorKind::ResourceBusy | ErrorKind::NotFound) => {
+            }
+            Err(error) => {
+                tracing::warn!(dir = ?outer, %error, "a temporary folder remains; it may keep erased messages");
+            }
         }
     }
 }
 
-/// Removes an unfinished copy of a log, if it exists. Fails as [`expect_leftover`] does.
-pub(super) fn remove_leftover(dir: &Path) -> io::Result<()> {
-    match claim(dir).and_then(|_lock| fs::remove_dir_all(dir)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
+fn remove_if_abandoned(outer: &Path) -> io::Result<()> {
+    let mut lock = FolderLock::take(outer)?;
+    if !lock.proves_abandoned()? && has_changed_recently(outer)? {
+        return Err(io::Error::other(
+            "another machine may be writing to it. If no backup is running, remove it",
+        ));
     }
+    fs::remove_dir_all(outer.join(DRAFT))?;
+    lock.close_file();
+    // Any other file is a user's.
+    allow_missing(fs::remove_file(outer.join(LOCK)))?;
+    fs::remove_dir(outer)
+}
+
+/// Whether anything below a path has changed within [`ABANDONED_AFTER`], or in the future.
+fn has_changed_recently(path: &Path) -> io::Result<bool> {
+    let found = fs::symlink_metadata(path)?;
+    if found.modified()?.elapsed().unwrap_or_default() < ABANDONED_AFTER {
+        return Ok(true);
+    }
+    if found.is_dir() {
+        for entry in fs::read_dir(path)? {
+            if has_changed_recently(&entry?.path())? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// Removes an unfinished copy of a log, if it exists. Fails as [`expect_leftover`] does.
+///
+/// The caller needs this very name, so a free lock is enough, whichever machine has written the copy.
+pub(super) fn remove_leftover(dir: &Path) -> io::Result<()> {
+    allow_missing(claim(dir).and_then(|mut lock| remove(dir, &mut lock)))
 }
 
 /// Checks that a folder may be emptied: it is missing, or an interrupted command has left it.
@@ -114,8 +161,8 @@ pub fn expect_leftover(dir: &Path) -> io::Result<()> {
     if dir.exists() { claim(dir).map(drop) } else { Ok(()) }
 }
 
-fn claim(dir: &Path) -> io::Result<Option<File>> {
-    let lock = lock(dir)?;
+fn claim(dir: &Path) -> io::Result<FolderLock> {
+    let lock = FolderLock::take(dir)?;
     // A complete backup with a temporary name is a user's, unless it is the server's snapshot.
     let inventory = dir.join("BACKUP");
     let is_backup = inventory.exists() && !name_of(dir).starts_with(SNAPSHOT);
@@ -127,48 +174,16 @@ fn claim(dir: &Path) -> io::Result<Option<File>> {
     )))
 }
 
-/// Finds a file that no copy of a log contains.
-fn find_foreign(dir: &Path) -> io::Result<Option<PathBuf>> {
-    let has_segments = matches!(&*name_of(dir), "filed" | "journal");
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        let name = name_of(&path);
-        let is_ours = if has_segments { is_segment(&name) } else { is_of_copy(&name) };
-        if !is_ours && name != ".DS_Store" {
-            return Ok(Some(path));
-        }
-        if matches!(&*name, "copy" | "filed" | "journal")
-            && let Some(foreign) = find_foreign(&path)?
-        {
-            return Ok(Some(foreign));
-        }
-    }
-    Ok(None)
+/// Removes a folder with all its content. Other machines see its lock until the draft is gone.
+fn remove(dir: &Path, lock: &mut FolderLock) -> io::Result<()> {
+    allow_missing(fs::remove_dir_all(dir.join(DRAFT)))?;
+    lock.close_file();
+    fs::remove_dir_all(dir)
 }
 
-fn name_of(path: &Path) -> Cow<'_, str> {
-    path.file_name().unwrap_or_default().to_string_lossy()
-}
-
-fn is_of_copy(name: &str) -> bool {
-    let stem = [".tmp", ".partial", ".copy"].iter().find_map(|end| name.strip_suffix(end));
-    OF_COPIES.contains(&stem.unwrap_or(name)) || name.starts_with("CLOCK-")
-}
-
-fn is_segment(name: &str) -> bool {
-    let has_number = name.bytes().take_while(u8::is_ascii_hexdigit).count() == 16;
-    has_number || name.ends_with(".tmp")
-}
-
-/// Locks a folder. Returns `None` if its file system cannot lock folders.
-fn lock(dir: &Path) -> io::Result<Option<File>> {
-    let folder = File::open(dir)?;
-    match folder.try_lock() {
-        Ok(()) => Ok(Some(folder)),
-        Err(TryLockError::Error(_)) => Ok(None),
-        Err(TryLockError::WouldBlock) => Err(io::Error::other(format!(
-            "another process is using {}. Wait until it has finished",
-            dir.display()
-        ))),
+fn allow_missing(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
     }
 }

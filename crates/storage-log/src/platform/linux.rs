@@ -1,6 +1,6 @@
 //! The calls that only Linux has.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::num::NonZero;
 use std::os::fd::AsFd;
@@ -8,8 +8,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::fs::{
-    Advice, AtFlags, CWD, FallocateFlags, StatxAttributes, StatxFlags, fadvise, fallocate, makedev,
-    statx,
+    Advice, AtFlags, CWD, FallocateFlags, StatxAttributes, StatxFlags, fadvise, fallocate, fstatfs,
+    makedev, statx,
 };
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
@@ -17,6 +17,11 @@ use super::{Identity, Status};
 
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
+
+/// The types of file system whose locks all processes see, as `statfs` reports them: ext4, XFS,
+/// Btrfs, ZFS, F2FS, tmpfs and overlayfs.
+const LOCAL_FILE_SYSTEMS: [u32; 7] =
+    [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
 
 /// Avoids `metadata`, because that also requests timestamps. On Linux 6.13 and later, the next
 /// write then stores a new timestamp, and a write with its sync takes 50 % longer.
@@ -67,4 +72,14 @@ pub(crate) fn is_mount_root(dir: &Path) -> io::Result<Option<bool>> {
     let found = statx(CWD, dir, AtFlags::empty(), StatxFlags::empty())?;
     let is_known = found.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT);
     Ok(is_known.then(|| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)))
+}
+
+/// Names the processes that are sure to see a lock on this file. On a local disk these are all
+/// processes, and the name is empty. Elsewhere, they are those that use the same mount.
+pub(crate) fn lock_scope(file: &File) -> io::Result<String> {
+    if LOCAL_FILE_SYSTEMS.contains(&(fstatfs(file)?.f_type as u32)) {
+        return Ok(String::new());
+    }
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    Ok(format!("device {} of boot {}", file.metadata()?.dev(), boot.trim()))
 }

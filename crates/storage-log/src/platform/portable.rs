@@ -34,3 +34,7 @@ pub(crate) fn allocate(_: &File, _length: u64) -> io::Result<bool> {
 pub(crate) fn is_mount_root(_dir: &Path) -> io::Result<Option<bool>> {
     Ok(None)
 }
+
+pub(crate) fn lock_scope(file: &File) -> io::Result<String> {
+    Ok(format!("device {}", file.metadata()?.dev()))
+}
