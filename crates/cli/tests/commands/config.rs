@@ -197,6 +197,28 @@ fn values_that_earlier_versions_accepted_cause_a_warning() {
 }
 
 #[test]
+fn a_variable_that_overrides_another_value_in_the_file_causes_one_warning_without_values() {
+    for (key, in_file, in_variable, warnings) in [
+        ("admin-listen", r#"":4438""#, "127.0.0.1:4438", 1),
+        ("nats", r#""nats://old-secret@localhost""#, "nats://new-secret@localhost", 1),
+        ("data-dir", r#""here""#, "there", 1),
+        ("access-log", "true", "false", 1),
+        ("access-log", "true", "true", 0),
+        ("max-body", "1000", " '1000' ", 0),
+        ("max-body", "1000", "", 0),
+    ] {
+        let (_dir, path) = file(&format!("{key} = {in_file}"));
+        let variable = format!("STREAMKEEPER_{}", key.replace('-', "_").to_uppercase());
+        let args = ["config", "check", "--storage", "memory", "--config", &path];
+        let said = String::from_utf8(run(&args, &[(&variable, in_variable)]).stderr).unwrap();
+        let warning = format!("`{key}` in the configuration file");
+        assert_eq!(said.matches(&warning).count(), warnings, "{key}: {said}");
+        assert_eq!(said.contains(&variable), warnings == 1, "{key}: {said}");
+        assert!(!said.contains("-secret"), "{said}");
+    }
+}
+
+#[test]
 fn a_file_is_read_however_it_was_saved() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("streamkeeper.toml");

@@ -9,7 +9,8 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command};
 use serde::{Deserialize, Serialize};
 use streamkeeper::protocol::stream::RetentionRules;
 
-use super::file::{ConfigFile, Source, flags};
+use super::file::{ConfigFile, Source, flags, is_switch};
+use super::path::bare;
 use super::retention_rule::{self, RetentionRuleList};
 use super::{ServerConfig, value};
 
@@ -81,6 +82,8 @@ impl Sources {
             }
             if flag.get_long() == Some(DATA_DIR) {
                 sources.warnings.extend(hidden_data_dir(config, flag, source, file));
+            } else if source == Source::Variable {
+                sources.warnings.extend(hidden_by_variable(flag, matches, file));
             }
             sources.warnings.extend(hidden.into_iter().map(|hidden| hidden.warning));
         }
@@ -104,6 +107,10 @@ fn overriding(flag: &Arg, source: Source) -> Option<String> {
     }
 }
 
+fn is_list(flag: &Arg) -> bool {
+    matches!(flag.get_action(), ArgAction::Append)
+}
+
 fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
     let name = flag.get_long().unwrap_or_default();
     let mut hidden = Vec::new();
@@ -116,8 +123,7 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
     }
     let variable = flag.get_env().unwrap_or_default().to_string_lossy();
     // Operators override single values on purpose, but may expect lists to be joined.
-    let is_list = matches!(flag.get_action(), ArgAction::Append);
-    let Some(winner) = overriding(flag, source).filter(|_| is_list) else { return hidden };
+    let Some(winner) = overriding(flag, source).filter(|_| is_list(flag)) else { return hidden };
     let mut hide = |source: Source, loser: &str, values: Vec<String>| {
         if values.iter().any(|value| !value.is_empty()) {
             let warning = format!(
@@ -136,6 +142,29 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
         hide(Source::Variable, &variable, env::var(&*variable).into_iter().collect());
     }
     hidden
+}
+
+/// Returns a warning if a variable overrides another single value in the configuration file. Unlike
+/// a flag, it may come from an image or a unit. The warning omits both values, which may be secrets.
+fn hidden_by_variable(flag: &Arg, matches: &ArgMatches, file: &ConfigFile) -> Option<String> {
+    if is_list(flag) {
+        return None;
+    }
+    let name = flag.get_long()?;
+    let in_file = file.values_of(name).first()?;
+    let id = flag.get_id().as_str();
+    let used = if is_switch(flag) {
+        matches.get_flag(id).to_string()
+    } else {
+        matches.get_raw(id)?.next()?.to_string_lossy().into_owned()
+    };
+    let variable = overriding(flag, Source::Variable)?;
+    (bare(in_file) != bare(&used)).then(|| {
+        format!(
+            "`{name}` in the configuration file has no effect, because the variable {variable} \
+             overrides it; change that variable, or use the flag --{name}"
+        )
+    })
 }
 
 /// Returns a warning if a flag or a variable overrides the data directory in the configuration
