@@ -4,8 +4,12 @@ image:
   tag: ""
   pullPolicy: IfNotPresent
 
+# Secrets with the credentials of your registry, such as [{name: registry}].
+imagePullSecrets: []
+
 # The configuration, as in deploy/streamkeeper.toml. The chart sets `listen`, `admin-listen` and `data-dir`.
 # Here they only cause a warning. A `listen` on loopback is refused, because the pod would be reachable all the same.
+# A key whose value is null or "" is omitted, so its default applies.
 # `drain-delay` is 5s unless it is given here. The pod's grace period follows from it and from `shutdown-timeout`.
 # `allow-host` is the names of the service, unless it is given here: name the host of an ingress together with them.
 config:
@@ -44,6 +48,15 @@ storage:
   size: 10Gi
   # Default: that of the cluster.
   className: ""
+
+# An existing PersistentVolumeClaim for backups. The pod mounts it at /backups.
+backupClaimName: ""
+
+# true: the pod serves no streams and does not open its data, so that you can restore or repair it with kubectl exec.
+maintenance: false
+
+# false: the pod names no user and no group, instead of 65532. Use it if your cluster assigns them, as OpenShift does.
+fixedUser: true
 
 resources:
   requests:

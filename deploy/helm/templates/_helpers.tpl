@@ -6,13 +6,39 @@
 {{- end }}
 {{- $config := dict "allow-host" $names "drain-delay" "5s" "shutdown-timeout" "10s" }}
 {{- range $key, $value := .Values.config }}
+{{- if not (include "streamkeeper.isEmpty" (list $value)) }}
+{{- if kindIs "slice" $value }}{{ $value = without $value nil "" }}{{ end }}
 {{- $_ := set $config (replace "_" "-" $key) $value }}
+{{- end }}
 {{- end }}
 {{- $listen := get $config "listen" | join "," }}
 {{- if regexMatch "^((127\\.|localhost|\\[::1\\])[^,]*,?)+$" $listen }}
 {{- fail (printf "config.listen=%s cannot keep the server private: the pod listens on all addresses for its service. Remove it, and use service.port" $listen) }}
 {{- end }}
 {{- omit $config "listen" "admin-listen" "data-dir" | toJson }}
+{{- end }}
+
+{{/* Whether the only entry of a list is null, "" or {}. The values [], 0 and false are not empty: they override a default. */}}
+{{- define "streamkeeper.isEmpty" }}
+{{- if has (first . | toJson) (list "null" `""` "{}") }}true{{ end }}
+{{- end }}
+
+{{/* The configuration file. The rules come first, so that a file that is cut off cannot end one of them. */}}
+{{- define "streamkeeper.configFile" }}
+{{- $config := include "streamkeeper.config" . | fromJson }}
+{{- range list (pick $config "retention-rule") (omit $config "retention-rule") }}
+{{- range $key, $value := . }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+The name of the ConfigMap, which follows from its content. A pod then runs with the configuration that its StatefulSet names,
+or does not start, even if an upgrade has changed only one of the two objects.
+*/}}
+{{- define "streamkeeper.configName" }}
+{{- .Release.Name }}-config-{{ include "streamkeeper.configFile" . | sha256sum | trunc 12 }}
 {{- end }}
 
 {{/* The seconds of a time such as `1m 30s`. Each part is rounded up. */}}

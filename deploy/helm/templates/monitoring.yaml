@@ -3,7 +3,7 @@
 {{- if regexMatch "^(127\\.|localhost|\\[::1\\])" (toString .Values.adminListen) }}
 {{- fail "monitoring.rules needs adminListen=:4438, so that Prometheus reaches the pod. Protect it with config.keys" }}
 {{- end }}
-{{- if and (or .Values.config.keys $monitoring.key) (not (and $monitoring.key .Values.secretName)) }}
+{{- if and (or (.Values.config).keys $monitoring.key) (not (and $monitoring.key .Values.secretName)) }}
 {{- fail "Prometheus needs a key with the grant admin:*. Add it to the Secret of secretName, and name its entry in monitoring.key" }}
 {{- end }}
 {{- $pod := dict "app.kubernetes.io/name" "streamkeeper" "app.kubernetes.io/instance" .Release.Name }}

@@ -1,4 +1,4 @@
-{{- if not (or .Values.storage.persistent .Values.config.archive) }}
+{{- if not (or .Values.storage.persistent (.Values.config).archive) }}
 {{- fail "storage.persistent=false needs config.archive: each new pod would begin without streams" }}
 {{- end }}
 {{- $config := include "streamkeeper.config" . | fromJson }}
@@ -25,12 +25,10 @@ spec:
       labels:
         app.kubernetes.io/name: streamkeeper
         app.kubernetes.io/instance: {{ .Release.Name }}
+      {{- with .Values.podAnnotations }}
       annotations:
-        # Another configuration is another pod.
-        checksum/config: {{ toJson $config | sha256sum }}
-        {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- end }}
     spec:
       {{- $drain := include "streamkeeper.seconds" (get $config "drain-delay") }}
       {{- $shutdown := include "streamkeeper.seconds" (get $config "shutdown-timeout") }}
@@ -39,17 +37,42 @@ spec:
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ . }}
       {{- end }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ (kindIs "string" . | ternary (dict "name" .) .).name | quote }}
+        {{- end }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
+        {{- /* `--reuse-values` of an older installation lacks the key. */}}
+        {{- if ne (toString .Values.fixedUser) "false" }}
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        {{- end }}
+        # Otherwise each new pod would first open the server's private files to the group.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       containers:
         - name: streamkeeper
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- with .Values.envSecretName }}
+          envFrom:
+            - secretRef:
+                name: {{ . }}
+          {{- end }}
+          {{- if .Values.maintenance }}
+          # The image has no `sleep`, so an empty server keeps the container running. Without ports, it is in no Service.
+          args:
+            - --storage=memory
+            - --memory-limit=1MiB
+            - --listen=127.0.0.1:0
+            - --admin-listen=127.0.0.1:0
+            - --log-level=error
+          {{- else }}
           args:
             - --config=/etc/streamkeeper/streamkeeper.toml
             - --listen=:4437
@@ -58,11 +81,6 @@ spec:
             {{- if not .Values.storage.persistent }}
             - --archive-restore
             {{- end }}
-          {{- with .Values.envSecretName }}
-          envFrom:
-            - secretRef:
-                name: {{ . }}
-          {{- end }}
           ports:
             - name: streams
               containerPort: 4437
@@ -105,6 +123,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           {{- end }}
+          {{- end }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -115,10 +134,14 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
-            # A whole folder, because Kubernetes never updates a single mounted file.
+            {{- if .Values.backupClaimName }}
+            - name: backups
+              mountPath: /backups
+            {{- end }}
             - name: config
               mountPath: /etc/streamkeeper
             {{- if .Values.secretName }}
+            # A whole folder, because Kubernetes never updates a single mounted file.
             - name: secrets
               mountPath: /etc/streamkeeper/secrets
               readOnly: true
@@ -129,9 +152,14 @@ spec:
           emptyDir:
             sizeLimit: {{ .Values.storage.size }}
         {{- end }}
+        {{- with .Values.backupClaimName }}
+        - name: backups
+          persistentVolumeClaim:
+            claimName: {{ . }}
+        {{- end }}
         - name: config
           configMap:
-            name: {{ .Release.Name }}-config
+            name: {{ include "streamkeeper.configName" . }}
         {{- if .Values.secretName }}
         - name: secrets
           secret:

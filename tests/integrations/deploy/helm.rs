@@ -12,6 +12,26 @@ pub(super) fn template(values: &str) -> Result<String, String> {
     run("helm", &["template", "s", "deploy/helm", "--set", values])
 }
 
+fn template_with_file(values: &str) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, values).unwrap();
+    run("helm", &["template", "s", "deploy/helm", "-f", file.path().to_str().unwrap()]).unwrap()
+}
+
+/// The output of `config show` for the pod's flags and file.
+fn shown_config(manifests: &str) -> String {
+    let config = manifests.lines().skip_while(|line| !line.ends_with(".toml: |")).skip(1);
+    let config: Vec<&str> = config.take_while(|line| line.starts_with("    ")).collect();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, config.join("\n")).unwrap();
+    let flags = manifests.lines().filter_map(|line| line.trim().strip_prefix("- "));
+    let flags = flags.map(|flag| flag.trim_matches('"'));
+    let flags = flags.filter(|flag| flag.starts_with("--") && !flag.starts_with("--config"));
+    let mut arguments = vec!["config", "show", "--config", file.path().to_str().unwrap()];
+    arguments.extend(flags);
+    run(binary::path().unwrap(), &arguments).unwrap()
+}
+
 #[test]
 fn the_probe_and_the_grace_period_follow_the_settings() {
     if !rig::require(Tool::Program("helm")) {
@@ -121,16 +141,7 @@ fn the_server_gets_the_configured_values() {
         return;
     }
     let manifests = template("config.drain-delay=20s,config.max-body=2000000").unwrap();
-    let config = manifests.lines().skip_while(|line| !line.ends_with(".toml: |")).skip(1);
-    let config: Vec<&str> = config.take_while(|line| line.starts_with("    ")).collect();
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, config.join("\n")).unwrap();
-    let flags = manifests.lines().filter_map(|line| line.trim().strip_prefix("- "));
-    let flags = flags.map(|flag| flag.trim_matches('"'));
-    let flags = flags.filter(|flag| flag.starts_with("--") && !flag.starts_with("--config"));
-    let mut arguments = vec!["config", "show", "--config", file.path().to_str().unwrap()];
-    arguments.extend(flags);
-    let shown = run(binary::path().unwrap(), &arguments).unwrap();
+    let shown = shown_config(&manifests);
     for expected in ["drain-delay = \"20s\"", "2000000", "s.default.svc", "listen = \":4437\""] {
         assert!(shown.contains(expected), "no {expected} in\n{shown}");
     }
@@ -163,4 +174,83 @@ fn on_request_the_chart_has_all_alerts_and_lets_prometheus_scrape_the_pod() {
         said.contains(&format!(" {} rules found", ALERTS.matches("- alert: ").count())),
         "{said}"
     );
+}
+
+/// An upgrade can fail between the two objects, and its repetition changes only the other one.
+#[test]
+fn a_pod_can_mount_only_the_configuration_of_its_own_release() {
+    if !rig::require(Tool::Program("helm")) {
+        return;
+    }
+    let name = |values| {
+        let manifests = template(values).unwrap();
+        assert!(manifests.contains("\nimmutable: true\n"), "{manifests}");
+        let name_after = |text| manifests.split_once(text).unwrap().1.lines().next().unwrap();
+        let name = name_after("kind: ConfigMap\nmetadata:\n  name: ");
+        assert_eq!(name, name_after("configMap:\n            name: "));
+        name.to_owned()
+    };
+    assert_ne!(name(""), name("config.keys=keys.json"));
+    assert_eq!(name(""), name("service.port=80"), "the pod would restart without a reason");
+}
+
+#[test]
+fn an_empty_value_is_omitted_unless_it_overrides_a_default() {
+    if !rig::require(Tool::Program("helm")) {
+        return;
+    }
+    let default = template("").unwrap();
+    for empty in ["", "null", "''", "{}"] {
+        let keys = ["retention-rule", "max-body", "drain_delay", "allow-host"];
+        let config = keys.map(|key| format!("  {key}: {empty}\n")).concat();
+        assert_eq!(template_with_file(&format!("config:\n{config}")), default, "{empty}");
+    }
+    let values = "config: {allow-host: [], max-compressed-page: 0, anonymous: [null, 'read:a/']}";
+    let shown = shown_config(&template_with_file(values));
+    assert!(!shown.contains("s.default.svc"), "{shown}");
+    for expected in ["max-compressed-page = \"0\" # file", "anonymous = \"read:a/\" # file"] {
+        assert!(shown.contains(expected), "no {expected} in\n{shown}");
+    }
+    assert!(shown_config(&template_with_file("config:")).contains("s.default.svc"));
+}
+
+#[test]
+fn the_pod_has_the_requested_user_secrets_and_volumes() {
+    if !rig::require(Tool::Program("helm")) {
+        return;
+    }
+    let pull_secrets = "imagePullSecrets:\n        - name: \"registry\"\n";
+    for (values, text, is_expected) in [
+        ("", "fsGroupChangePolicy: OnRootMismatch", true),
+        // `--reuse-values` of an older installation lacks the key.
+        ("fixedUser=null", "runAsUser: 65532", true),
+        ("fixedUser=false", "65532", false),
+        ("fixedUser=false", "runAsNonRoot: true", true),
+        ("", "imagePullSecrets", false),
+        ("imagePullSecrets[0].name=registry", pull_secrets, true),
+        ("imagePullSecrets={registry}", pull_secrets, true),
+        ("", "backups", false),
+        ("backupClaimName=mine", "claimName: mine\n", true),
+        ("backupClaimName=mine", "mountPath: /backups\n", true),
+    ] {
+        assert_eq!(template(values).unwrap().contains(text), is_expected, "{values}: {text}");
+    }
+}
+
+#[test]
+fn in_maintenance_the_pod_mounts_its_data_but_neither_opens_nor_serves_it() {
+    if !rig::require(Tool::Program("helm")) {
+        return;
+    }
+    let manifests = template("maintenance=true,envSecretName=bucket").unwrap();
+    for expected in ["mountPath: /data\n", "name: bucket\n"] {
+        assert!(manifests.contains(expected), "no {expected} in\n{manifests}");
+    }
+    for unexpected in ["Probe:", "containerPort", "--config"] {
+        assert!(!manifests.contains(unexpected), "{unexpected} in\n{manifests}");
+    }
+    let shown = shown_config(&manifests);
+    for expected in ["\nstorage = \"memory\"", "\"127.0.0.1:0\" # --listen"] {
+        assert!(shown.contains(expected), "no {expected} in\n{shown}");
+    }
 }
