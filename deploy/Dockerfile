@@ -17,12 +17,14 @@ COPY --from=build --chown=nonroot:nonroot /out/data /data
 USER 65532
 VOLUME /data
 EXPOSE 4437
+# These variables override a configuration file. To change one, set the variable or use its flag.
 ENV STREAMKEEPER_LISTEN=:4437 \
     STREAMKEEPER_ADMIN_LISTEN=127.0.0.1:4438 \
     STREAMKEEPER_DATA_DIR=/data
+# On a full disk the container remains healthy, because clients must still read and delete. `doctor` reports that state.
 # Health needs no credential there, and no certificate. If you move the admin listener, give the container a health check
 # with its port (--health-cmd).
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s \
-    CMD ["/usr/local/bin/streamkeeper", "doctor", "http://127.0.0.1:4438"]
+    CMD ["/usr/local/bin/streamkeeper", "probe", "healthy", "http://127.0.0.1:4438"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/streamkeeper"]

@@ -1,4 +1,4 @@
-//! The probes of the Helm chart, run as Kubernetes runs them.
+//! The probes of the Helm chart and the health check of the image, run as their engines run them.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -20,6 +20,15 @@ async fn passes(probe: &str, admin: SocketAddr) -> bool {
     let (command, _) = command.split_once("]\n").unwrap();
     let arguments = command.split(", ").skip(1).map(|argument| argument.trim_matches('"'));
     let output = Command::new(binary::path().unwrap()).args(arguments).output().await.unwrap();
+    output.status.success()
+}
+
+/// Runs the image's health check against a server with this admin listener.
+async fn is_healthy(admin: SocketAddr) -> bool {
+    let (_, command) = include_str!("../../../deploy/Dockerfile").split_once(" CMD ").unwrap();
+    let command = command.lines().next().unwrap().replace("127.0.0.1:4438", &admin.to_string());
+    let command: Vec<String> = serde_json::from_str(&command).unwrap();
+    let output = Command::new(binary::path().unwrap()).args(&command[1..]).output().await.unwrap();
     output.status.success()
 }
 
@@ -53,6 +62,9 @@ async fn a_full_server_remains_in_its_service_and_is_not_restarted() {
     assert!(passes("startup", admin).await);
     assert!(passes("readiness", admin).await);
     assert!(passes("liveness", admin).await);
+    assert!(is_healthy(admin).await);
+    drop(server);
+    assert!(!is_healthy(admin).await);
 }
 
 #[tokio::test]
@@ -71,6 +83,7 @@ async fn only_a_failed_storage_restarts_the_server() {
         let admin = unavailable(reasons).await;
         assert_eq!(passes("readiness", admin).await, is_ready, "{reasons:?}");
         assert_eq!(passes("liveness", admin).await, is_live, "{reasons:?}");
+        assert_eq!(is_healthy(admin).await, is_ready && is_live, "{reasons:?}");
     }
 }
 

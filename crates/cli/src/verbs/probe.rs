@@ -1,5 +1,5 @@
-//! `streamkeeper probe`: the readiness and liveness probes of the Helm chart, whose image has no
-//! shell.
+//! `streamkeeper probe`: the probes of the Helm chart, and the health check of the image, which has
+//! no shell.
 //!
 //! `/readyz` fails if writes fail, which is right if another node can take them. The chart has only
 //! one server, so that would also stop the reads and the deletions that free a full disk.
@@ -28,7 +28,7 @@ const STILL_SERVING: [&str; 4] = [NEEDS_RESTART, "storage_full", "storage_shorta
 /// Time limit for the response. Kubernetes must allow more, because its own timeout is a failure.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Answer a probe of Kubernetes for a single server. Exits with 1 if the probe fails
+/// Answer a probe of Kubernetes or Docker for a single server. Exits with 1 if the probe fails
 #[derive(Debug, Args)]
 pub(crate) struct Probe {
     /// The question of the probe
@@ -48,6 +48,8 @@ enum ProbeKind {
     Ready,
     /// Whether the server can continue without a restart
     Live,
+    /// Whether the server is both ready and live, for Docker's single health check
+    Healthy,
 }
 
 /// The body of `/readyz`.
@@ -62,6 +64,16 @@ struct Reason {
     detail: String,
 }
 
+impl Reason {
+    fn stops_reads(&self) -> bool {
+        !STILL_SERVING.contains(&self.code.as_str())
+    }
+
+    fn needs_restart(&self) -> bool {
+        self.code == NEEDS_RESTART
+    }
+}
+
 impl Probe {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let url = format!("{}/readyz", admin_base(&self.url));
@@ -72,14 +84,17 @@ impl Probe {
             Err(_) => Err(silent()),
         };
         let failure = match self.kind {
-            ProbeKind::Ready => {
+            ProbeKind::Ready => reasons
+                .map_err(|failure| failure.after(&url))?
+                .into_iter()
+                .find(Reason::stops_reads),
+            // Swarm restarts an unhealthy container, which cures a failed storage.
+            ProbeKind::Healthy => {
                 let mut reasons = reasons.map_err(|failure| failure.after(&url))?.into_iter();
-                reasons.find(|reason| !STILL_SERVING.contains(&reason.code.as_str()))
+                reasons.find(|reason| reason.stops_reads() || reason.needs_restart())
             }
             // A server does not respond while it restores its archive, which can take hours.
-            ProbeKind::Live => {
-                reasons.unwrap_or_default().into_iter().find(|reason| reason.code == NEEDS_RESTART)
-            }
+            ProbeKind::Live => reasons.unwrap_or_default().into_iter().find(Reason::needs_restart),
         };
         match failure {
             Some(Reason { code, detail }) => Err(Failure::general(format!("{code}: {detail}"))),

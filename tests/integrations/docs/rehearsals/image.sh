@@ -10,13 +10,15 @@ install_version() { # old|new
     docker volume create data
 }
 
+create_keys() { follow docker 'key create'; }
+
 # Nothing to do: the copied key files have kept their owner.
 share_keys() { :; }
 
 set_up() {
     follow docker 'docker run'
     url=http://127.0.0.1:4437 has_status 201 trial -X PUT
-    stop
+    enter "$(inline docker 'docker rm')"
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \
         -keyout key.pem -out cert.pem
     follow docker 'chown 65532 keys.json'

@@ -18,6 +18,7 @@ install_version() { # old|new
     dpkg --install "/downloads/$1"/*.deb
 }
 
+create_keys() { follow production 'key create'; }
 share_keys() { follow production chgrp; }
 
 set_up() {

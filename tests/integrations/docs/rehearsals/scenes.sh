@@ -53,7 +53,7 @@ first_machine() {
     mountpoint -q "$disk" || mount -t tmpfs none "$disk"
     mount -o remount,size=48m "$disk"
     cd "$etc"
-    follow production 'key create' "s|/etc/streamkeeper|$etc|"
+    create_keys
     echo 'retention-interval = "1s"' >>streamkeeper.toml
     set_up
     has_status 201 orders -X PUT -d 'one;'
