@@ -55,9 +55,9 @@ pub struct RouteConfig {
 
     /// Permission that every valid token receives, such as `read:users/{sub}/`.
     ///
-    /// It adds to the token's own permissions. A placeholder stands for a claim that is text, such
-    /// as `{sub}`, `{org_id}` or `{o.id}`. A token does not receive the permission if that claim is
-    /// missing or empty, or contains a slash.
+    /// It adds to the token's own permissions, unless you set --jwt-grant-only. A placeholder
+    /// stands for a claim that is text, such as `{sub}`, `{org_id}` or `{o.id}`. A token does not
+    /// receive the permission if that claim is missing or empty, or contains a slash.
     ///
     /// May be repeated, or be a list with spaces.
     // Not in `JwtConfig`, because programs that write all fields of that struct must still compile.

@@ -36,7 +36,7 @@ pub(super) struct Tokens {
 
 enum KeySource {
     File { path: PathBuf, watched: WatchedFiles },
-    Url { url: Box<OperatorUrl>, fetcher: Fetcher, fetches: Fetches },
+    Url { url: Box<OperatorUrl>, fetcher: Fetcher, fetches: Box<Fetches> },
 }
 
 /// Reason why a token has no principal.
@@ -71,7 +71,7 @@ impl KeySource {
             );
         }
         let fetcher = Fetcher::new(UrlPolicy::default()).map_err(|error| error.to_string())?;
-        Ok((Self::Url { url, fetcher, fetches: Fetches::new() }, TokenKeys::default()))
+        Ok((Self::Url { url, fetcher, fetches: Box::new(Fetches::new()) }, TokenKeys::default()))
     }
 }
 
@@ -91,6 +91,9 @@ impl Tokens {
             }
             return Ok(None);
         };
+        if routes.jwt_grant_only && routes.jwt_grant.is_empty() {
+            tracing::warn!("--jwt-grant-only without --jwt-grant gives tokens no permissions");
+        }
         let rules = TokenRules {
             policy: TokenPolicy { issuer: issuer.clone(), audience: audience.clone() },
             has_audience_fallback: routes.jwt_audience_fallback,
@@ -122,7 +125,7 @@ impl Tokens {
         if jwt::has_expired(token, now) {
             return Err(Rejected::Unknown.into());
         }
-        let has_current_keys = fetches.request().await;
+        let has_current_keys = fetches.request(token).await;
         match self.verify_now(token, now) {
             // Clients stop for good at a 401, and the key may be newer than our last fetch.
             Err(TokenFault::UnknownKey) if !has_current_keys => Err(NoPrincipal::Unavailable),
@@ -169,7 +172,7 @@ impl Tokens {
                 true
             }
             Err(error) => {
-                tracing::warn!(%url, %error, "cannot fetch the keys of the token issuer (--jwks); the previous keys stay valid");
+                tracing::warn!(%url, %error, "cannot fetch the keys of the token issuer (--jwks); any previous keys stay valid");
                 metrics::counter!("streamkeeper_jwks_fetch_failures_total").increment(1);
                 false
             }
