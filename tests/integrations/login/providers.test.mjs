@@ -73,7 +73,10 @@ test("users of two organizations read only their own streams, also across a rota
     const { id } = await user.call("organization/create", { name: user.id, slug: user.id })
     Object.assign(user, { news: `orgs/${id}/news`, chat: `users/${user.id}/chat`, shown: [] })
     for (const name of [user.news, user.chat]) await send(server, server.key, "PUT", name, [`first of ${user.id}`])
-    const { follow } = await load(page.replace("https://streams.example", server.url), { fetch: user.browser })
+    // Every third request for a token fails, as during a deploy.
+    let count = 0
+    const fetch = async (path) => (++count % 3 ? user.browser(path) : new Response("Bad gateway", { status: 502 }))
+    const { follow } = await load(page.replace("https://streams.example", server.url), { fetch })
     user.reading = follow(id, (message) => user.shown.push(message))
   }
   async function checkAccess() {
