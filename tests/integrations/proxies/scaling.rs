@@ -2,6 +2,7 @@
 //! `tests/chats/groups.test.mjs` tests the chats of groups.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use streamkeeper_testkit::shared::start;
 use streamkeeper_testkit::{
     Connection, DEADLINE, Request, Server, Stream, binary, eventually, until,
 };
+use tempfile::NamedTempFile;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::{Instant, interval, sleep, timeout};
@@ -155,7 +157,8 @@ async fn the_long_polls_of_many_readers_become_one_request_a_second() {
     if !rig::require(Tool::Program("nginx")) {
         return;
     }
-    let server = start(&["--access-log"]);
+    let log = NamedTempFile::new().unwrap();
+    let server = start_with_access_log(log.path());
     let cache = cache_before(&server).await;
     let stream = Stream::create(server.address(), "text/plain").await;
     let mut readers = join_all((0..READERS).map(|_| Connection::open(cache.address))).await;
@@ -180,6 +183,13 @@ async fn the_long_polls_of_many_readers_become_one_request_a_second() {
     assert!(reads_of(&server, &stream).await <= MESSAGES.len() + seconds);
 }
 
+/// Starts a server whose whole log is kept. Without a file, only its last lines remain.
+fn start_with_access_log(file: &Path) -> Server {
+    let mut command = std::process::Command::new(binary::path().unwrap());
+    command.args("--listen 127.0.0.1:0 --storage memory --log-format text --access-log".split(' '));
+    Server::spawn_with_log_file(&mut command, file).unwrap()
+}
+
 /// Deletes a stream, and counts the reads that have reached the server.
 async fn reads_of(server: &Server, stream: &Stream) -> usize {
     stream.delete().await.expect(204);
@@ -199,7 +209,8 @@ async fn readers_with_different_round_trips_keep_up_with_the_writer() {
     }
     let seconds = if rig::is_long() { 100 } else { 6 };
     let count = (seconds * MESSAGES_PER_SECOND) as usize;
-    let server = start(&["--access-log"]);
+    let log = NamedTempFile::new().unwrap();
+    let server = start_with_access_log(log.path());
     let cache = cache_before(&server).await;
     let stream = Stream::create(server.address(), "text/plain").await;
     let cached = Stream { address: cache.address, ..stream.clone() };
@@ -210,9 +221,9 @@ async fn readers_with_different_round_trips_keep_up_with_the_writer() {
 
     let write = async {
         let mut ticks = interval(Duration::from_secs(1) / MESSAGES_PER_SECOND);
-        for number in 0..count {
+        for (number, time) in sent.iter().enumerate() {
             ticks.tick().await;
-            sent[number].set(Instant::now());
+            time.set(Instant::now());
             let request = stream.post(format!("{number}\n"));
             let request = if number + 1 == count { request.closing() } else { request };
             stream.send(&request).await.expect(204);
@@ -264,6 +275,7 @@ async fn readers_with_different_round_trips_keep_up_with_the_writer() {
     let elapsed = began.elapsed();
     let reads = reads_of(&server, &stream).await;
     eprintln!("the server saw {reads} reads in {elapsed:?}");
+    // Each message begins at most one page.
     assert!(reads <= 3 * count, "{reads} reads of {count} messages");
 }
 

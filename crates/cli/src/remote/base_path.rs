@@ -24,7 +24,7 @@ pub(super) async fn within(
 ) -> Result<(Client, String), Failure> {
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let folders = url.rmatch_indices('/').take(path.matches('/').count());
-    for folder in folders.map(|(end, _)| &url[..end]).collect::<Vec<_>>() {
+    for folder in folders.map(|(end, _)| &url[..end]) {
         if let Some(found) = client.at_base_url(folder).await? {
             return Ok((found, name::read_prefix(url, folder)?.path));
         }
