@@ -122,6 +122,13 @@ describe(ENGINE, () => {
     assert.equal(readsOf(network), 2)
   })
 
+  test("a message that the page cannot show causes an error", async () => {
+    const allShow = await openReaders(readerOfMany(server), readerOfOne(server))
+    await allShow("first")
+    for (const stream of [many, one]) await stream.append("null")
+    await allShow("first", { hasError: true })
+  })
+
   test("an expired URL shows an error and is tried once in 3 s, until the application signs a new one", async (context) => {
     const network = await proxy(context, server)
     const began = performance.now()
