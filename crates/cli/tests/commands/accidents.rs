@@ -375,7 +375,7 @@ fn a_setting_without_effect_says_so() {
     let report = machine
         .reload(&format!("{}quota = 'streams=1:a,'", rules(&["max-age=6m:logs/", unmatched])));
     for warning in
-        [&format!("{unmatched} matches no"), "streams=1:a,* matches no", "6m means minutes"]
+        [&format!("{unmatched} matches no"), "streams=1:a, matches no", "6m means minutes"]
     {
         assert!(report.contains(warning), "{warning}: {report}");
     }
@@ -388,6 +388,25 @@ fn a_setting_without_effect_says_so() {
     assert!(machine.doctor().contains("warn  reload_failed"));
     machine.reload("");
     assert!(!machine.doctor().contains("reload_failed"));
+}
+
+#[test]
+fn a_new_server_warns_only_about_prefixes_that_can_delete_data() {
+    let others = "restart-policy = 'restarts=100:orders/'\nquota = 'streams=9:users/'";
+    let configuration = format!("{}{others}", rules(&[HOLD]));
+    let machine = Machine::new(&configuration);
+    machine.expect_log(&format!("{HOLD} matches no"));
+    let report = machine.reload(&configuration);
+    assert_eq!(report.matches("matches no").count(), 1, "{report}");
+
+    machine.ask("PUT", "order/1", "a");
+    let report = machine.reload(&configuration);
+    for setting in ["--restart-policy for orders/", "--quota streams=9:users/"] {
+        assert!(report.contains(&format!("{setting} matches no")), "{setting}: {report}");
+    }
+    machine.ask("PUT", "orders/1", "a");
+    let report = machine.reload(&configuration);
+    assert!(!report.contains("--restart-policy"), "{report}");
 }
 
 #[test]

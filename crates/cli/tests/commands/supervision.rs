@@ -129,7 +129,7 @@ fn a_long_delay_causes_warnings_and_its_stream_is_listed() {
         let arguments = ["--storage=memory", "--listen=127.0.0.1:0", "--restart-policy", policy];
         let output = command(&["config", "check"]).args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");
-        text(&output.stderr).contains("--restart-policy for slow/*: the limit of `")
+        text(&output.stderr).contains("--restart-policy for slow/: the limit of `")
     };
     assert!(check("delay=1h:slow/") && !check("restarts=100:slow/"));
 

@@ -102,7 +102,8 @@ impl RestartRule {
     pub fn warnings(rules: &[Self]) -> Vec<String> {
         let warning = |resolved: PrefixPolicy| {
             let warning = resolved.policy().warning()?;
-            Some(format!("--restart-policy for {}*: {warning}", resolved.prefix.escape_debug()))
+            let prefix = if resolved.prefix.is_empty() { "all streams" } else { &resolved.prefix };
+            Some(format!("--restart-policy for {}: {warning}", prefix.escape_debug()))
         };
         resolve(rules).into_iter().filter_map(warning).collect()
     }

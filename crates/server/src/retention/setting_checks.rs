@@ -18,21 +18,39 @@ const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// Maximum number of subscriptions whose wake streams are checked.
 const MAX_SUBSCRIPTIONS: usize = 1000;
 
-/// The settings with a prefix, each as its flag and value, and that prefix.
+/// The settings with a prefix.
 #[derive(Debug, Clone)]
-pub(crate) struct PrefixSettings(Vec<(String, String)>);
+pub(crate) struct PrefixSettings(Vec<PrefixSetting>);
+
+#[derive(Debug, Clone)]
+struct PrefixSetting {
+    /// The flag and its value, for a warning.
+    text: String,
+    prefix: String,
+    /// Whether a wrong prefix can delete data. Only that is worth a warning on a server without
+    /// streams, where no prefix can match.
+    can_delete: bool,
+}
 
 impl PrefixSettings {
     pub(crate) fn of(config: &ServerConfig) -> Self {
-        let rules = retention_rule::all(&config.routes.retention_rule)
-            .map(|rule| (format!("--retention-rule {rule}"), rule.prefix().to_owned()));
-        let quotas =
-            config.limits.quota.iter().map(|it| (format!("--quota {it}"), it.prefix.clone()));
-        let policies =
-            config.routes.restart_policy.iter().map(|rule| {
-                (format!("--restart-policy for {}*", rule.prefix), rule.prefix.clone())
-            });
-        Self(rules.chain(quotas).chain(policies).filter(|(_, prefix)| !prefix.is_empty()).collect())
+        let rules = retention_rule::all(&config.routes.retention_rule).map(|rule| PrefixSetting {
+            text: format!("--retention-rule {rule}"),
+            prefix: rule.prefix().to_owned(),
+            can_delete: true,
+        });
+        let quotas = config.limits.quota.iter().map(|quota| PrefixSetting {
+            // A quota displays a star after its prefix, even if none was typed.
+            text: format!("--quota {}", quota.to_string().trim_end_matches('*')),
+            prefix: quota.prefix.clone(),
+            can_delete: false,
+        });
+        let policies = config.routes.restart_policy.iter().map(|rule| PrefixSetting {
+            text: format!("--restart-policy for {}", rule.prefix),
+            prefix: rule.prefix.clone(),
+            can_delete: false,
+        });
+        Self(rules.chain(quotas).chain(policies).filter(|it| !it.prefix.is_empty()).collect())
     }
 
     /// Returns a warning for each setting that matches no stream, and for each wake stream that a
@@ -56,7 +74,11 @@ impl PrefixSettings {
         keeper: &Streamkeeper,
         node: Option<&dyn ClusterNode>,
     ) -> Option<Vec<String>> {
-        let prefixes = self.0.iter().map(|(_, prefix)| prefix.clone()).collect();
+        if self.0.is_empty() {
+            return Some(Vec::new());
+        }
+        // The empty prefix shows whether there is any stream.
+        let prefixes = self.0.iter().map(|it| it.prefix.clone()).chain([String::new()]).collect();
         let mut empty = without_streams(keeper, prefixes).await?;
         if let Some(node) = node.filter(|_| !empty.is_empty()) {
             if !node.status().without_owner.is_empty() {
@@ -68,9 +90,11 @@ impl PrefixSettings {
                 empty.retain(|prefix| elsewhere.contains(prefix));
             }
         }
-        let unmatched = self.0.iter().filter(|(_, prefix)| empty.contains(prefix));
-        let warning = |(setting, _): &(String, String)| {
-            format!("{setting} matches no existing stream; a prefix is literal text, not a pattern")
+        let has_streams = !empty.contains("");
+        let checked = self.0.iter().filter(|it| has_streams || it.can_delete);
+        let unmatched = checked.filter(|it| empty.contains(&it.prefix));
+        let warning = |PrefixSetting { text, .. }: &PrefixSetting| {
+            format!("{text} matches no existing stream; a prefix is literal text, not a pattern")
         };
         Some(unmatched.map(warning).collect())
     }
