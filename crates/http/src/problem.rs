@@ -302,8 +302,9 @@ impl From<StorageError> for Problem {
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, "storage_corrupt", detail)
                     .because(error)
             }
-            StorageError::TooLarge { .. } => {
-                let detail = error.to_string();
+            StorageError::TooLarge { size, limit } => {
+                // The error's own text names options that a client cannot change.
+                let detail = format!("the write takes {size} bytes, but the limit is {limit}");
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, "storage_record_too_large", detail)
             }
             StorageError::NotReady(_) => {

@@ -16,12 +16,16 @@ pub enum StorageError {
     /// written.
     #[error("the storage is full")]
     Full,
-    /// The record is larger than the backend can store. Nothing was written.
-    #[error("the record has {size} bytes, and the storage takes at most {limit}")]
+    /// The record is larger than the backend can store, or its request alone exceeds a system's
+    /// limit of pending bytes. Nothing was written.
+    #[error(
+        "the write takes {size} bytes, but the limit is {limit}; split it, or raise \
+         `pending_bytes_per_stream` or `pending_bytes` in `SystemConfig` if one of them is that limit"
+    )]
     TooLarge {
-        /// The size of the record, in bytes.
+        /// The size of the record or the request, in bytes.
         size: u64,
-        /// The largest record that the backend takes, in bytes.
+        /// The limit that it exceeds, in bytes.
         limit: u64,
     },
     /// The stored data fails its checks; none of it is served.

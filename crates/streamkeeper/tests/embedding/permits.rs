@@ -46,6 +46,7 @@ async fn only_an_append_that_can_never_fit_is_not_retryable() {
             let body = "x".repeat(bytes);
             let error = AppendError::from(too_large(bytes));
             assert!(!error.is_retryable() && !error.outcome_unknown());
+            assert!(error.to_string().contains("raise `pending_bytes_per_stream`"), "{error}");
             let refused = Err(error.clone());
             assert_eq!(keeper.append("s", message(body.clone())).await, refused);
             assert_eq!(keeper.append_when_room("s", message(body.clone())).await, refused);
