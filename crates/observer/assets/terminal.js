@@ -1,5 +1,7 @@
 // Interprets text as a terminal does (ECMA-48): colours, cursor movement and erasing. Other escape sequences are left
 // out. Pure.
+//
+// The width of the original terminal is unknown, so a program that redraws wrapped lines can overwrite earlier ones.
 
 import { PLAIN, restyled } from "./colours.js"
 import { Screen } from "./screen.js"
