@@ -1,7 +1,9 @@
 //! Compares the decisions with a naive definition, for random grants and names.
 
 use proptest::prelude::*;
-use streamkeeper_auth::{AccessGrant, Grants, Permission, Permissions, Principal, Scope};
+use streamkeeper_auth::{
+    AccessGrant, Grants, InvalidGrant, Permission, Permissions, Principal, Scope,
+};
 
 /// Generates names from few characters, so that they often share prefixes. Includes the characters
 /// that grants escape.
@@ -93,9 +95,13 @@ proptest! {
         if principal.may_some(action, &name) {
             prop_assert!(name.starts_with(&tenant) || tenant.starts_with(&name));
         }
-        if principal.may(action, &name) {
-            prop_assert!(principal.may_some(action, &name[..name.len().min(2)]));
+        if grants.allow(action, &name) {
+            for prefix in ["", &tenant[..1], &tenant, &format!("{tenant}{name}")] {
+                prop_assert!(principal.may_some(action, prefix), "{prefix}");
+            }
         }
+        let has_action = grants.iter().any(|grant| grant.actions.contain(action));
+        prop_assert_eq!(principal.may_some(action, ""), has_action);
     }
 
     #[test]
@@ -114,6 +120,27 @@ fn the_star_is_everything_but_administration() {
         "*,admin:*".parse::<AccessGrant>().unwrap().actions,
         Permissions::from_iter(Permission::ALL)
     );
+    assert_eq!("read,*:*".parse(), Ok(grants));
+}
+
+#[test]
+fn only_the_set_without_permissions_is_empty() {
+    assert!(Permissions::NONE.is_empty() && !Permissions::NONE.with(Permission::Read).is_empty());
+}
+
+#[test]
+fn a_grant_for_a_subject_includes_no_stream_of_another_one() {
+    for (template, subject, expected) in [
+        ("read:users/{sub}/", "ada", Some("read:users/ada/")),
+        ("read:inbox/{sub}", "ada", Some("read:inbox/ada")),
+        ("read:news", "ada/x", Some("read:news")),
+        ("read:users/{sub}/", "bob/x", None),
+        ("read:users/{sub}/", "", None),
+        ("read:users/{sub}*", "ada", None),
+    ] {
+        let grant = template.parse::<AccessGrant>().unwrap().for_subject(subject);
+        assert_eq!(grant.map(|it| it.to_string()).as_deref(), expected, "{template} for {subject}");
+    }
 }
 
 #[test]
@@ -134,5 +161,12 @@ fn a_slash_or_a_star_at_the_end_makes_a_prefix() {
     }
     for bad in ["read", ":a", "read:", "fly:a", "read,:a", "READ:a", "read:%FF"] {
         assert!(bad.parse::<Grants>().is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn two_grants_are_not_taken_for_one_with_a_strange_name() {
+    for text in ["read:a delete:b", "read:a\tdelete:b", "read: a", "read:a/\n"] {
+        assert_eq!(text.parse::<AccessGrant>(), Err(InvalidGrant::Form(text.to_owned())));
     }
 }

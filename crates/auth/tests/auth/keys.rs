@@ -1,7 +1,9 @@
 //! API keys, signed URLs and certificates: made, stored, verified, ended.
 
+use std::time::Duration;
+
 use ring::rand::SystemRandom;
-use streamkeeper_auth::keys::LockedKeyFile;
+use streamkeeper_auth::keys::{LockedKeyFile, NewKey};
 use streamkeeper_auth::signed_url::{self, SignedUrl};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyTable, Permission, Rejected, Secret};
 use streamkeeper_protocol::Timestamp;
@@ -58,6 +60,37 @@ fn a_key_ends_when_it_expires_or_is_revoked() {
     assert_eq!(table.verify(short.reveal(), NOW).unwrap().expires_at, Some(LATER));
     assert_eq!(table.verify(short.reveal(), LATER), Err(Rejected::Expired));
     assert_eq!(table.verify(gone.reveal(), NOW), Err(Rejected::Revoked));
+}
+
+#[test]
+fn an_issued_key_has_its_name_tenant_and_lifetime_and_shows_no_secret() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keys.json");
+    let key = NewKey {
+        grants: "read:*".parse().unwrap(),
+        lifetime: Some(Duration::from_secs(1)),
+        name: Some("reports".to_owned()),
+        tenant: "acme/".to_owned(),
+        signs: true,
+        certificate: None,
+    };
+    let secret = key.issue(&path, &SystemRandom::new(), NOW).unwrap().secret.unwrap();
+    let keys = KeyFile::read(&path).unwrap().keys;
+    let principal = table(keys.clone()).verify(secret.reveal(), NOW).unwrap();
+    assert_eq!((principal.tenant.as_str(), principal.expires_at), ("acme/", Some(LATER)));
+
+    let shown = keys[0].clone().without_secrets();
+    assert_eq!(shown.name.as_deref(), Some("reports"));
+    assert_eq!((shown.sha256, shown.signing.as_deref()), (None, Some("(hidden)")));
+}
+
+#[test]
+fn a_table_knows_whether_it_has_keys_and_tenants() {
+    let plain = entry(&secret(), "read:a");
+    let confined = KeyEntry { tenant: "acme/".to_owned(), ..entry(&secret(), "read:a") };
+    assert!(table(Vec::new()).is_empty() && !table(vec![plain.clone()]).is_empty());
+    assert!(!table(vec![plain.clone()]).has_tenants());
+    assert!(table(vec![confined, plain]).has_tenants());
 }
 
 #[test]

@@ -62,11 +62,12 @@ fn text_keeps_its_bytes_and_lines() {
         fs::write(&file, saved).expect("it is written");
         assert_eq!(append("file", &["--input", path]), *saved);
     }
-    // Half of a character is no line end, although it has the same byte.
+    // Half of a character is no line end, although it has the same byte. Nor are the halves of two.
     server.does(&["create", "utf-16"]);
-    let said = server.takes(&["append", "utf-16"], &utf16("\u{10a} one\r\n\u{a0a}\r\n"));
+    let text = "\u{10a} one\r\n\u{a0a}\u{4e00}\r\n";
+    let said = server.takes(&["append", "utf-16"], &utf16(text));
     assert!(said.contains("UTF-16") && said.contains("2 of 2 lines"), "{said}");
-    assert_eq!(server.does(&["read", "utf-16"]), "\u{10a} one\r\n\u{a0a}\r\n");
+    assert_eq!(server.does(&["read", "utf-16"]), text);
     // Such text is not converted, because its charset is not known.
     server.does(&["create", "latin"]);
     let said = server.takes(&["append", "latin"], b"one\ncaf\xe9\nna\xefve\n");

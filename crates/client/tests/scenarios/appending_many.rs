@@ -34,6 +34,20 @@ async fn each_append_has_its_own_result() {
     assert!(matches!(refused, Err(RequestError::Invalid { .. })), "{refused:?}");
 }
 
+/// The other client may have another credential, or another server with a stream of the same name.
+#[tokio::test]
+async fn a_stream_of_another_client_is_refused() {
+    let bench = Bench::start().await;
+    let own = bench.stream("a", "text/plain").await;
+    let other = streamkeeper_client::Client::new(bench.client.url()).unwrap();
+    let refused = bench.client.append_many([own.append("1"), other.stream("a").append("2")]).await;
+    assert!(matches!(refused, Err(RequestError::Invalid { .. })), "{refused:?}");
+    assert!(own.read_all("-1").await.unwrap().data.is_empty());
+
+    let results = bench.client.clone().append_many([own.append("3")]).await.unwrap();
+    assert!(results[0].is_ok(), "a clone is the same client: {results:?}");
+}
+
 #[tokio::test]
 async fn a_request_is_repeated_only_if_all_appends_allow_it() {
     let bench = Bench::start().await;

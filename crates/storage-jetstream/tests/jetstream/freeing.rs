@@ -57,6 +57,33 @@ async fn a_new_owner_completes_a_trim_without_a_request_for_its_stream() {
     }
 }
 
+/// A takeover does not load a short stream to look for the remains of a trim.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_owner_completes_the_trim_of_a_short_stream_when_it_loads_it() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let servers = shared();
+    let options = one_shard(&servers);
+    let first = owner(&options, "a").await;
+    let mut stream = Expected::created(&first, 0).await;
+    for _ in 0..20 {
+        stream.append(&first, 2500).await.expect("it is written");
+    }
+    // The owner deletes nothing while a snapshot exists.
+    let snapshot = JetStreamSnapshot::take(options.clone()).await.expect("it is taken");
+    stream.truncate(&first).await;
+    first.release(0).await;
+    let untrimmed = content(&first).await.0;
+    drop(snapshot);
+
+    let second = owner(&options, "b").await;
+    check_all(&second, std::slice::from_ref(&stream)).await;
+    let is_freed = async || (content(&second).await.0 + 5 < untrimmed).then_some(());
+    until(2 * DEADLINE, "the deletion of the trimmed groups", is_freed).await;
+    check_all(&second, &[stream]).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn announcements_and_keys_do_not_stay_before_a_long_history() {
     const HISTORY: u64 = 21_000;

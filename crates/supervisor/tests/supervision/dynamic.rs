@@ -167,6 +167,7 @@ async fn terminate_ends_a_child_in_every_state() {
 
     // Running.
     let child = supervisor.start_child("a", spec(StandardPolicy::permanent())).await.unwrap();
+    assert!(!child.has_ended());
     supervisor.terminate_child(&"a").await.unwrap();
     assert!(child.has_ended());
     assert_eq!(recorder.lines(), ["a started", "a exited: shutdown", "a stopped"]);

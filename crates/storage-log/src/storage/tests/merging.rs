@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use streamkeeper_protocol::stream::Record;
+
 use super::faults::Stream;
 use super::*;
 use crate::testing::SimEnv;
@@ -66,4 +68,32 @@ async fn merging_is_gentle_while_nothing_waits_to_be_compacted() {
     log.settle();
     let [merged] = compacted(&env)[..] else { panic!("merged: {:?}", compacted(&env)) };
     assert!(env.paused() >= Duration::from_millis(merged as u64 - 1), "{:?}", env.paused());
+}
+
+#[tokio::test]
+async fn merging_is_not_gentle_on_a_full_disk() {
+    let env = SimEnv::new(1);
+    let bound = LogOptions {
+        compaction_bytes_per_second: 1 << 40,
+        merging_bytes_per_second: 1000,
+        merge_width: 1000,
+        prepared_bytes: 512,
+        ..options()
+    };
+    let log = open(&env, bound);
+    let mut kept = Stream::new(1);
+    let mut deleted = Stream::new(2);
+    kept.append_many(&log, 1).await;
+    deleted.append_many(&log, 4).await;
+    log.settle();
+    let [before] = compacted(&env)[..] else { panic!("compacted: {:?}", compacted(&env)) };
+
+    // Another program has taken space, so that the merge must borrow the reserve.
+    env.set_capacity(Some(env.used() - SEGMENT_BYTES));
+    deleted.commit(&log, Record::Deleted).await.unwrap();
+    log.settle();
+    let after: usize = compacted(&env).iter().sum();
+    assert!(after < before / 2, "{before} to {after}");
+    assert!(env.paused() < Duration::from_millis(100), "{:?}", env.paused());
+    assert_eq!(kept.bytes(&log).await, kept.size());
 }
