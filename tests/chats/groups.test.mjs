@@ -131,7 +131,24 @@ test("an erasure fails if the listing comes from another server", async (t) => {
   const second = await startServer(t)
   const proxy = await startProxy("/v1/stream/b", second)
   const { call } = await startClient(t, `${proxy.url}/v1/stream`)
-  await call("add", ["b", "ada", "chat"], [question("q", "one")])
-  await assert.rejects(call("erase", ["b", "ada"]), { code: "refused" })
-  assert.deepEqual(await call("erase", ["b", "nobody"]), { chats: 0, notErased: [] })
+  for (const chat of [
+    ["b", "ada", "chat"],
+    ["b", "bob", "folder", "chat"],
+  ]) {
+    await call("add", chat, [question("q", "one")])
+    await assert.rejects(call("erase", chat.slice(0, 2)), { code: "refused" })
+  }
+  assert.deepEqual(await call("erase", ["nobody"]), { chats: 0, notErased: [] })
+  for (const server of [app.server, second]) {
+    const listing = await fetch(`${server.url}/v1/stream/?limit=1000`)
+    assert.doesNotMatch(await listing.text(), /probe/)
+  }
+})
+
+test("a key that may not create streams can erase an account without chats", async (t) => {
+  const keys = ["--keys", join(newFolder(), "keys.json")]
+  const key = Program.run("key", "create", ...keys, "--grant", "read,delete,list:*").trim()
+  const server = await startServer(t, ...keys)
+  const { call } = await startClient(t, `${server.url}/v1/stream`, { STREAM_AUTH: key })
+  assert.deepEqual(await call("erase", ["nobody"]), { chats: 0, notErased: [] })
 })

@@ -2,9 +2,9 @@
 // Deletes all chats of an owner, and removes their text from the server's files.
 "use strict"
 
-const { chatListOf, locate } = require("../../answers/names.js")
+const { locate } = require("../../answers/names.js")
 const { AnswerError } = require("../../client/error.js")
-const { find } = require("../../client/lives.js")
+const { create, uniqueId } = require("../../client/lives.js")
 const { allOf, eraseAll, eraseDeleted, erasePrefix, untilDecided } = require("./log.js")
 const { addressOf, partsOf } = require("./options.js")
 const { isListed, isRunName, judgeChat, judgeList } = require("./ownership.js")
@@ -17,6 +17,9 @@ const { namesBelow, prefixOf } = require("./streams.js")
 
 /** Chats that are deleted at the same time. */
 const AT_ONCE = 16
+
+/** Seconds after which a probe disappears if its worker has died. */
+const PROBE_TTL = 600
 
 /**
  * The chats that these names may belong to, each with the ids of its possible runs.
@@ -65,6 +68,7 @@ class Eraser {
     this.#canErasePrefix = ![404, 501].includes(await erasePrefix(prefix))
     // A turn in progress may create a stream again, so this repeats until none is left.
     await untilDecided(this.#parent, () => this.#pass(prefix))
+    if (this.#chats.size === 0) await this.#checkListing(prefix)
 
     const notErased = []
     if (!this.#canErasePrefix) notErased.push("deleted_earlier")
@@ -75,22 +79,38 @@ class Eraser {
   }
 
   /**
-   * The names below the owner. Rejects if the listing misses a stream that is known to exist.
+   * The names below the owner.
    * @param {Prefix} prefix
    */
   async #names(prefix) {
-    const { url } = this.#parent
-    const list = await find(chatListOf(this.#settings.answers, this.#owner.map(String)))
     const names = await namesBelow(prefix)
-    if (!names)
-      throw new AnswerError(
-        "forbidden",
-        `${url}/ cannot be listed. \`erase\` needs the grant \`list\``,
-      )
-    if (!list || names.includes(".chats")) return names
-    // Another call may have deleted the list meanwhile.
-    const later = await find(list.stream)
-    if (!later || later.id !== list.id) return names
+    if (names) return names
+    throw new AnswerError(
+      "forbidden",
+      `${this.#parent.url}/ cannot be listed. \`erase\` needs the grant \`list\`, ` +
+        "the right `url`, and a server without --no-listing",
+    )
+  }
+
+  /**
+   * Rejects if the listing misses a new stream of the owner. A proxy then sends the listing to
+   * another server, and an empty result proves nothing.
+   * @param {Prefix} prefix
+   */
+  async #checkListing(prefix) {
+    const { url } = this.#parent
+    const name = `.chats/probe-${uniqueId()}`
+    const stream = { ...this.#parent, url: `${url}/${name}` }
+    const probe = await create(stream, { contentType: "text/plain", ttl: PROBE_TTL }).catch(
+      (error) => {
+        // An erasure must also work without the grant `create`, and on a full disk.
+        if (!(error instanceof AnswerError) || error.code === "unavailable") throw error
+      },
+    )
+    if (!probe) return
+    const names = await this.#names(prefix)
+    await probe.delete()
+    if (names.includes(name)) return
     throw new AnswerError(
       "refused",
       `${url}/ is not erased: the listing at ${prefix.root.url} omits its streams. ` +

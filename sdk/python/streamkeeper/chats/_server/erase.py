@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
+import secrets
 from urllib.parse import quote, unquote
 
-from ..._answers.names import Name, chat_list_of, locate
+from ..._answers.names import Name, locate
 from ..._client.errors import AnswerError
 from ..._client.stream import Stream
 from .._types import Erasure
@@ -17,6 +18,8 @@ from .streams import names_below, prefix_of
 
 _AT_ONCE = 16
 """Chats that are deleted at the same time."""
+_PROBE_TTL = 600
+"""Seconds after which a probe disappears if its worker has died."""
 
 
 async def erase_owner(settings: Settings, owner: Name) -> Erasure:
@@ -45,6 +48,8 @@ class _Eraser:
         self._can_erase_prefix = await erase_prefix(root, prefix) not in (404, 501)
         # A turn in progress may create a stream again, so this repeats until none is left.
         await until_decided(self._parent, lambda: self._pass(root, prefix))
+        if not self._chats:
+            await self._check_listing(root, prefix)
 
         not_erased = []
         if not self._can_erase_prefix:
@@ -56,22 +61,37 @@ class _Eraser:
         return Erasure(len(self._chats), not_erased, sorted(self._doubtful))
 
     async def _names(self, root: Stream, prefix: str) -> list[str]:
-        """The names below the owner. Raises if the listing misses a stream that is known to
-        exist.
-        """
-        url = self._parent.url
-        retry_for = self._settings.options.start_timeout
-        chat_list = await chat_list_of(self._parent).find(retry_for)
+        """The names below the owner."""
         if (names := await names_below(root, prefix)) is None:
-            raise AnswerError("forbidden", f"{url}/ cannot be listed. erase needs the grant list")
-        # Another call may have deleted the list meanwhile.
-        if chat_list and ".chats" not in names and await chat_list.exists(retry_for):
             message = (
-                f"{url}/ is not erased: the listing at {root.url} omits its streams. "
+                f"{self._parent.url}/ cannot be listed. erase needs the grant list, "
+                "the right url, and a server without --no-listing"
+            )
+            raise AnswerError("forbidden", message)
+        return names
+
+    async def _check_listing(self, root: Stream, prefix: str) -> None:
+        """Raises if the listing misses a new stream of the owner. A proxy then sends the listing
+        to another server, and an empty result proves nothing.
+        """
+        name = f".chats/probe-{secrets.token_hex(12)}"
+        try:
+            probe = await self._parent.below(name).create("text/plain", _PROBE_TTL)
+        except AnswerError as error:
+            if error.code == "unavailable":
+                raise
+            # An erasure must also work without the grant `create`, and on a full disk.
+            return
+        if not probe:
+            return
+        names = await self._names(root, prefix)
+        await probe.delete()
+        if name not in names:
+            message = (
+                f"{self._parent.url}/ is not erased: the listing at {root.url} omits its streams. "
                 "Set url to the base URL of the server that stores them"
             )
             raise AnswerError("refused", message)
-        return names
 
     async def _pass(self, root: Stream, prefix: str) -> bool | None:
         """Returns true if it has found nothing to delete."""
