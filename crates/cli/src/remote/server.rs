@@ -20,7 +20,8 @@ const DEFAULT_URL: &str = "http://localhost:4437/v1/stream";
 #[command(next_help_heading = "Server")]
 struct ServerFlags {
     /// Server, such as localhost:4437, or base URL of its streams. Without a path, /v1/stream is
-    /// added; for `--base-path /`, write http://HOST/. with the dot. Default: STREAM_URL, the current context, or http://localhost:4437/v1/stream
+    /// added; for `--base-path /`, write http://HOST/. with the dot. Default: STREAM_URL, the
+    /// current context, or http://localhost:4437/v1/stream
     #[arg(long, value_name = "URL", hide_short_help = true)]
     url: Option<String>,
 
