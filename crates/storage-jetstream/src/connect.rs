@@ -87,7 +87,7 @@ pub(crate) async fn open(
         shards,
         "connected to JetStream. Whether its servers sync each write is unknown: see `sync_interval` in docs/operations/cluster.md"
     );
-    let source = Source { link: Arc::new(link), names, spool: None };
+    let source = Source { link: Arc::new(link), names, spool: None, loads: Default::default() };
     Ok(Connected { source, bucket, shards, id, restore, has_journal })
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod frame;
 pub(crate) mod history;
 pub(crate) mod inventory;
 pub(crate) mod journal;
+pub(crate) mod load_limit;
 pub(crate) mod manifest;
 pub(crate) mod staging;
 pub(crate) mod unstored_use;

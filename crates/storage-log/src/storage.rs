@@ -30,8 +30,8 @@ use parking_lot::Mutex;
 use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::{
-    Chunk, Commit, DataSizes, Entry, Eraser, FilePart, Range, Revision, SharedRevision, Storage,
-    StorageError, StorageHealth, StorageProblemKind, StorageStats, StreamSize,
+    Chunk, Commit, DataSizes, Entry, Eraser, FilePart, LoadGate, Range, Revision, SharedRevision,
+    Storage, StorageError, StorageHealth, StorageProblemKind, StorageStats, StreamSize,
 };
 use tokio::sync::{Semaphore, oneshot};
 
@@ -46,6 +46,7 @@ use crate::engine::{Engine, LogOptions, OpenReport, Submission};
 use crate::env::Env;
 use crate::env::real::RealEnv;
 use crate::files::history::History;
+use crate::files::load_limit::{self, Exceeded};
 use crate::files::{staging, unstored_use};
 
 /// Maximum number of names to list without a blocking task. Longer lists would delay other tasks.
@@ -67,6 +68,7 @@ pub struct LogStorage {
     /// The reason why another process owns the streams now.
     fence: OnceLock<String>,
     erase_permits: Arc<Semaphore>,
+    loads: LoadGate,
     revision: Arc<SharedRevision>,
     /// A copy from the history, because every read asks for the revision.
     earlier_erasures: u64,
@@ -157,6 +159,7 @@ impl LogStorage {
             compaction_problem,
             fence: OnceLock::new(),
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
+            loads: LoadGate::default(),
             revision,
             earlier_erasures: history.earlier_erasures,
             restore: AtomicU64::new(history.restore.unwrap_or(0)),
@@ -215,6 +218,34 @@ impl LogStorage {
         self.engine.check_open()?;
         done?
     }
+
+    /// Like [`blocking`](Self::blocking), for a step that loads messages. If it meets a large block
+    /// or record, it is repeated with the memory for that.
+    async fn loading<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&Engine) -> Result<T, StorageError> + Clone + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let engine = self.engine.clone();
+        let attempt = move |most| load_limit::within(most, || step(&engine));
+        let first = attempt.clone();
+        let mut done = self.workers.run_blocking(move || first(LoadGate::SMALL_BYTES)).await;
+        loop {
+            self.engine.check_open()?;
+            let most = match done? {
+                Ok(outcome) => return outcome,
+                // Rounded up, so that growing blocks cause few attempts.
+                Err(Exceeded(bytes)) => bytes.next_power_of_two(),
+            };
+            let workers = self.workers.clone();
+            let attempt = attempt.clone();
+            // The thread owns the permit, because it outlives a cancelled read.
+            let load = async move |permit| {
+                let (done, _permit) = workers.run_blocking(move || (attempt(most), permit)).await?;
+                Ok(done)
+            };
+            done = self.loads.run(most, load).await;
+        }
+    }
 }
 
 impl Drop for LogStorage {
@@ -266,7 +297,7 @@ impl Storage for LogStorage {
         if let Some(read) = self.engine.read_cached(&range) {
             return read;
         }
-        self.blocking(move |engine| engine.read(&range)).await
+        self.loading(move |engine| engine.read(&range)).await
     }
 
     async fn numbered_before(
@@ -275,7 +306,7 @@ impl Storage for LogStorage {
         id: StreamId,
         position: u64,
     ) -> Result<Option<Numbered>, StorageError> {
-        self.blocking(move |engine| engine.numbered_before(id, position)).await
+        self.loading(move |engine| engine.numbered_before(id, position)).await
     }
 
     fn find_in_files(&self, range: &Range) -> Vec<FilePart> {

@@ -32,6 +32,9 @@ mod file_part;
 pub mod forks;
 mod health;
 mod io_failure;
+mod load_gate;
+#[doc(hidden)]
+pub mod memory;
 mod name_pages;
 mod notes;
 mod size;
@@ -48,6 +51,8 @@ pub use error::StorageError;
 pub use file_part::FilePart;
 pub use health::{StorageHealth, StorageProblem, StorageProblemKind};
 pub use io_failure::IoFailure;
+#[doc(hidden)]
+pub use load_gate::LoadGate;
 #[doc(hidden)]
 pub use name_pages::NamePages;
 #[doc(hidden)]

@@ -19,7 +19,7 @@ use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
-use streamkeeper_storage::StorageError;
+use streamkeeper_storage::{LoadGate, StorageError};
 use tokio::time::{Instant, sleep};
 
 use crate::format::group::{self, Group};
@@ -59,6 +59,7 @@ pub(crate) struct Source {
     pub(crate) names: ClusterNames,
     /// The messages that a snapshot has fetched in advance.
     pub(crate) spool: Option<Arc<Spool>>,
+    pub(crate) loads: LoadGate,
 }
 
 /// A message of a shard.
@@ -102,7 +103,7 @@ impl Source {
     /// Fails with [`StorageError::NotFound`] if the stream ends during the read.
     pub(crate) async fn groups(
         &self,
-        incarnation: &Incarnation,
+        incarnation: &Arc<Incarnation>,
         mut start: Start,
         until: u64,
         max_bytes: u64,
@@ -118,9 +119,28 @@ impl Source {
             });
             let Some(last) = places.last() else { break };
             start = Start::Sequence(last.messages().end() + 1);
-            groups.extend(self.groups_at(incarnation, &places).await?);
+            groups.extend(self.load(incarnation, places).await?);
         }
         if incarnation.has_ended() { Err(StorageError::NotFound) } else { Ok(groups) }
+    }
+
+    /// Reads the groups at some places. If they are large, it first waits for their memory.
+    async fn load(
+        &self,
+        incarnation: &Arc<Incarnation>,
+        places: Vec<Place>,
+    ) -> Result<Vec<Located>, StorageError> {
+        let bytes = places.iter().map(Place::bytes).sum();
+        if bytes <= LoadGate::SMALL_BYTES {
+            return self.groups_at(incarnation, &places).await;
+        }
+        let source = self.clone();
+        let incarnation = incarnation.clone();
+        let load = move |permit| async move {
+            let _permit = permit;
+            source.groups_at(&incarnation, &places).await
+        };
+        self.loads.run(bytes, load).await
     }
 
     async fn groups_at(

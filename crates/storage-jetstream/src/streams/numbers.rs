@@ -46,7 +46,7 @@ impl Streams {
     /// States are written so often that there are few messages in between.
     async fn number_of_state(
         &self,
-        incarnation: &Incarnation,
+        incarnation: &Arc<Incarnation>,
         position: u64,
         first: u64,
     ) -> Result<Option<Numbered>, StorageError> {
@@ -76,7 +76,7 @@ impl Streams {
     /// One group; `None` if a trim has deleted it. A read reports it if it is lost instead.
     async fn group(
         &self,
-        incarnation: &Incarnation,
+        incarnation: &Arc<Incarnation>,
         start: Start,
     ) -> Result<Option<Located>, StorageError> {
         match self.source.groups(incarnation, start, incarnation.last(), 1).await {

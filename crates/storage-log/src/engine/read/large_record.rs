@@ -12,6 +12,7 @@ use crate::engine::index::slot::JournalRef;
 use crate::files::compacted::{CheckedBlocks, Source};
 use crate::files::frame::{self, HEADER_BYTES};
 use crate::files::journal::Segment;
+use crate::files::load_limit;
 
 /// Minimum size in bytes of a record that is read in parts. Others are verified for each page.
 const MIN_BYTES: u64 = 512 << 10;
@@ -33,6 +34,7 @@ pub(crate) fn read_part(
     checked: &CheckedBlocks,
 ) -> Option<Chunk> {
     let messages = checked.get(Source::Journal(record.segment), record.offset)?;
+    load_limit::check(messages.offset - record.offset).ok()?;
     let head = usize::try_from(messages.offset - record.offset).ok()?;
     let head = segment.file.read(record.offset, head).ok()?;
     let mut lengths = Lengths::default();
@@ -44,6 +46,7 @@ pub(crate) fn read_part(
     let [from, until] =
         [range.from, range.until].map(|position| position.saturating_sub(record.first));
     let (begin, lengths) = select(&lengths, from, until, range.max_bytes);
+    load_limit::check(lengths.total()).ok()?;
     let size = usize::try_from(lengths.total()).ok()?;
     let payload = segment.file.read(messages.offset + begin, size).ok()?;
     let batch = Batch::many(payload.into(), lengths).filter(|batch| batch.size() == size as u64)?;

@@ -70,6 +70,17 @@ pub(super) fn is_sparse(body: &[u8]) -> bool {
     r.varint().and_then(|_| r.varint()) == Ok(SPARSE)
 }
 
+/// The size of the messages of a sparse block, with their blanks; `None` for other blocks.
+pub(super) fn restored_size(body: &[u8]) -> Option<u64> {
+    let mut r = Reader(body);
+    r.varint().ok()?;
+    r.varint().ok().filter(|count| *count == SPARSE)?;
+    let count = r.count().ok()?;
+    let mut lengths = Lengths::default();
+    r.lengths(count, &mut lengths).ok()?;
+    Some(lengths.total().min(MAX_SPARSE_BYTES))
+}
+
 /// Decodes the body of a block. The messages of a plain block share its bytes.
 pub(super) fn decode(body: &Bytes) -> Result<Chunk, Malformed> {
     let mut r = Reader(body);

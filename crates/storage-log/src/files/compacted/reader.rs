@@ -16,7 +16,7 @@ use super::{
 };
 use crate::codec::{Malformed, Reader};
 use crate::env::File;
-use crate::files::{frame, journal};
+use crate::files::{frame, journal, load_limit};
 
 /// Reads of at least this size in bytes are expected to continue, so they trigger a read-ahead.
 const READ_AHEAD_BYTES: u64 = 256 << 10;
@@ -121,7 +121,10 @@ impl CompactedReader {
 
     /// Reads and verifies a block.
     pub(crate) fn read_block(&self, offset: u64, size: u32) -> Result<Chunk, StorageError> {
-        self.block(&self.frame(offset, u64::from(size))?)
+        load_limit::check(size.into())?;
+        let body = self.frame(offset, size.into())?;
+        load_limit::check(block::restored_size(&body).unwrap_or(0))?;
+        self.block(&body)
     }
 
     /// Like [`read_block`](Self::read_block), for a block whose messages are to be sent from the
