@@ -34,6 +34,7 @@ pub use self::read::list::Listing;
 pub use self::read::listener::{
     ActorSubscription, LISTENER_PAGE_BYTES, Listener, ListenerStatus, PendingUpdate, Update,
 };
+pub use self::read::memory::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES};
 pub use self::read::numbers::NumberedOffset;
 pub use self::read::page_reader::PageReader;
 pub use self::read::projection::{ProgressError, Projection, ProjectionError, ProjectionProgress};
@@ -92,6 +93,8 @@ pub struct Streamkeeper {
     _run: Option<Arc<Run>>,
     /// The only incarnation that this handle sees; see [`Self::bound_to`].
     bound: Option<StreamId>,
+    /// The memory for the large pages that this handle returns; see [`Self::charged_to`].
+    account: Option<Arc<ReadAccount>>,
 }
 
 impl Streamkeeper {

@@ -176,6 +176,7 @@ mod platform;
 pub mod prelude;
 mod registry;
 mod request;
+mod reservation;
 mod retention;
 mod runtime;
 pub mod server;

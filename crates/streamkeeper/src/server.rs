@@ -10,6 +10,10 @@ use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 
 pub use crate::keeper::PendingAppend;
+#[doc(hidden)]
+pub use crate::keeper::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES};
+#[doc(hidden)]
+pub use crate::reservation::Reservation;
 pub use crate::runtime::MessageCache;
 use crate::{
     AppendError, AppendRequest, Appended, CreateError, CreateRequest, Created, NumberedOffset,

@@ -1,6 +1,8 @@
 //! Limits on what clients can make the server hold.
 
 mod body_limit;
+mod crowd;
+mod large_messages;
 mod memory;
 mod outgoing;
 mod overload;

@@ -30,8 +30,10 @@ async fn start(recent_bytes: usize) -> (InProcess, Stream) {
 }
 
 #[tokio::test]
-async fn live_reads_wait_for_room_and_are_told_when_there_is_none() {
-    let (_server, stream) = start(0).await;
+async fn pages_are_refused_without_room_and_events_wait_for_it() {
+    let (server, stream) = start(0).await;
+    let second = Stream::create(server.address, "text/plain").await;
+    second.append(vec![b'x'; 3 << 20]).await;
     // The reader has received the head, so its event exists and uses the whole limit until it is
     // read.
     let mut lazy = stream.sse("-1").await;
@@ -39,17 +41,15 @@ async fn live_reads_wait_for_room_and_are_told_when_there_is_none() {
         let refused = stream.read(query).await.expect_problem(503, "overloaded");
         assert!(refused.header("retry-after").is_some(), "{refused:?}");
     }
-    let mut other = stream.sse("-1").await;
-    assert_eq!(other.next().await, None, "it is ended, and its client comes again");
-    assert!(other.ended_cleanly);
+    let mut waiting = second.sse("-1").await;
     let (data, control) = lazy.step().await.unwrap();
     assert_eq!(data.unwrap().len(), MESSAGE / 3 * 4);
     assert!(control.up_to_date);
+    let (data, _) = waiting.step().await.unwrap();
+    assert_eq!(data.unwrap().len(), 3 << 20);
     eventually("there is room", async || stream.read("offset=-1").await.status == 200).await;
     let poll = stream.read("offset=-1&live=long-poll").await.expect(200);
     assert_eq!(poll.body.len(), MESSAGE);
-    let (data, _) = stream.sse("-1").await.step().await.unwrap();
-    assert!(data.is_some(), "the next connection gets what the last was not given");
 }
 
 #[tokio::test]

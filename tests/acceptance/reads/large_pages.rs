@@ -262,8 +262,11 @@ async fn a_reader_waits_for_room_and_is_refused_when_there_is_none() {
     let server = setup.start().await;
     let stream = Stream::create(server.address, "application/octet-stream").await;
     stream.append(vec![7; 15 << 20]).await;
+    // Another stream, because readers of one message share its memory.
+    let other = Stream::create(server.address, "application/octet-stream").await;
+    other.append(vec![7; 15 << 20]).await;
     let mut deaf = Connection::open(server.address).await;
-    deaf.write(&stream.get("").encode()).await;
+    deaf.write(&other.get("").encode()).await;
     assert_eq!(deaf.head().await.unwrap().status, 200);
     let refused = stream.read("").await.expect_problem(503, "overloaded");
     assert!(refused.header("retry-after").is_some());

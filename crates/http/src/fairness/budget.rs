@@ -1,34 +1,51 @@
 //! The memory budget of large responses: data that was read but not yet sent to its clients.
 
-use std::any::Any;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use streamkeeper::Streamkeeper;
+use streamkeeper::server::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES};
 use streamkeeper_scheduling::{OthersFirst, yield_once};
+use streamkeeper_storage::memory::MemoryPool;
+pub(crate) use streamkeeper_storage::memory::{MemoryPermit, attach_permit};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::memory::Memory;
-pub(crate) use super::memory::MemoryPermit;
 use crate::config::MAX_WAIT;
 
 /// Responses that buffer at most this many bytes never wait for memory, and are counted only if
 /// they come from the cache of pages. The connection limit bounds their number.
-pub(crate) const SMALL_BYTES: u64 = 64 << 10;
+pub(crate) const SMALL_BYTES: u64 = SMALL_PAGE_BYTES;
 
 /// Divisor: the part of the free memory that is a fair share.
 const SHARE_PART: u64 = 16;
 
+/// One decoder at a time may fill its window for each such part of the budget. It is twice the
+/// largest window.
+const BYTES_PER_WINDOW: usize = 32 << 20;
+
 /// Limits the total number of buffered response bytes.
 #[derive(Debug, Clone)]
 pub(crate) struct Budget {
-    memory: Memory,
+    memory: MemoryPool,
+    /// The same memory, for the pages of streams.
+    reads: Arc<ReadMemory>,
     /// Maximum time that a response waits for memory.
     max_wait: Duration,
     /// One permit per core.
     core_permits: Arc<Semaphore>,
+    /// One permit for each decoder of a request body that may fill its window.
+    pub(crate) windows: Arc<Semaphore>,
+}
+
+/// The form in which a response sends messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    Page,
+    Events,
+    Raw,
+    GroupEvents,
 }
 
 /// No memory became available in time.
@@ -39,11 +56,24 @@ pub(crate) struct BudgetExhausted;
 impl Budget {
     pub(crate) fn new(bytes: usize, max_wait: Duration) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let memory = MemoryPool::new(bytes as u64);
         Self {
-            memory: Memory::new(bytes as u64),
+            reads: ReadMemory::new(memory.clone()),
+            memory,
             max_wait: max_wait.min(MAX_WAIT),
             core_permits: Arc::new(Semaphore::new(cores)),
+            windows: Arc::new(Semaphore::new((bytes / BYTES_PER_WINDOW).max(1))),
         }
+    }
+
+    /// Returns the handle with which a response reads its messages. Large pages then wait for
+    /// memory, and carry it. `offsets` says whether the messages get their offsets.
+    ///
+    /// Only pages give up waiting. The other forms are endless responses, which wait for their turn.
+    pub(crate) fn reader(&self, keeper: &Streamkeeper, form: Form, offsets: bool) -> Streamkeeper {
+        let patience = (form == Form::Page).then_some(self.max_wait);
+        let form = 2 * form as u8 + u8::from(offsets);
+        keeper.charged_to(ReadAccount::waiting(&self.reads, form, patience))
     }
 
     /// Lets other tasks run before the next piece of a large response is sent. At most one piece
@@ -74,7 +104,7 @@ impl Budget {
 
     /// Reserves memory if it is available immediately.
     pub(crate) fn try_reserve(&self, bytes: u64) -> Option<MemoryPermit> {
-        self.memory.try_reserve(bytes)
+        self.memory.try_reserve(bytes, 1)
     }
 
     /// Waits for memory. Cancel safe.
@@ -83,8 +113,7 @@ impl Budget {
             return Ok(permit);
         }
         before_queueing().await;
-        let permit = timeout(self.max_wait, self.memory.reserve(bytes)).await;
-        permit.map_err(|_| BudgetExhausted)?.map_err(|_| BudgetExhausted)
+        timeout(self.max_wait, self.memory.reserve(bytes, 1)).await.map_err(|_| BudgetExhausted)
     }
 }
 
@@ -125,42 +154,10 @@ impl Pacer {
     }
 }
 
-impl MemoryPermit {
-    /// Makes the reservation shareable.
-    pub(crate) fn share(self) -> SharedPermit {
-        Arc::new(self)
-    }
-
-    /// Attaches the reservation to buffers, and reduces it to their size. It is released when the
-    /// last of them is sent or dropped.
-    pub(crate) fn attach_to(mut self, pieces: Vec<Bytes>) -> Vec<Bytes> {
-        self.shrink(pieces.iter().map(|piece| piece.len() as u64).sum());
-        let permit = self.share();
-        pieces.into_iter().map(|bytes| attach_permit(bytes, Arc::clone(&permit))).collect()
-    }
-}
-
-/// A shared reservation, released by the last owner.
-pub(crate) type SharedPermit = Arc<dyn Any + Send + Sync>;
-
-/// Attaches a reservation to a buffer.
-pub(crate) fn attach_permit(bytes: Bytes, permit: SharedPermit) -> Bytes {
-    Bytes::from_owner(PermittedBytes { bytes, _permit: permit })
-}
-
-struct PermittedBytes {
-    bytes: Bytes,
-    _permit: SharedPermit,
-}
-
-impl AsRef<[u8]> for PermittedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -197,7 +194,7 @@ mod tests {
     async fn a_reservation_above_the_total_gets_the_whole_budget() {
         let budget = Budget::new(100, Duration::from_millis(1));
         let mut permit = budget.reserve(u64::MAX).await.unwrap();
-        permit.shrink(u64::MAX);
+        permit.resize(u64::MAX);
         drop(permit);
         budget.reserve(100).await.unwrap();
         let unlimited = Budget::new(usize::MAX, Duration::MAX);

@@ -1,11 +1,13 @@
 //! GET at the mount point: lists the streams page by page. An extension.
 
 use axum::response::Response;
+use bytes::Bytes;
 use http::StatusCode;
 use serde::Serialize;
 use streamkeeper::StreamName;
 
 use crate::access::Denied;
+use crate::fairness::budget::{MemoryPermit, SMALL_BYTES};
 use crate::request::query::{DEFAULT_LIMIT, MAX_LIMIT, Query};
 use crate::request::target::Target;
 use crate::{Api, Problem, header, response};
@@ -27,10 +29,31 @@ struct Entry<'a> {
 
 /// Returns a page of names. The response omits the prefix of the caller's names.
 pub(crate) async fn handle(api: &Api, target: &Target, query: Query) -> Result<Response, Problem> {
+    let mut permit: Option<MemoryPermit> = None;
+    let body = loop {
+        let body = Bytes::from(encoded(api, target, &query).await?);
+        let bytes = body.len() as u64;
+        if bytes <= SMALL_BYTES {
+            break body;
+        }
+        if let Some(permit) = permit.take().or_else(|| api.budget.try_reserve(bytes)) {
+            break permit.attach_to(vec![body]).remove(0);
+        }
+        // The list does not wait in memory for its permit.
+        drop(body);
+        permit = Some(api.budget.reserve(bytes).await?);
+    };
+    let mut response = response::json(StatusCode::OK, Vec::new()).map(|_| body.into());
+    response.headers_mut().insert(header::STREAM_EXTENSIONS, header::extensions(&api.options));
+    Ok(response)
+}
+
+async fn encoded(api: &Api, target: &Target, query: &Query) -> Result<Vec<u8>, Problem> {
     let base = target.prefix.as_str();
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    let after = query.after.map(|after| StreamName::new(&format!("{base}{after}"))).transpose()?;
-    let prefix = format!("{base}{}", query.prefix.unwrap_or_default());
+    let after = query.after.as_ref().map(|after| StreamName::new(&format!("{base}{after}")));
+    let after = after.transpose()?;
+    let prefix = format!("{base}{}", query.prefix.as_deref().unwrap_or_default());
     let (names, is_last) = page(api, target, &prefix, after, limit).await?;
     let shown = |name: &StreamName| name.as_str().strip_prefix(base).map(str::to_owned);
     let names: Vec<String> = names.iter().filter_map(shown).collect();
@@ -38,10 +61,7 @@ pub(crate) async fn handle(api: &Api, target: &Target, query: Query) -> Result<R
         streams: names.iter().map(|name| Entry { name }).collect(),
         next: names.last().map(String::as_str).filter(|_| !is_last),
     };
-    let mut response =
-        response::json(StatusCode::OK, serde_json::to_vec(&listed).unwrap_or_default());
-    response.headers_mut().insert(header::STREAM_EXTENSIONS, header::extensions(&api.options));
-    Ok(response)
+    Ok(serde_json::to_vec(&listed).unwrap_or_default())
 }
 
 /// Returns the visible names for the caller, and whether they are the last ones.

@@ -12,8 +12,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
-use streamkeeper::server::ServerExt;
-use streamkeeper::{Page, ReadFrom, StreamName};
+use streamkeeper::server::{Reservation, ServerExt};
+use streamkeeper::{Page, PageReader, ReadFrom, StreamName};
 use streamkeeper_protocol::ETag;
 use streamkeeper_scheduling::yield_once;
 
@@ -22,7 +22,7 @@ use self::gzip::{GZIP, Gzip};
 pub use self::kept::FileCopy;
 pub use self::pieces::{PagePiece, PagePieces};
 use super::render::Renderer;
-use crate::fairness::budget::SMALL_BYTES;
+use crate::fairness::budget::{Form, SMALL_BYTES};
 use crate::request::authorization::Authorization;
 use crate::request::condition::Conditions;
 use crate::request::lease::Lease;
@@ -54,7 +54,7 @@ pub(crate) fn try_now(
     match api.keeper.page_at_hand(name, query.from(), most.min(kept::MIN_PAGE_BYTES)) {
         Some(Ok(page)) if page.size() as u64 <= SMALL_BYTES => {
             let read = PageRead::new(renderer, target, query);
-            let open = read.small(page);
+            let open = read.whole(page);
             Ok(read.respond(open, Caching::NoStore))
         }
         Some(Err(error)) => Ok(Err(error.into())),
@@ -73,7 +73,7 @@ pub(super) async fn handle(
     // time. With two passes for a load, it waits for half of them.
     yield_once().await;
     let mut read = PageRead::new(Renderer::new(api, query.projection.clone()), target, query);
-    let open = read.open(name, query.from(), 0).await?;
+    let open = read.open(name, query.from()).await?;
     let caching = if open.page.up_to_date {
         // The next append changes the page.
         Caching::NoStore
@@ -124,66 +124,65 @@ impl PageRead {
         }
     }
 
-    /// Renders a page of at most [`SMALL_BYTES`], which was read whole.
-    pub(super) fn small(&self, page: Page) -> OpenPage {
-        OpenPage { page: self.renderer.page(page), large: None }
+    /// Renders a page that was read whole. It is small, or one message.
+    pub(super) fn whole(&self, mut page: Page) -> OpenPage {
+        let reservation = Reservation::take(&mut page.chunks);
+        let mut page = self.renderer.page(page);
+        if reservation.is_none() || page.chunks.is_empty() {
+            return OpenPage { page, large: None };
+        }
+        let data = pieces::reserved(std::mem::take(&mut page.chunks), reservation);
+        self.large(PagePieces::new(&self.renderer, page, data, None))
     }
 
-    /// Opens a page whose first message is known to have at least `least` bytes.
+    /// Opens a page.
     pub(super) async fn open(
         &mut self,
         name: &StreamName,
         from: ReadFrom,
-        mut least: u64,
     ) -> Result<OpenPage, Problem> {
-        let api = self.renderer.api.clone();
-        while !self.renderer.selects() {
-            let mut reader = api.keeper.open_page(name, from, self.most).await?;
-            if reader.is_folded() {
-                break;
-            }
-            // The blocks of compressed pages are cached instead.
-            let is_plain =
-                |page: &Page| !self.accepts_gzip || !self.may_compress(page, reader.left());
-            let expected = reader.to_tail().filter(is_plain);
-            if let Some(kept) =
-                expected.as_ref().and_then(|page| kept::get(&self.renderer, name, page))
-            {
-                return Ok(self.large(kept));
-            }
-            // The page begins earlier than expected if the offset is inside a message.
-            let start = expected.map(|page| page.start);
-            let wanted = pieces::memory_for(&api, &reader).max(least);
-            if wanted <= SMALL_BYTES {
-                let page = reader.whole().await?;
-                least = page.size() as u64;
-                if least <= SMALL_BYTES {
-                    let small = self.small(page);
-                    if start == Some(small.page.start) {
-                        kept::loaded(&self.renderer, &small.page);
-                    }
-                    return Ok(small);
-                }
-                // A message is larger than the page. It does not wait in memory for its permit.
-                continue;
-            }
-            let permit = api.budget.reserve(wanted).await?;
-            api.budget.yield_now().await;
-            let mut page = reader.begin(pieces::first_bytes(&reader)).await?;
-            least = pieces::memory_for(&api, &reader);
-            if least <= wanted {
-                page.chunks = pieces::read(&self.renderer, &page, &mut reader).await?;
-                if start == Some(page.start) && reader.left() == 0 {
-                    kept::loaded(&self.renderer, &page);
-                }
-                let pieces = PagePieces::new(&self.renderer, page, Some(permit), Some(reader));
-                return Ok(self.large(pieces));
+        if !self.renderer.selects() {
+            let reader = self.renderer.reader(Form::Page).open_page(name, from, self.most).await?;
+            if !reader.is_folded() {
+                return self.open_all(name, reader).await;
             }
         }
         let pieces =
             Box::pin(selected::read(&mut self.renderer, name, from, self.most, self.is_live))
                 .await?;
         Ok(self.large(pieces))
+    }
+
+    /// Opens a page of all messages.
+    async fn open_all(
+        &self,
+        name: &StreamName,
+        mut reader: PageReader,
+    ) -> Result<OpenPage, Problem> {
+        // The blocks of compressed pages are cached instead.
+        let is_plain = |page: &Page| !self.accepts_gzip || !self.may_compress(page, reader.left());
+        let expected = reader.to_tail().filter(is_plain);
+        if let Some(kept) = expected.as_ref().and_then(|page| kept::get(&self.renderer, name, page))
+        {
+            return Ok(self.large(kept));
+        }
+        // The page begins earlier than expected if the offset is inside a message.
+        let start = expected.map(|page| page.start);
+        if reader.left() <= SMALL_BYTES {
+            let open = self.whole(reader.whole().await?);
+            if start == Some(open.page.start) {
+                kept::loaded(&self.renderer, &open.page);
+            }
+            return Ok(open);
+        }
+        let mut page = pieces::begin(&self.renderer.api.budget, &mut reader).await?;
+        let reservation;
+        (page.chunks, reservation) = pieces::read(&self.renderer, &page, &mut reader).await?;
+        if start == Some(page.start) && reader.left() == 0 {
+            kept::loaded(&self.renderer, &page);
+        }
+        let data = pieces::reserved(std::mem::take(&mut page.chunks), reservation);
+        Ok(self.large(PagePieces::new(&self.renderer, page, data, Some(reader))))
     }
 
     fn large(&self, mut pieces: PagePieces) -> OpenPage {

@@ -4,17 +4,20 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use streamkeeper::{ContentType, Offset, Page, PageReader, SharedChunk};
+use streamkeeper::{ContentType, Offset, Page, PageReader, SharedChunk, Streamkeeper};
 use streamkeeper_protocol::{Batch, blank, json};
 use streamkeeper_storage::{Chunk, Revision};
 
 use super::cache::{Key, Kind};
-use crate::fairness::budget::{Pacer, Work};
+use crate::fairness::budget::{Form, Pacer, Work};
 use crate::request::query::Projection;
 use crate::{Api, Problem};
 
 /// Minimum size of cached chunks. Smaller ones are rendered for each reader.
 const LEAST_KEPT_BYTES: u64 = 4 << 10;
+
+/// Upper bound for the offset and the comma that are added to a message, in bytes.
+const ADDED_BYTES: usize = 64;
 
 /// Applies the projection of one reader. A rendered page keeps its offsets, but its chunks no
 /// longer have the sizes of their positions.
@@ -46,6 +49,11 @@ impl Renderer {
     /// Call it before the messages are read.
     pub(super) fn new(api: &Arc<Api>, projection: Projection) -> Self {
         Self { api: api.clone(), projection, revision: api.keeper.revision() }
+    }
+
+    /// The handle with which this reader reads the messages that it sends.
+    pub(super) fn reader(&self, form: Form) -> Streamkeeper {
+        self.api.budget.reader(&self.api.keeper, form, self.projection.offsets)
     }
 
     /// Whether the reader asks for only some of the messages.
@@ -129,14 +137,20 @@ impl Renderer {
         let stored = &shared.chunk;
         let rendered = |stored: &Chunk| {
             let mut sent = Messages::default();
-            sent.data.reserve(stored.batch.payload().len());
+            sent.data.reserve(stored.batch.payload().len() + ADDED_BYTES);
             for message in messages(stored).filter(|message| self.includes(message.data)) {
                 self.push(&mut sent, page, message);
             }
             sent.into_chunk()
         };
         let has_left_out = || may_be_folded && blank::has_left_out(stored.batch.payload());
-        if self.projection.filter.is_some() || has_left_out() {
+        // A filter leaves all or nothing of one message, so readers share it if it matches.
+        let filters = self.projection.filter.is_some();
+        let is_one = stored.batch.count() == 1;
+        if filters && is_one && !messages(stored).any(|only| self.includes(only.data)) {
+            return Rendered { change: Change::Emptied, was_parsed: true };
+        }
+        if (filters && !is_one) || has_left_out() {
             let Some(sent) = rendered(stored) else {
                 return Rendered { change: Change::Emptied, was_parsed: true };
             };
@@ -213,6 +227,8 @@ impl Messages {
     /// Adds a message. `offset` is inserted at its place, before other members.
     pub(super) fn push(&mut self, message: Message<'_>, offset: Option<(usize, Offset)>) {
         let begin = self.data.len() as u32;
+        // At once, because growing would copy a large message.
+        self.data.reserve(message.data.len() + ADDED_BYTES);
         let (before, after) = message.data.split_at(offset.map_or(0, |(place, _)| place));
         if let Some((_, offset)) = offset {
             for part in [before, b"\"offset\":\"", &offset.token(), b"\","] {

@@ -143,7 +143,8 @@ where
     }
     let mut read = collect(api, target, body, limit).await?;
     if let Some(coding) = coding.filter(|_| !read.bytes.is_empty()) {
-        let decoded = encoding::decode(coding, read.bytes, limit, &mut read.permit);
+        let windows = &api.budget.windows;
+        let decoded = encoding::decode(coding, read.bytes, limit, &mut read.permit, windows);
         read.bytes = Box::pin(decoded).await.map_err(Refused::Ended)?;
     }
     Ok(read)

@@ -7,7 +7,7 @@ use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;
 
 pub(crate) use self::guard::MemoryGuard;
-use crate::config::ServerConfig;
+use crate::config::{ServerConfig, StorageKind};
 use crate::platform::available_memory;
 
 /// Divisor: requests, responses and caches together may hold a third of the memory. The rest is for
@@ -30,6 +30,7 @@ const ASSUMED_MEMORY: u64 = 4 << 30;
 /// The configuration with its limits lowered to fit the memory: that of `--memory`, or else the
 /// available memory.
 pub(crate) fn fitted(config: &ServerConfig) -> ServerConfig {
+    warn_of_memory_limit(config);
     let Some(memory) = config.limits.memory.or_else(available_memory) else {
         return config.clone();
     };
@@ -47,6 +48,22 @@ pub(crate) fn fitted(config: &ServerConfig) -> ServerConfig {
     #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
     metrics::gauge!("streamkeeper_memory_limit_bytes").set(memory as f64);
     fitted
+}
+
+/// Warns if the messages of `--storage memory` may exceed the memory of the machine or container.
+/// `--memory` is no such limit, because it does not include them.
+fn warn_of_memory_limit(config: &ServerConfig) {
+    let memory_limit = config.storage.memory_limit;
+    if config.storage.storage == StorageKind::Memory
+        && let Some(available) = available_memory().filter(|available| memory_limit > *available)
+    {
+        tracing::warn!(
+            memory_limit,
+            available,
+            "--memory-limit exceeds the memory that the process may use, so the system may kill \
+             the server and all messages would be lost; lower --memory-limit"
+        );
+    }
 }
 
 /// Lowers the limits of requests and responses in proportion until their sum fits. Caches get the
@@ -131,7 +148,10 @@ impl Caches {
         storage: &dyn Storage,
         streams: &StreamService,
     ) {
-        let held = keeper.pending_bytes() + streams.outgoing_bytes();
+        let outgoing = streams.outgoing_bytes();
+        #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
+        metrics::gauge!("streamkeeper_outgoing_bytes").set(outgoing as f64);
+        let held = keeper.pending_bytes() + outgoing;
         let Self { tail, read, derived, .. } = self.beside(held as u64);
         streams.set_cache_bytes(derived);
         keeper.set_tail_cache_bytes(tail as usize);

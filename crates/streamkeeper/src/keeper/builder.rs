@@ -422,7 +422,7 @@ impl Builder {
         let memory = || StorageSource::Given(Arc::new(MemoryStorage::new()));
         let storage = storage.unwrap_or_else(memory);
         let starter = system.begin_life_cycle(owner, storage, self.prefix_storages);
-        (Streamkeeper { system, _run: None, bound: None }, starter)
+        (Streamkeeper { system, _run: None, bound: None, account: None }, starter)
     }
 }
 

@@ -5,6 +5,7 @@ pub(super) mod follower;
 pub(super) mod group;
 pub(super) mod list;
 pub(super) mod listener;
+pub(super) mod memory;
 pub(super) mod numbers;
 pub(super) mod page_reader;
 mod page_request;
@@ -277,10 +278,11 @@ impl Streamkeeper {
         let Some(max_bytes) = request.max_bytes else {
             return Ok(page_of(live, live.start(request.from)?, Vec::new()));
         };
-        let mut page = self.page(live, request.from, max_bytes).await?;
+        let mut page = self.reader_page(live, request.from, max_bytes).await?;
         // Storage may end a page early. A client that pages backwards would never see the rest.
         while let Some(left) = request.left_after(&page) {
-            let rest = Box::pin(self.page(live, ReadFrom::At(page.next_offset), left)).await?;
+            let from = ReadFrom::At(page.next_offset);
+            let rest = Box::pin(self.reader_page(live, from, left)).await?;
             let mut chunks = page.chunks;
             chunks.extend(rest.chunks);
             page = Page { start: page.start, chunks, ..rest };
@@ -289,6 +291,9 @@ impl Streamkeeper {
     }
 
     /// Reads one page according to the view, so that offset, data and closure are consistent.
+    ///
+    /// No memory is reserved for the result. A search must therefore drop it before it waits for
+    /// anything, and a page for a reader comes from [`reader_page`](Self::reader_page).
     pub(super) async fn page(
         &self,
         live: &Live,

@@ -48,6 +48,7 @@ impl CutSearch<'_> {
                 return Ok(None);
             }
             ends.extend(chunks.iter().flat_map(|chunk| chunk.messages()).map(|(_, end)| end));
+            drop(chunks);
             pages += 1;
             // Storage may never make this loop wait, so yield explicitly.
             tokio::task::yield_now().await;

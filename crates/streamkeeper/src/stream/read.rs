@@ -74,7 +74,8 @@ pub(crate) async fn read_through(
             at = chunk.end();
             page.push(chunk);
         }
-        if at < until {
+        // A full page must not wait in memory for a further read.
+        if at < until || (remaining == 0 && !page.is_empty()) {
             break;
         }
     }

@@ -1,5 +1,5 @@
 //! The connection of a live reader. It owns what all modes have in common: the reader's slot, the
-//! validity of its credential, the memory of its data, keep-alive comments and its lifetime.
+//! validity of its credential, keep-alive comments and its lifetime.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -12,13 +12,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use streamkeeper::server::ServerExt;
-use streamkeeper::{Follower, Page, SharedChunk, StreamName, Unavailable};
+use streamkeeper::server::{Reservation, ServerExt};
+use streamkeeper::{Follower, Page, StreamName, Unavailable};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::LiveReaderSlot;
 use crate::config::MAX_WAIT;
-use crate::fairness::budget::{MemoryPermit, SMALL_BYTES, SharedPermit, attach_permit};
 use crate::read::render::Renderer;
 use crate::request::authorization::lapsed;
 use crate::request::lease::Lease;
@@ -56,7 +55,7 @@ pub(in crate::read) fn last_event_id(headers: &HeaderMap) -> Option<Cow<'_, str>
 
 /// The part of a live read that differs between the modes.
 pub(super) trait Source: Send + 'static {
-    /// Waits for news, and passes them to the connection if it admits them. Cancel safe.
+    /// Waits for news, and passes them to the connection. Cancel safe.
     fn advance(&mut self, to: &mut Connection) -> impl Future<Output = Result<(), End>> + Send;
 
     /// The comment for an idle connection, if the data may be interrupted here.
@@ -75,7 +74,7 @@ pub(super) enum End {
     Lifetime,
     /// The credential has expired or was revoked.
     Expired,
-    /// The stream was deleted, the server shuts down, or it has no memory.
+    /// The stream was deleted, or the server shuts down.
     Failed(Box<Problem>),
 }
 
@@ -85,18 +84,36 @@ impl<E: Into<Problem>> From<E> for End {
     }
 }
 
+/// A rendered page, with its memory if it is large.
+pub(super) struct LivePage {
+    pub(super) page: Page,
+    pub(super) memory: PageMemory,
+}
+
+/// The memory of a page. A large page is one message, which its readers share.
+pub(super) struct PageMemory(Option<Arc<Reservation>>);
+
+impl PageMemory {
+    pub(super) fn is_large(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Returns the page as it is sent, which holds the memory until the client has received it.
+    /// Readers with the same `variant` share the encoding of a large page.
+    pub(super) fn encoded(self, variant: u64, encode: impl FnOnce() -> Bytes) -> Bytes {
+        match self.0 {
+            Some(reservation) => reservation.encoded(variant, encode),
+            None => encode(),
+        }
+    }
+}
+
 /// The data for one reader. It holds one event at most: while the socket is full, nothing is read.
 pub(super) struct Connection {
     pub(super) renderer: Renderer,
     /// Whether more history follows. Other tasks then get a turn first.
     pub(super) is_behind: bool,
     queue: VecDeque<Bytes>,
-    /// Memory that was missing for the last page. That page is read again after the wait.
-    wanted: Option<u64>,
-    /// The memory that was waited for.
-    spare: Option<MemoryPermit>,
-    /// The memory for the next data.
-    permit: Option<SharedPermit>,
     lease: Lease,
     end: Option<Arc<LiveEnd>>,
     _slot: LiveReaderSlot,
@@ -118,66 +135,35 @@ impl Connection {
             is_behind: false,
             // A reader at the tail never has more.
             queue: VecDeque::with_capacity(1),
-            wanted: None,
-            spare: None,
-            permit: None,
         })
     }
 
     /// Waits for the next page of a stream, and renders it. Cancel safe.
-    pub(super) async fn read(&mut self, follower: &mut Follower) -> Result<Page, Problem> {
+    pub(super) async fn read(&mut self, follower: &mut Follower) -> Result<LivePage, Problem> {
         let page = follower.next().await?.ok_or(Unavailable::ShuttingDown)?;
         Ok(self.render(page))
     }
 
-    pub(super) fn render(&mut self, page: Page) -> Page {
+    pub(super) fn render(&mut self, mut page: Page) -> LivePage {
         self.is_behind = !page.up_to_date;
+        let reservation = Reservation::take(&mut page.chunks);
         let page = self.renderer.page(page);
         self.renderer.revision = self.renderer.api.keeper.revision();
-        page
+        LivePage { memory: PageMemory(reservation.filter(|_| !page.chunks.is_empty())), page }
     }
 
-    /// Reserves memory for the next data. If there is none, the source must put its page back, so
-    /// that it does not wait in memory. Data that is encoded once for all readers of a `shared`
-    /// chunk is also counted once.
-    pub(super) fn admit(&mut self, bytes: usize, shared: Option<&SharedChunk>) -> bool {
-        let bytes = bytes as u64;
-        let budget = &self.renderer.api.budget;
-        let spare = self.spare.take();
-        if bytes <= SMALL_BYTES {
-            return true;
-        }
-        self.permit = shared.and_then(SharedChunk::held).or_else(|| {
-            let spare = spare.filter(|permit| permit.is_for(bytes));
-            let permit = spare.or_else(|| budget.try_reserve(bytes))?.share();
-            shared.inspect(|shared| shared.hold(&permit));
-            Some(permit)
-        });
-        self.wanted = self.permit.is_none().then_some(bytes);
-        self.permit.is_some()
-    }
-
-    /// Queues data. It holds the memory that was admitted until the client has received it.
+    /// Queues data.
     pub(super) fn send(&mut self, data: Bytes) {
-        self.queue.push_back(match self.permit.take() {
-            Some(permit) => attach_permit(data, permit),
-            None => data,
-        });
+        self.queue.push_back(data);
     }
 
     /// Waits until the source may read on. Cancel safe.
-    async fn wait(&mut self) -> Result<(), End> {
-        let budget = &self.renderer.api.budget;
-        // Boxed, because a reader at the tail waits for neither.
-        if let Some(bytes) = self.wanted {
-            self.spare = Some(Box::pin(budget.reserve(bytes)).await?);
-            self.wanted = None;
-        }
+    async fn wait(&mut self) {
         if self.is_behind {
-            Box::pin(budget.yield_now()).await;
+            // Boxed, because a reader at the tail does not wait.
+            Box::pin(self.renderer.api.budget.yield_now()).await;
             self.is_behind = false;
         }
-        Ok(())
     }
 
     /// Responds with server-sent events. `begun` is the result of the source's first step.
@@ -252,7 +238,7 @@ impl<S: Source> LiveBody<S> {
             let Self { connection, source, timer, .. } = self;
             let end = connection.end.clone();
             let advance = async {
-                connection.wait().await?;
+                connection.wait().await;
                 source.advance(connection).await
             };
             let advanced = tokio::select! {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use self::event::{Event, Status};
 use self::members::{Members, is_elsewhere};
 pub(crate) use self::merge::merge;
-use super::connection::{Connection, End, RECONNECTED, Source};
+use super::connection::{Connection, End, LivePage, RECONNECTED, Source};
 use crate::fairness::budget::SMALL_BYTES;
 use crate::request::query::Query;
 use crate::request::target::Target;
@@ -154,20 +154,25 @@ impl Updates {
             // The reader knows that the stream is closed.
             return;
         }
-        let page = to.render(page);
+        let LivePage { page, memory } = to.render(page);
+        let shown = self.members.shown(name);
+        let closed = page.closed.then_some(Status::Closed);
         let size = self.event.updates.len();
-        let fits = size == 0 || (size + page.size()) as u64 <= SMALL_BYTES;
-        let messages = fits.then(|| event::messages(&page));
-        match messages.filter(|messages| to.admit(messages.len(), None)) {
-            Some(messages) => {
-                let name = self.members.shown(name);
-                let closed = page.closed.then_some(Status::Closed);
-                self.event.add(name, Some(page.next_offset), Some(&messages), closed);
-                if (self.event.updates.len() as u64) < SMALL_BYTES {
-                    return;
-                }
+        // The nodes of a cluster merge their first events in memory.
+        let is_first = self.was_up_to_date.is_none();
+        if memory.is_large() && is_first {
+            self.members.group.unread(name, &page);
+        } else if memory.is_large() {
+            // It joins even a full event, because it may have waited long for its memory.
+            let messages = memory.encoded(0, || event::messages(&page).into());
+            self.event.add_large(shown, page.next_offset, messages, closed);
+        } else if size == 0 || (size + page.size()) as u64 <= SMALL_BYTES {
+            self.event.add(shown, Some(page.next_offset), Some(&event::messages(&page)), closed);
+            if (self.event.updates.len() as u64) < SMALL_BYTES {
+                return;
             }
-            None => self.members.group.unread(name, &page),
+        } else {
+            self.members.group.unread(name, &page);
         }
         self.due = Some(Instant::now());
     }
@@ -178,6 +183,6 @@ impl Updates {
         self.has_news |= !event.is_empty();
         (self.due, self.was_up_to_date) = (None, Some(event.is_up_to_date));
         to.is_behind = !event.is_up_to_date;
-        to.send(event.encode());
+        event.send(|piece| to.send(piece));
     }
 }

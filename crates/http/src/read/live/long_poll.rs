@@ -11,7 +11,7 @@ use streamkeeper_protocol::Cursor;
 use tokio::time::Instant;
 
 use crate::config::MAX_WAIT;
-use crate::fairness::budget::SMALL_BYTES;
+use crate::fairness::budget::{Form, SMALL_BYTES};
 use crate::read::page::{OpenPage, PageRead};
 use crate::read::render::Renderer;
 use crate::request::authorization::lapsed;
@@ -72,29 +72,29 @@ async fn wait(
     deadline: Instant,
     end: Option<&LiveEnd>,
 ) -> Result<OpenPage, Problem> {
-    let api = read.renderer.api.clone();
+    let keeper = read.renderer.reader(Form::Page);
     let mut start = None;
     if read.renderer.selects() {
-        read.renderer.check(&Box::pin(api.keeper.metadata(name)).await?.content_type)?;
+        read.renderer.check(&Box::pin(keeper.metadata(name)).await?.content_type)?;
     }
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let most = read.most.min(SMALL_BYTES);
         let news = match end {
-            None => api.keeper.read_live(name, from, most, left).await,
-            Some(end) => Box::pin(read_until(end, &api.keeper, name, from, most, left)).await,
+            None => keeper.read_live(name, from, most, left).await,
+            Some(end) => Box::pin(read_until(end, &keeper, name, from, most, left)).await,
         };
         let news = match news {
             Err(error) if start.is_some() => return Err(Problem::of_own_offset(error)),
             news => news?,
         };
-        let size = news.size() as u64;
+        let size = news.size();
         let again = ReadFrom::At(news.start);
-        let mut open = if news.up_to_date && size <= SMALL_BYTES {
-            read.small(news)
+        let mut open = if news.up_to_date {
+            read.whole(news)
         } else {
             drop(news);
-            Box::pin(read.open(name, again, size)).await.map_err(Problem::of_own_offset)?
+            Box::pin(read.open(name, again)).await.map_err(Problem::of_own_offset)?
         };
         let page = &mut open.page;
         (page.start, from) = (*start.get_or_insert(page.start), ReadFrom::At(page.next_offset));

@@ -12,8 +12,8 @@ use http::header::{
 use http::{StatusCode, Version};
 use streamkeeper::{Follower, Metadata, Offset, ReadError, ReadFrom, StreamName};
 
-use super::connection::{Connection, End, Source};
-use crate::fairness::budget::SMALL_BYTES;
+use super::connection::{Connection, End, LivePage, Source};
+use crate::fairness::budget::{Form, SMALL_BYTES};
 use crate::request::query::{Query, number};
 use crate::request::target::Target;
 use crate::{Api, Problem, header, response};
@@ -54,7 +54,8 @@ pub(in crate::read) async fn handle(
     check(&target, &query, &stream)?;
     let connection = Connection::open(api, &target, Some(name), query.projection.clone())?;
     let revision = connection.renderer.revision.of_raw_reads();
-    let mut follower = api.keeper.follow(name, query.from(), SMALL_BYTES).await?;
+    let keeper = connection.renderer.reader(Form::Raw);
+    let mut follower = keeper.follow(name, query.from(), SMALL_BYTES).await?;
     if follower.id() != stream.id {
         // It was deleted and created again meanwhile.
         return Err(ReadError::NotFound.into());
@@ -78,10 +79,9 @@ pub(in crate::read) async fn handle(
     let range = first.map(|first| content_range(first, available, stream.closed)).transpose()?;
     let position = start.position() + first.unwrap_or(0);
     if range.is_some()
-        && let Some(page) = follower.next().await?
+        && let Some(offset) = follower.next().await?.map(|page| page.offset(position))
     {
-        let from = ReadFrom::At(page.offset(position));
-        follower = api.keeper.follow(name, from, SMALL_BYTES).await?;
+        follower = keeper.follow(name, offset, SMALL_BYTES).await?;
     }
     // A read begins with a whole message, of which the client may have a part.
     let skipped = position.saturating_sub(follower.next_offset().position());
@@ -216,17 +216,13 @@ impl Ending {
 
 impl Source for Data {
     async fn advance(&mut self, to: &mut Connection) -> Result<(), End> {
-        let page = to.read(&mut self.follower).await?;
+        let LivePage { page, memory } = to.read(&mut self.follower).await?;
         // Only small pages have several appends.
-        let mut data = match <[Bytes; 1]>::try_from(page.raw()) {
+        let mut data = memory.encoded(0, || match <[Bytes; 1]>::try_from(page.raw()) {
             Ok([one]) => one,
             Err(many) => many.concat().into(),
-        };
+        });
         let skipped = self.skipped.min(data.len() as u64);
-        if !to.admit(data.len(), None) {
-            self.follower.unread(page);
-            return Ok(());
-        }
         self.skipped -= skipped;
         data.advance(skipped as usize);
         self.ending.push(&data);

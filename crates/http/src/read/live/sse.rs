@@ -18,8 +18,8 @@ use streamkeeper_storage::Chunk;
 use tokio::time::Instant;
 
 use self::charset::DataEncoding;
-use super::connection::{Connection, End, RECONNECTED, Source, last_event_id};
-use crate::fairness::budget::SMALL_BYTES;
+use super::connection::{Connection, End, LivePage, RECONNECTED, Source, last_event_id};
+use crate::fairness::budget::{Form, SMALL_BYTES};
 use crate::request::query::Query;
 use crate::request::target::Target;
 use crate::{Api, Problem, header, response};
@@ -46,15 +46,16 @@ pub(in crate::read) async fn handle(
     drop(target);
     // History is sent in small pages, each of which is encoded in one turn.
     let most = api.options.live_page_bytes().min(SMALL_BYTES);
-    let mut follower = api.keeper.follow(name, from, most).await?;
+    let mut follower = connection.renderer.reader(Form::Events).follow(name, from, most).await?;
     connection.renderer.check(follower.content_type())?;
     let first = connection.read(&mut follower).await?;
-    let began = first.start;
-    let encoding = DataEncoding::of(&first.content_type);
-    if is_resumed && first.closed && first.next_offset == began {
+    let began = first.page.start;
+    let encoding = DataEncoding::of(&first.page.content_type);
+    let is_empty = first.page.next_offset == began;
+    if is_resumed && first.page.closed && is_empty {
         // Only 204 stops an `EventSource` from reconnecting.
         let mut response = response::no_content();
-        response::position(response.headers_mut(), &first);
+        response::position(response.headers_mut(), &first.page);
         return Ok(response);
     }
     if is_resumed {
@@ -63,7 +64,8 @@ pub(in crate::read) async fn handle(
     let cursor =
         (Cursor::next(api.keeper.now(), query.cursor, api.keeper.random()), Instant::now());
     let mut events = Events { follower, encoding, cursor, began, text: Utf8Buffer::new(began) };
-    let begun = events.send(first, &mut connection);
+    let waits_for_memory = is_empty && !first.page.up_to_date;
+    let begun = if waits_for_memory { Ok(()) } else { events.send(first, &mut connection) };
     let mut response = connection.events(events, begun);
     let headers = response.headers_mut();
     response::start(headers, from, began);
@@ -105,9 +107,15 @@ impl Source for Events {
 
 impl Events {
     /// Sends the events of one page: its data, then the reader's position.
-    fn send(&mut self, page: Page, to: &mut Connection) -> Result<(), End> {
+    fn send(
+        &mut self,
+        LivePage { page, memory }: LivePage,
+        to: &mut Connection,
+    ) -> Result<(), End> {
         let encoding = self.encoding;
-        let mut text = self.text.clone();
+        let text = &mut self.text;
+        // The event begins with the text that was held back, if there is any.
+        let start = text.position().position();
         let is_clean =
             encoding != DataEncoding::Protocol(SseEncoding::Text) || text.is_clean_for(&page);
         let cut = if is_clean {
@@ -116,8 +124,9 @@ impl Events {
         } else {
             Some(text.add(&page).unwrap_or_default())
         };
-        let is_up_to_date = page.up_to_date && text.position() == page.next_offset;
-        let control = self.control(to, text.position(), is_up_to_date, page.closed);
+        let next_offset = text.position();
+        let is_up_to_date = page.up_to_date && next_offset == page.next_offset;
+        let control = self.control(to, next_offset, is_up_to_date, page.closed);
         // All readers at the tail get the same chunk, and share its encoding.
         let shared = page.chunks.first().filter(|_| is_clean && page.chunks.len() == 1);
         let encode = |chunk: &Chunk| encoding.event(&[chunk.batch.payload().clone()]);
@@ -129,22 +138,19 @@ impl Events {
                 to.send(shared.encoded(Some(control), joined));
             }
         } else {
-            let data = match (shared, cut.unwrap_or_else(|| page.stored())) {
-                (Some(shared), _) => shared.encoded(None, encode),
-                (None, pieces) if pieces.is_empty() => Bytes::new(),
-                (None, pieces) => encoding.event(&pieces),
-            };
+            let data =
+                memory.encoded(start, || match (shared, cut.unwrap_or_else(|| page.stored())) {
+                    (Some(shared), _) => shared.encoded(None, encode),
+                    (None, pieces) if pieces.is_empty() => Bytes::new(),
+                    (None, pieces) => encoding.event(&pieces),
+                });
             if data.len() <= MAX_JOINED_BYTES {
                 to.send(control_event_after(&data, &control));
-            } else if to.admit(data.len(), shared.map(|shared| &**shared)) {
+            } else {
                 to.send(data);
                 to.send(control_event(&control));
-            } else {
-                self.follower.unread(page);
-                return Ok(());
             }
         }
-        self.text = text;
         if page.closed { Err(End::Complete) } else { Ok(()) }
     }
 
@@ -170,7 +176,7 @@ impl Events {
 /// An append may end within a UTF-8 character, and the next one may contain the rest. Clients
 /// decode each event separately, so such a message is held back until the character is complete.
 /// The offset that the reader receives stays before it, so a reconnect loses nothing.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 struct Utf8Buffer {
     buffered: Vec<Bytes>,
     /// The start of the held messages, up to which the reader has all data.

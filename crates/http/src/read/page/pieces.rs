@@ -5,16 +5,17 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use streamkeeper::server::Reservation;
 use streamkeeper::{Page, PageReader, SharedChunk};
 use streamkeeper_storage::FilePart;
 use tokio::task::JoinSet;
 
 use super::kept::FileCopy;
-use crate::fairness::budget::{MemoryPermit, Pacer, SMALL_BYTES, Work};
+use crate::Problem;
+use crate::fairness::budget::{Budget, Pacer, SMALL_BYTES, Work};
 use crate::read::render::Renderer;
 use crate::request::authorization::lapsed;
 use crate::request::lease::Lease;
-use crate::{Api, Problem};
 
 /// Number of bytes per read.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -51,53 +52,64 @@ pub struct PagePieces {
     pacer: Pacer,
 }
 
-/// The memory that the next read of a page may need.
-pub(super) fn memory_for(api: &Api, reader: &PageReader) -> u64 {
-    reader.left().min(PIECE_BYTES.max(api.options.max_body_bytes as u64))
+/// Reads the beginning of a large page, before its head is sent.
+pub(super) async fn begin(budget: &Budget, reader: &mut PageReader) -> Result<Page, Problem> {
+    let has_pieces = reader.left() > PIECE_BYTES;
+    if has_pieces {
+        // Without room for the later pieces, a refusal is better than an aborted body.
+        drop(budget.reserve(PIECE_BYTES).await?);
+    }
+    budget.yield_now().await;
+    // The rest of a page with several pieces may be sent from files.
+    Ok(reader.begin(if has_pieces { SMALL_BYTES } else { PIECE_BYTES }).await?)
 }
 
-/// Number of bytes that are read before the head is sent. The rest of a page with several pieces
-/// may be sent from files.
-pub(super) fn first_bytes(reader: &PageReader) -> u64 {
-    if reader.left() > PIECE_BYTES { SMALL_BYTES } else { PIECE_BYTES }
-}
-
-/// Reads and renders the next piece of a page.
+/// Reads and renders the next piece of a page. Also returns its memory, if it is large.
 pub(super) async fn read(
     renderer: &Renderer,
     page: &Page,
     reader: &mut PageReader,
-) -> Result<Vec<Arc<SharedChunk>>, Problem> {
+) -> Result<(Vec<Arc<SharedChunk>>, Option<Arc<Reservation>>), Problem> {
     // A filter examines a chunk without a pause.
     let most = if renderer.selects() { SMALL_BYTES } else { PIECE_BYTES };
-    let chunks = reader.next(most).await?.unwrap_or_default();
-    Ok(renderer.piece(page, reader, chunks).await)
+    let mut chunks = reader.next(most).await?.unwrap_or_default();
+    let reservation = Reservation::take(&mut chunks);
+    Ok((renderer.piece(page, reader, chunks).await, reservation))
 }
 
-async fn read_within_budget(
+/// The data of rendered chunks, which holds its memory until it is sent.
+pub(super) fn reserved(
+    chunks: Vec<Arc<SharedChunk>>,
+    reservation: Option<Arc<Reservation>>,
+) -> Vec<Bytes> {
+    let data = chunks.iter().map(|shared| shared.chunk.batch.payload().clone()).collect();
+    match reservation {
+        Some(reservation) => reservation.attach_to(data),
+        None => data,
+    }
+}
+
+async fn read_in_turn(
     renderer: &Renderer,
     page: &Page,
     reader: &mut PageReader,
 ) -> Result<Vec<PagePiece>, Problem> {
-    let api = &renderer.api;
-    let permit = api.budget.reserve(memory_for(api, reader)).await?;
     // Give other tasks a turn even if the data is in memory, because a fast client could otherwise
-    // read all of it without a pause. Do it after the wait for memory, which ends for many
-    // responses at once.
-    api.budget.yield_now().await;
-    Ok(in_memory(read(renderer, page, reader).await?, Some(permit)))
+    // read all of it without a pause.
+    renderer.api.budget.yield_now().await;
+    let (chunks, reservation) = read(renderer, page, reader).await?;
+    Ok(reserved(chunks, reservation).into_iter().map(PagePiece::Memory).collect())
 }
 
 impl PagePieces {
-    /// Begins with the rendered messages of `page`, which `permit` is for, and continues with those
-    /// that `rest` has.
+    /// Begins with the `first` rendered messages of `page`, and continues with those that `rest`
+    /// has.
     pub(super) fn new(
         renderer: &Renderer,
-        mut page: Page,
-        permit: Option<MemoryPermit>,
+        page: Page,
+        first: Vec<Bytes>,
         rest: Option<PageReader>,
     ) -> Self {
-        let first = in_memory(std::mem::take(&mut page.chunks), permit);
         let range = page.start.position()..page.next_offset.position();
         let is_stored = rest.as_ref().is_some_and(|rest| renderer.is_identity(&page, rest, &range));
         // An array has two brackets instead of the last comma.
@@ -114,7 +126,7 @@ impl PagePieces {
             sends_files: false,
             pacer: Pacer::default(),
         };
-        pieces.push(first);
+        pieces.push(first.into_iter().map(PagePiece::Memory).collect());
         if pieces.rest.is_none() {
             pieces.length = Some(pieces.ready.iter().map(PagePiece::length).sum());
         }
@@ -123,7 +135,7 @@ impl PagePieces {
 
     /// Takes the blocks of a whole body, in which a JSON array ends with a comma.
     pub(super) fn whole(renderer: &Renderer, page: Page, mut blocks: Vec<Bytes>) -> Self {
-        let mut pieces = Self::new(renderer, page, None, None);
+        let mut pieces = Self::new(renderer, page, Vec::new(), None);
         pieces.length = Some(blocks.iter().map(|block| block.len() as u64).sum());
         if let Some(last) = blocks.last_mut().filter(|_| pieces.page.content_type.is_json()) {
             last.truncate(last.len() - 1);
@@ -187,17 +199,15 @@ impl PagePieces {
         Ok(Some(share))
     }
 
-    /// Reads in a task, because a stalled connection may stop polling its body. The reservation for
-    /// the largest possible message would then never shrink.
+    /// Reads in a task, because a stalled connection may stop polling its body. It would then keep a
+    /// turn, or memory that it was granted for a larger piece.
     async fn read_next(&mut self) -> Result<(), Problem> {
         let Some(mut reader) = self.rest.take() else { return Ok(()) };
         let renderer = self.renderer.clone();
         let page = self.page.clone();
         // The set aborts the task when it is dropped, and passes on a panic.
         let mut task = JoinSet::new();
-        task.spawn(
-            async move { (read_within_budget(&renderer, &page, &mut reader).await, reader) },
-        );
+        task.spawn(async move { (read_in_turn(&renderer, &page, &mut reader).await, reader) });
         for (pieces, reader) in task.join_all().await {
             self.rest = Some(reader);
             self.push(pieces?);
@@ -240,16 +250,6 @@ impl PagePieces {
             self.ready.push_back(text(if self.separator == Some("[") { "[]" } else { "]" }));
         }
     }
-}
-
-/// The data of chunks, which holds its memory until it is sent.
-fn in_memory(chunks: Vec<Arc<SharedChunk>>, permit: Option<MemoryPermit>) -> Vec<PagePiece> {
-    let data: Vec<_> = chunks.iter().map(|shared| shared.chunk.batch.payload().clone()).collect();
-    let data = match permit {
-        Some(permit) => permit.attach_to(data),
-        None => data,
-    };
-    data.into_iter().map(PagePiece::Memory).collect()
 }
 
 impl PagePiece {

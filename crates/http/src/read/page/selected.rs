@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
-use streamkeeper::{Page, PageReader, ReadFrom, SharedChunk, StreamName};
+use streamkeeper::server::ReadAccount;
+use streamkeeper::{Page, PageReader, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_protocol::{Fold, json};
 use tokio::time::Instant;
 
 use super::pieces::PagePieces;
 use crate::Problem;
-use crate::fairness::budget::{Pacer, SMALL_BYTES, Work};
+use crate::fairness::budget::{Form, Pacer, SMALL_BYTES, Work};
 use crate::read::cache::Kind;
 use crate::read::render::{self, Messages, Renderer};
 
@@ -45,7 +46,22 @@ struct Found {
     messages: Messages,
 }
 
+/// The part of a page that is examined in memory.
+#[derive(Clone, Copy)]
+struct Plan {
+    page_bytes: u64,
+    /// Maximum number of bytes to examine.
+    examined: u64,
+    /// Maximum number of bytes to find, unless one message is larger.
+    in_memory: u64,
+    /// Whether all examined bytes belong to the page.
+    is_whole: bool,
+}
+
 /// Opens a page of selected messages. A folded table is folded unless the read `is_live`.
+///
+/// The search holds its memory from the start, and so must not wait for more. If it meets a larger
+/// message, it begins again with the memory for that.
 pub(super) async fn read(
     renderer: &mut Renderer,
     name: &StreamName,
@@ -53,21 +69,55 @@ pub(super) async fn read(
     page_bytes: u64,
     is_live: bool,
 ) -> Result<PagePieces, Problem> {
-    let api = &renderer.api;
-    let mut in_memory = page_bytes.min(MAX_MEMORY_BYTES);
+    let api = renderer.api.clone();
     // A page that is counted back must reach its end, or a client that pages backwards has a gap.
     let is_whole = from.counts_back();
-    let examined = if is_whole { in_memory } else { page_bytes.saturating_mul(EXAMINED_PAGES) };
-    let mut reader = api.keeper.open_page(name, from, examined).await?;
-    renderer.projection.folds |= reader.is_folded() && !is_live;
-    if !is_whole && !renderer.projection.folds {
-        // A filter has the same result if it is applied while the page is sent.
-        in_memory = in_memory.min(api.budget.fair_share());
+    let mut largest = 0;
+    loop {
+        let mut in_memory = page_bytes.min(MAX_MEMORY_BYTES);
+        let examined = if is_whole { in_memory } else { page_bytes.saturating_mul(EXAMINED_PAGES) };
+        let mut reader = api.keeper.open_page(name, from, examined).await?;
+        renderer.projection.folds |= reader.is_folded() && !is_live;
+        if !is_whole && !renderer.projection.folds {
+            // A filter has the same result if it is applied while the page is sent.
+            in_memory = in_memory.min(api.budget.fair_share());
+        }
+        let found = reader.left().min(in_memory);
+        // The response is a copy of what was found. A large message is also there as it was read.
+        let wanted =
+            (reader.left().max(largest) > SMALL_BYTES).then(|| (2 * found).max(3 * largest));
+        let permit =
+            OptionFuture::from(wanted.map(|bytes| api.budget.reserve(bytes))).await.transpose()?;
+        let account = ReadAccount::prepaid(found.max(largest));
+        let keeper = api.keeper.charged_to(account.clone());
+        reader.continue_with(keeper.clone());
+        let plan = Plan { page_bytes, examined, in_memory, is_whole };
+        let searched = search(renderer, &keeper, name, reader, plan).await;
+        if let Some(bytes) = account.refused() {
+            // With a margin, so that growing messages cause few attempts.
+            largest = bytes + bytes / 8;
+            continue;
+        }
+        let (page, sent, mut rest) = searched?;
+        rest.iter_mut().for_each(|rest| rest.continue_with(renderer.reader(Form::Page)));
+        let mut data = Vec::from_iter(sent.into_chunk().map(|sent| sent.batch.payload().clone()));
+        if let Some(permit) = permit {
+            data = permit.attach_to(data);
+        }
+        return Ok(PagePieces::new(renderer, page, data, rest));
     }
-    // Twice the page, because the response is a copy.
-    let wanted = (reader.left() > SMALL_BYTES).then(|| 2 * reader.left().min(in_memory));
-    let permit =
-        OptionFuture::from(wanted.map(|bytes| api.budget.reserve(bytes))).await.transpose()?;
+}
+
+/// Examines the beginning of a page. Returns the page, the messages that were found as they are
+/// sent, and the reader of the rest.
+async fn search(
+    renderer: &Renderer,
+    keeper: &Streamkeeper,
+    name: &StreamName,
+    mut reader: PageReader,
+    Plan { page_bytes, examined, in_memory, is_whole }: Plan,
+) -> Result<(Page, Messages, Option<PageReader>), Problem> {
+    let api = &renderer.api;
     let mut page = reader.begin(in_memory.min(SMALL_BYTES)).await?;
     renderer.check(&page.content_type)?;
     let start = page.start.position();
@@ -75,7 +125,7 @@ pub(super) async fn read(
     let key = renderer.key(&page, start, Kind::Table);
     if let Some(known) = key.filter(|_| !is_whole).and_then(|key| api.cache.get::<Found>(&key))
         && known.messages.data.len() as u64 <= in_memory
-        && let Some(rest) = reader_at(renderer, name, &page, known.end, examined).await
+        && let Some(rest) = reader_at(keeper, name, &page, known.end, examined).await
     {
         (page, reader) = rest;
         found = Found::clone(&known);
@@ -95,27 +145,26 @@ pub(super) async fn read(
         page = Page { next_offset: page.offset(end), up_to_date: false, closed: false, ..page };
         let room = page_bytes.saturating_sub(end - start);
         if room > 0
-            && let Some((longer, reader)) = reader_at(renderer, name, &page, end, room).await
+            && let Some((longer, reader)) = reader_at(keeper, name, &page, end, room).await
             && longer.next_offset.position() <= end + room
         {
             (page, rest) = (longer, Some(reader));
         }
     }
-    page.chunks.extend(sent.into_chunk().map(SharedChunk::new));
-    Ok(PagePieces::new(renderer, page, permit, rest))
+    Ok((page, sent, rest))
 }
 
 /// Continues a page at a position, for at most `most` bytes. `None` if the stream has changed
 /// meanwhile.
 async fn reader_at(
-    renderer: &Renderer,
+    keeper: &Streamkeeper,
     name: &StreamName,
     page: &Page,
     position: u64,
     most: u64,
 ) -> Option<(Page, PageReader)> {
     let from = ReadFrom::At(page.offset(position));
-    let mut reader = renderer.api.keeper.open_page(name, from, most).await.ok()?;
+    let mut reader = keeper.open_page(name, from, most).await.ok()?;
     let rest = reader.begin(1).await.ok()?;
     let is_same = rest.id == page.id && rest.start.position() == position;
     is_same.then_some((Page { start: page.start, ..rest }, reader))

@@ -31,10 +31,12 @@ impl Pool {
         Self { total: bytes, left: AtomicUsize::new(bytes) }
     }
 
-    fn take(&self, bytes: usize) -> Result<(), Unavailable> {
-        let take = |left: usize| left.checked_sub(bytes);
-        let taken = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
-        taken.map(drop).map_err(|_| Unavailable::Overloaded)
+    /// Takes `more` bytes for a body that holds `held`. If there are not enough, takes those back
+    /// in the same step. Otherwise the last two bodies could refuse each other.
+    fn take(&self, more: usize, held: usize) -> bool {
+        let take = |left: usize| Some(left.checked_sub(more).unwrap_or_else(|| left + held));
+        let before = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        before.is_ok_and(|left| left >= more)
     }
 
     fn give_back(&self, bytes: usize) {
@@ -57,21 +59,21 @@ impl<'a> Arriving<'a> {
         Ok(self.grow(length)?)
     }
 
-    /// Reserves memory for a body that has grown to `length`.
+    /// Reserves memory for a body that has grown to `length`. A refused body loses all its memory.
     pub(crate) fn grow(&mut self, length: usize) -> Result<(), Unavailable> {
-        let more = length.saturating_sub(self.held);
-        let taken = self.pool.take(more);
-        let taken = taken.and_then(|()| match self.connection {
-            Some(connection) => connection.take(more).inspect_err(|_| self.pool.give_back(more)),
-            None => Ok(()),
-        });
-        match taken {
-            Ok(()) => self.held += more,
-            Err(_) => {
-                metrics::counter!("streamkeeper_arriving_bodies_refused_total").increment(1);
-            }
+        let held = std::mem::take(&mut self.held);
+        let more = length.saturating_sub(held);
+        // The connection is asked first, so that its refusal takes nothing from other connections.
+        if self.connection.is_some_and(|connection| !connection.take(more, held)) {
+            self.pool.give_back(held);
+        } else if !self.pool.take(more, held) {
+            self.connection.inspect(|connection| connection.give_back(held + more));
+        } else {
+            self.held = held + more;
+            return Ok(());
         }
-        taken
+        metrics::counter!("streamkeeper_arriving_bodies_refused_total").increment(1);
+        Err(Unavailable::Overloaded)
     }
 }
 
@@ -104,5 +106,17 @@ mod tests {
         drop((first, second, other));
         assert_eq!(pool.left.load(Ordering::Relaxed), 100);
         assert_eq!(bodies.pool.left.load(Ordering::Relaxed), 60);
+    }
+
+    #[test]
+    fn of_two_bodies_that_fill_the_pool_one_continues() {
+        let pool = Pool::new(100);
+        let [mut first, mut second] = [(); 2].map(|()| Arriving::new(&pool, None));
+        first.grow(50).expect("enough memory");
+        second.grow(50).expect("enough memory");
+        first.grow(60).expect_err("nothing is left");
+        second.grow(60).expect("the refused body has returned its memory");
+        drop((first, second));
+        assert_eq!(pool.left.load(Ordering::Relaxed), 100);
     }
 }

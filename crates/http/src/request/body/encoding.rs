@@ -9,10 +9,12 @@ mod readers;
 use std::io::{self, ErrorKind, Read};
 
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, HeaderMap, TRANSFER_ENCODING,
 };
 use streamkeeper::Permit;
+use tokio::sync::Semaphore;
 
 use self::readers::{BrotliReader, ZstdReader, gzip};
 use crate::{OthersFirst, Problem};
@@ -83,13 +85,42 @@ fn unsupported(name: &str) -> Problem {
 }
 
 /// Decompresses a body. Extends the permit by the additional bytes.
+///
+/// A decoder of zstd or brotli fills a window of up to 16 MiB before its output can be counted. So
+/// it needs a permit of `windows`, unless it ends in its first turn, as it does for a small body.
 pub(crate) async fn decode(
     coding: Coding,
     body: Bytes,
     limit: usize,
     permit: &mut Permit,
+    windows: &Semaphore,
 ) -> Result<Bytes, Problem> {
-    let mut decoder = decoder(coding, &body);
+    let mut counted = 0;
+    let mut count = |decoded: usize| {
+        permit.grow(decoded.saturating_sub(counted))?;
+        counted = counted.max(decoded);
+        Ok(())
+    };
+    let _window = if coding == Coding::Gzip {
+        None
+    } else if let Ok(window) = windows.try_acquire() {
+        Some(window)
+    } else if let Some(decoded) = decompress(coding, &body, limit, &mut count).now_or_never() {
+        return decoded;
+    } else {
+        windows.acquire().await.ok()
+    };
+    decompress(coding, &body, limit, &mut count).await
+}
+
+/// Decompresses a body, and passes the number of bytes so far to `count`.
+async fn decompress(
+    coding: Coding,
+    body: &[u8],
+    limit: usize,
+    mut count: impl FnMut(usize) -> Result<(), Problem>,
+) -> Result<Bytes, Problem> {
+    let mut decoder = decoder(coding, body);
     // Decompress into separate parts, because growing a single buffer would copy the data, which
     // takes milliseconds.
     let mut parts = Vec::new();
@@ -107,10 +138,11 @@ pub(crate) async fn decode(
             Err(error) => return Err(invalid(coding, &error)),
         };
         filled += length;
-        if parts.len() * PART_BYTES + filled > limit {
+        let decoded = parts.len() * PART_BYTES + filled;
+        if decoded > limit {
             return Err(Problem::body_too_large(limit));
         }
-        permit.grow(length)?;
+        count(decoded)?;
         if filled == PART_BYTES {
             parts.push(std::mem::replace(&mut part, vec![0; PART_BYTES]));
             filled = 0;
@@ -119,6 +151,7 @@ pub(crate) async fn decode(
             OthersFirst::default().await;
         }
     }
+    drop(decoder);
     let mut decoded = BytesMut::with_capacity(parts.len() * PART_BYTES + filled);
     for whole in parts {
         decoded.extend_from_slice(&whole);
@@ -174,7 +207,8 @@ mod tests {
     async fn decoded(coding: Coding, body: &[u8], limit: usize) -> Result<Bytes, &'static str> {
         let keeper = streamkeeper::Streamkeeper::builder().start().await.unwrap();
         let mut permit = streamkeeper::server::ServerExt::permit(&keeper, body.len()).unwrap();
-        let decoded = decode(coding, Bytes::copy_from_slice(body), limit, &mut permit).await;
+        let body = Bytes::copy_from_slice(body);
+        let decoded = decode(coding, body, limit, &mut permit, &Semaphore::new(1)).await;
         decoded.map_err(|problem| problem.code())
     }
 
@@ -189,6 +223,21 @@ mod tests {
         let skipped = b"\x5a\x2a\x4d\x18\x02\0\0\0xx";
         let twice = [skipped, &*zstd(b"one "), skipped, &zstd(b"two"), skipped].concat();
         assert_eq!(decoded(Coding::Zstd, &twice, 99).await.unwrap(), "one two");
+    }
+
+    #[tokio::test]
+    async fn only_large_bodies_wait_for_a_window() {
+        let keeper = streamkeeper::Streamkeeper::builder().start().await.unwrap();
+        let mut permit = streamkeeper::server::ServerExt::permit(&keeper, 0).unwrap();
+        let windows = Semaphore::new(0);
+        let small = decode(Coding::Zstd, zstd(b"small").into(), 99, &mut permit, &windows);
+        assert_eq!(small.await.unwrap(), "small");
+        let text = vec![7; 1 << 20];
+        let large = decode(Coding::Zstd, zstd(&text).into(), text.len(), &mut permit, &windows);
+        let mut large = Box::pin(large);
+        assert!((0..1000).all(|_| large.as_mut().now_or_never().is_none()));
+        windows.add_permits(1);
+        assert_eq!(large.await.unwrap(), text);
     }
 
     #[tokio::test]

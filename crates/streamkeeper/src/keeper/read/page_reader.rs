@@ -80,6 +80,15 @@ impl PageReader {
         (live.tail - start <= self.max_bytes).then(page)
     }
 
+    /// Continues with another handle of the same system, and so with its
+    /// [account](Streamkeeper::charged_to). The piece that [`begin`](Self::begin) has read is
+    /// dropped, and read again when it is needed.
+    #[doc(hidden)]
+    pub fn continue_with(&mut self, keeper: Streamkeeper) {
+        self.system = keeper;
+        self.first.clear();
+    }
+
     /// Reads the whole page at once, with its messages. Use this for small pages. Cancel safe.
     pub async fn whole(self) -> Result<Page, ReadError> {
         let page = self.system.requested_page(&self.live, self.request).await?;
@@ -141,7 +150,7 @@ impl PageReader {
         }
         let room = piece_bytes.min(self.end - self.at);
         let from = ReadFrom::At(self.live.offset(self.at));
-        let page = self.system.page(&self.live, from, room).await?;
+        let page = self.system.reader_page(&self.live, from, room).await?;
         if page.start.position() != self.at || page.chunks.is_empty() {
             let why = format!("no message begins at position {}", self.at);
             return Err(StorageError::Corrupt(why).into());

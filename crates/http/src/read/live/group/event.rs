@@ -11,6 +11,12 @@ use streamkeeper_protocol::sse::SseEncoding;
 use super::event_id::Positions;
 use crate::read::live::sse::charset::{DataEncoding, to_char};
 
+/// The text before the updates of an event.
+const BEGINNING: &[u8] = b"data:{\"updates\":[";
+
+/// The text with which the ending of an event begins.
+const UP_TO_DATE: &str = ",\"upToDate\":";
+
 /// A change of a stream that is not a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -37,6 +43,8 @@ pub(super) enum Status {
 pub(super) struct Event {
     /// JSON objects, each on its own `data` line.
     pub(super) updates: Vec<u8>,
+    /// Messages that readers share instead of copying them, each with its index in `updates`.
+    large: Vec<(usize, Bytes)>,
     pub(super) deleted: Option<Deleted>,
     pub(super) is_up_to_date: bool,
     /// The positions after the event.
@@ -72,6 +80,31 @@ impl Event {
         self.push(&[b"{\"stream\":", &text(stream), &offset, messages, &status, b"}"]);
     }
 
+    /// Adds an update with a large message. Only [`send`](Self::send) includes the message.
+    pub(super) fn add_large(
+        &mut self,
+        stream: &str,
+        offset: Offset,
+        messages: Bytes,
+        status: Option<Status>,
+    ) {
+        self.add(stream, Some(offset), None, status);
+        let rest = member("status", status).len() + "}".len();
+        self.large.push((self.updates.len() - rest, messages));
+    }
+
+    /// Passes the encoded event on, in one or more pieces.
+    pub(super) fn send(self, mut send: impl FnMut(Bytes)) {
+        let mut rest = self.encode();
+        let mut sent = 0;
+        for (index, messages) in self.large {
+            send(rest.split_to(BEGINNING.len() + index - sent));
+            sent = BEGINNING.len() + index;
+            send(messages);
+        }
+        send(rest);
+    }
+
     /// Adds the parts of one or more encoded updates.
     pub(super) fn push(&mut self, parts: &[&[u8]]) {
         if !self.updates.is_empty() && parts.iter().any(|part| !part.is_empty()) {
@@ -82,9 +115,24 @@ impl Event {
 
     pub(super) fn encode(&self) -> Bytes {
         let deleted = member("deleted", self.deleted.as_ref());
-        let id = self.positions.encode();
-        let end = format!(",\"upToDate\":{}}}\nid:{id}\n\n", self.is_up_to_date);
-        [b"data:{\"updates\":[", &self.updates[..], b"]", &deleted, end.as_bytes()].concat().into()
+        let end = self.ending();
+        [BEGINNING, &self.updates[..], b"]", &deleted, end.as_bytes()].concat().into()
+    }
+
+    /// The last member of the event, and its id.
+    pub(super) fn ending(&self) -> String {
+        format!("{UP_TO_DATE}{}}}\nid:{}\n\n", self.is_up_to_date, self.positions.encode())
+    }
+
+    /// Parses the [`ending`](Self::ending) of the last piece of an event. Returns it as an event
+    /// without updates, and the text before it; `None` for comments and other events.
+    pub(super) fn split_ending(text: &[u8]) -> Option<(&[u8], Self)> {
+        let at = text.windows(UP_TO_DATE.len()).rposition(|it| it == UP_TO_DATE.as_bytes())?;
+        let ending = std::str::from_utf8(&text[at + UP_TO_DATE.len()..]).ok()?;
+        let (is_up_to_date, id) = ending.strip_suffix("\n\n")?.split_once("}\nid:")?;
+        let is_up_to_date = is_up_to_date.parse().ok()?;
+        let positions = Positions::decode(id)?;
+        Some((&text[..at], Self { is_up_to_date, positions, ..Self::default() }))
     }
 
     /// Parses an event of another node; `None` for comments and other events.
@@ -102,7 +150,7 @@ impl Event {
             Positions::decode(lines.clone().find_map(|line| line.strip_prefix("id:"))?)?;
         let data: String = lines.filter_map(|line| line.strip_prefix("data:")).collect();
         let Data { updates, deleted, up_to_date } = serde_json::from_str(&data).ok()?;
-        let mut event = Self { updates: Vec::new(), deleted, is_up_to_date: up_to_date, positions };
+        let mut event = Self { deleted, is_up_to_date: up_to_date, positions, ..Self::default() };
         updates.iter().for_each(|update| event.push(&[update.get().as_bytes()]));
         Some(event)
     }
@@ -123,7 +171,8 @@ pub(super) fn messages(page: &Page) -> Vec<u8> {
             member("text", Some(String::from_iter(stored.concat().iter().map(to_char))))
         }
         DataEncoding::Protocol(encoding) => {
-            let whole = stored.concat();
+            let whole =
+                if let [only] = &stored[..] { only.clone() } else { stored.concat().into() };
             match std::str::from_utf8(&whole) {
                 Ok(whole) if encoding == SseEncoding::Text => member("text", Some(whole)),
                 _ => member("base64", Some(BASE64.encode(&whole))),

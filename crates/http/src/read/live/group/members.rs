@@ -10,7 +10,7 @@ use streamkeeper::{GroupFollower, ReadError, ReadFrom, StreamName, Unavailable};
 use super::event::{Deleted, Event, Status};
 use super::event_id::{MAX_POSITIONS, MAX_STREAMS, Position, Positions, check_count, created};
 use crate::access::{Action, Denied, Resource};
-use crate::fairness::budget::SMALL_BYTES;
+use crate::fairness::budget::{Form, SMALL_BYTES};
 use crate::read::listing;
 use crate::read::live::connection::last_event_id;
 use crate::request::query::{MAX_LIMIT, Query, offset_required};
@@ -56,8 +56,9 @@ impl Members {
         let reports_deleted = !target.headers().contains_key("streamkeeper-omit-deleted");
         let now = u64::try_from(api.keeper.now().as_millis()).unwrap_or(0);
         let page_bytes = api.options.live_page_bytes().min(SMALL_BYTES);
+        let keeper = api.budget.reader(&api.keeper, Form::GroupEvents, query.projection.offsets);
         let mut members = Self {
-            group: api.keeper.group().page_bytes(page_bytes).until_restart(),
+            group: keeper.group().page_bytes(page_bytes).until_restart(),
             known_horizon: resumed.as_ref().and_then(Positions::horizon),
             resumed,
             has_failed: false,

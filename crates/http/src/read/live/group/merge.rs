@@ -1,17 +1,29 @@
 //! Merges the events of several nodes of a cluster, each of which follows the streams that it has.
 
 use std::convert::Infallible;
-use std::future::ready;
 
-use axum::body::Body;
+use axum::body::{Body, BodyDataStream};
 use axum::response::Response;
 use bytes::Bytes;
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use http::StatusCode;
 
 use super::event::{Deleted, Event};
 use super::event_id::{MAX_POSITIONS, Positions, check_count};
 use crate::Problem;
+use crate::fairness::budget::SMALL_BYTES;
+
+/// Number of bytes that are held back from a piece of an event, because its ending may begin in
+/// them.
+const HELD_BYTES: usize = 32;
+
+/// A comment, an event, or a part of a large event.
+struct Piece {
+    node: usize,
+    text: Bytes,
+    /// Whether the next piece of the node belongs to the same event.
+    continues: bool,
+}
 
 /// The positions of the reader on one node, and whether it is up to date there.
 type Progress = (Positions, bool);
@@ -35,9 +47,9 @@ pub(crate) async fn merge(responses: Vec<Response>) -> Result<Response, Problem>
             return Ok(response);
         }
         let (parts, body) = response.into_parts();
-        let mut events = split(body);
+        let mut events = split(index, body);
         let event = loop {
-            let text = events.next().await.ok_or_else(Problem::node_lost)?;
+            let text = events.next().await.ok_or_else(Problem::node_lost)?.text;
             match Event::decode(&text) {
                 Some(event) => break event,
                 None => comments = text,
@@ -47,7 +59,7 @@ pub(crate) async fn merge(responses: Vec<Response>) -> Result<Response, Problem>
         first.push(&[&event.updates]);
         notices.push(event.deleted);
         progress.push((event.positions, event.is_up_to_date));
-        nodes.push(events.map(move |text| Some((index, text))).chain(stream::iter([None])));
+        nodes.push(events);
     }
     let head = head.ok_or_else(Problem::no_owner)?;
     // A node counts the streams of the others as deleted.
@@ -61,13 +73,12 @@ pub(crate) async fn merge(responses: Vec<Response>) -> Result<Response, Problem>
         .flatten();
     set_progress(&mut first, &progress);
     check_count(first.positions.streams().count(), MAX_POSITIONS, "unfinished streams")?;
-    let rest = stream::select_all(nodes).scan(progress, |progress, next| {
-        ready(next.map(|(index, text)| {
-            let Some(mut event) = Event::decode(&text) else { return text };
-            progress[index] = (std::mem::take(&mut event.positions), event.is_up_to_date);
-            set_progress(&mut event, progress);
-            event.encode()
-        }))
+    let rest = interleave(nodes).map(move |Piece { node, text, continues }| {
+        let ending = if continues { None } else { Event::split_ending(&text) };
+        let Some((before, mut event)) = ending else { return text };
+        progress[node] = (std::mem::take(&mut event.positions), event.is_up_to_date);
+        set_progress(&mut event, &progress);
+        [before, event.ending().as_bytes()].concat().into()
     });
     let events = stream::iter([[comments, first.encode()].concat().into()]).chain(rest);
     Ok(Response::from_parts(head, Body::from_stream(events.map(Ok::<Bytes, Infallible>))))
@@ -78,21 +89,88 @@ fn set_progress(event: &mut Event, nodes: &[Progress]) {
     nodes.iter().for_each(|(positions, _)| event.positions.merge(positions));
 }
 
-/// Splits a body into events and comments, each with the empty line after it.
-fn split(body: Body) -> BoxStream<'static, Bytes> {
-    let begin = (body.into_data_stream(), Vec::new());
-    let events = stream::unfold(begin, |(mut body, mut received): (_, Vec<u8>)| async move {
+/// Passes on the events of all nodes, each without interruption. Ends when one node ends.
+fn interleave(nodes: Vec<BoxStream<'static, Piece>>) -> BoxStream<'static, Piece> {
+    let waiting = FuturesUnordered::from_iter(nodes.into_iter().map(StreamExt::into_future));
+    let pieces = stream::unfold((waiting, None), |(mut waiting, sending)| async move {
+        let (piece, node) = match sending {
+            Some(node) => StreamExt::into_future(node).await,
+            None => waiting.next().await?,
+        };
+        let piece: Piece = piece?;
+        if piece.continues {
+            return Some((piece, (waiting, Some(node))));
+        }
+        waiting.push(node.into_future());
+        Some((piece, (waiting, None)))
+    });
+    pieces.boxed()
+}
+
+/// Splits a body into events and comments, each with the empty line after it. Large events after
+/// the first one are split further, so that no reader has its own copy of a large message.
+fn split(node: usize, body: Body) -> BoxStream<'static, Piece> {
+    let splitter = Splitter {
+        body: body.into_data_stream(),
+        frame: Bytes::new(),
+        received: Vec::new(),
+        has_event: false,
+    };
+    let pieces = stream::unfold(splitter, move |mut splitter| async move {
+        let (text, continues) = splitter.next().await?;
+        Some((Piece { node, text, continues }, splitter))
+    });
+    pieces.boxed()
+}
+
+struct Splitter {
+    body: BodyDataStream,
+    /// The rest of the last frame of the body.
+    frame: Bytes,
+    received: Vec<u8>,
+    /// Whether the first event has ended.
+    has_event: bool,
+}
+
+impl Splitter {
+    /// Returns the next text, and whether its event continues.
+    async fn next(&mut self) -> Option<(Bytes, bool)> {
+        let has_id = |text: &[u8]| find(text, b"\nid:").is_some();
         let mut searched = 0;
         loop {
-            if let Some(end) = received[searched..].windows(2).position(|pair| pair == b"\n\n") {
-                let rest = received.split_off(searched + end + 2);
-                return Some((received.into(), (body, rest)));
+            let length = self.received.len();
+            if let Some(end) = find(&self.received[searched..], b"\n\n") {
+                let text = self.take(searched + end + 2);
+                self.has_event = self.has_event || has_id(&text);
+                return Some((text, false));
             }
-            searched = received.len().saturating_sub(1);
-            received.extend_from_slice(&body.next().await?.ok()?);
+            if self.has_event && length as u64 > SMALL_BYTES && !has_id(&self.received) {
+                return Some((self.take(length - HELD_BYTES), true));
+            }
+            searched = length.saturating_sub(1);
+            if self.frame.is_empty() {
+                self.frame = self.body.next().await?.ok()?;
+            }
+            let part = self.frame.len().min(SMALL_BYTES as usize);
+            self.received.extend_from_slice(&self.frame[..part]);
+            // Unlike `advance`, this releases the memory of a frame at its end.
+            self.frame = self.frame.slice(part..);
         }
-    });
-    events.boxed()
+    }
+
+    fn take(&mut self, length: usize) -> Bytes {
+        let rest = self.received.split_off(length);
+        std::mem::replace(&mut self.received, rest).into()
+    }
+}
+
+/// The index of the first occurrence of a pattern.
+fn find(text: &[u8], pattern: &[u8]) -> Option<usize> {
+    // The search for one byte is much faster, and a large message has no line break.
+    if !text.contains(&pattern[0]) {
+        return None;
+    }
+    text.windows(pattern.len()).position(|it| it == pattern)
 }
 
 #[cfg(test)]
@@ -136,6 +214,32 @@ mod tests {
             event("3", false, &[(1, 9), (2, 2)]),
         ];
         assert_eq!(std::str::from_utf8(&text).unwrap(), expected.concat());
+    }
+
+    #[tokio::test]
+    async fn a_large_event_passes_in_pieces_that_no_other_event_interrupts() {
+        // The ending begins at each place near the end of a piece.
+        for size in (0..80).step_by(3).map(|less| 2 * SMALL_BYTES as usize - less) {
+            let large = format!("\"{}\"", "x".repeat(size));
+            let response = |node: u128, updates: &str| {
+                let events = [event("", true, &[(node, 0)]), event(updates, false, &[(node, 5)])];
+                let events = stream::iter(events.map(Ok::<_, Infallible>));
+                Response::new(Body::from_stream(events.chain(stream::pending())))
+            };
+            let merged = merge(vec![response(1, &large), response(2, "2")]).await.unwrap();
+            let expected = [
+                event("", true, &[(1, 0), (2, 0)]),
+                event(&large, false, &[(1, 5), (2, 0)]),
+                event("2", false, &[(1, 5), (2, 5)]),
+            ];
+            let expected = expected.concat().into_bytes();
+            let mut pieces = merged.into_body().into_data_stream();
+            let mut text = Vec::new();
+            while text.len() < expected.len() {
+                text.extend(pieces.next().await.unwrap().unwrap());
+            }
+            assert!(text == expected, "{size}");
+        }
     }
 
     #[tokio::test]

@@ -123,7 +123,7 @@ impl Streamkeeper {
         if same_incarnation(&live, id).is_err() {
             return Ok(None);
         }
-        self.page(&live, ReadFrom::At(live.offset(position)), page_bytes).await.map(Some)
+        self.reader_page(&live, ReadFrom::At(live.offset(position)), page_bytes).await.map(Some)
     }
 
     /// Waits until readers can see all changes of a stream that were reported, which is a moment

@@ -215,6 +215,7 @@ impl<'a> Search<'a> {
                 }
             }
             at = page.next_offset.position();
+            drop(page);
             tokio::task::yield_now().await;
         }
     }

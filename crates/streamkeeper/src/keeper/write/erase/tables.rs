@@ -113,7 +113,7 @@ impl Readers<'_> {
                 let chunks = storage.read(range).await?;
                 // A trim may have dropped the rest.
                 at = chunks.last().map_or(until, |chunk| chunk.end());
-                for chunk in &chunks {
+                for chunk in chunks {
                     for (start, end) in chunk.messages() {
                         // The casts are safe, because the chunk is in memory. The comma is omitted.
                         let index = |position: u64| (position - chunk.position) as usize;
