@@ -113,7 +113,7 @@ pub struct ServerConfig {
     /// Limits of live appends.
     #[command(flatten)]
     pub live_appends: LiveAppendConfig,
-    /// Operation: the configuration file, retention workers, shutdown, proxies and the public URL.
+    /// Operation: the configuration file, retention tasks, shutdown, proxies and the public URL.
     #[command(flatten)]
     pub operation: OperationConfig,
     /// URL paths.

@@ -32,7 +32,7 @@ pub struct OperationConfig {
     )]
     pub retention_interval: Duration,
 
-    /// Maximum number of retention workers, each of which searches one stream for old messages
+    /// Maximum number of retention tasks, each of which searches one stream for old messages
     #[arg(long, default_value = "5", value_name = "NUMBER", value_parser = value::count(1, 1024))]
     pub compaction_workers: usize,
 
