@@ -156,7 +156,7 @@ impl Problem {
     }
 
     fn authorizer_unavailable() -> Self {
-        let detail = "the authorization service is unavailable, so the request was not processed";
+        let detail = "the credential cannot be checked yet, for example because the key of its token is unknown; the request was not processed";
         Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "authorizer_unavailable", detail)
     }
 

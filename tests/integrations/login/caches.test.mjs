@@ -65,6 +65,16 @@ for (const carrier of ["header", "cookie"]) {
   })
 }
 
+test("a page that insists on the cache does not receive another user's events", async () => {
+  const server = await Program.server(...flags).start()
+  const headers = { Authorization: `Bearer ${app}`, "Content-Type": "application/json", "Stream-Closed": "true" }
+  await fetch(`${server.url}/v1/stream/users/ada/chat`, { method: "PUT", headers, body: '"ada "' })
+  const read = await readerAt(server)
+  const readAs = (header) => read("users/ada/chat?offset=-1&live=sse", { header, cache: "force-cache" })
+  assert.equal(await readAs(ada), "ada")
+  assert.equal(await readAs(bob), 403)
+})
+
 test("without a login, the cache ignores credentials", async () => {
   // A rate limit makes requests pass the authorizer.
   const server = await Program.server("--max-request-rate", "1000", "--cache", "private").start()

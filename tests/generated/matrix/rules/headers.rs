@@ -118,10 +118,6 @@ pub(in crate::matrix) async fn caching(seed: u64) -> RuleServer {
         cell.prepare().await;
         let open = cell.succeeds("open", &cell.anonymous().bearer(cell.others[0].reveal())).await;
         cacheable(&cell, &open, "public");
-        if cell.row.caching == Caching::History {
-            let vary = open.header("vary");
-            cell.require("vary", vary.contains("Authorization") && vary.contains("Cookie"), &vary);
-        }
         cell.names = "open".to_owned();
         let call = cell.anonymous().bearer(cell.others[1].reveal());
         cacheable(&cell, &cell.succeeds("tenant", &call).await, "private");
@@ -140,6 +136,11 @@ fn cacheable(cell: &Cell<'_>, answer: &Answer, history: &str) {
     let seen = answer.header("cache-control");
     let is_right = seen.contains(expected) && seen.contains("public") == (expected == "public");
     cell.require(expected, is_right, &seen);
+    // Public pages too, because their URL names another stream for a tenant.
+    if cell.row.caching != Caching::Always && !seen.contains("no-store") {
+        let vary = answer.header("vary");
+        cell.require("vary", vary.contains("Authorization") && vary.contains("Cookie"), &vary);
+    }
 }
 
 pub(in crate::matrix) async fn metrics(seed: u64) -> RuleServer {
