@@ -9,7 +9,7 @@ imagePullSecrets: []
 
 # The configuration, as in deploy/streamkeeper.toml. The chart sets `listen`, `admin-listen` and `data-dir`.
 # Here they only cause a warning. A `listen` on loopback is refused, because the pod would be reachable all the same.
-# A key whose value is null or "" is omitted, so its default applies.
+# A key whose value is null or "" is omitted, so its default applies. Only `keys: ""` is refused.
 # `drain-delay` is 5s unless it is given here. The pod's grace period follows from it and from `shutdown-timeout`.
 # `allow-host` is the names of the service, unless it is given here: name the host of an ingress together with them.
 config:

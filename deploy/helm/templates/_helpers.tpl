@@ -6,6 +6,9 @@
 {{- end }}
 {{- $config := dict "allow-host" $names "drain-delay" "5s" "shutdown-timeout" "10s" }}
 {{- range $key, $value := .Values.config }}
+{{- if and (eq $key "keys") (eq (toJson $value) `""`) }}
+{{- fail "config.keys is \"\", as from an unset variable, and the server would be open to everyone. Name the key file, or remove the value" }}
+{{- end }}
 {{- if not (include "streamkeeper.isEmpty" (list $value)) }}
 {{- if kindIs "slice" $value }}{{ $value = without $value nil "" }}{{ end }}
 {{- $_ := set $config (replace "_" "-" $key) $value }}
@@ -21,6 +24,11 @@
 {{/* Whether the only entry of a list is null, "" or {}. The values [], 0 and false are not empty: they override a default. */}}
 {{- define "streamkeeper.isEmpty" }}
 {{- if has (first . | toJson) (list "null" `""` "{}") }}true{{ end }}
+{{- end }}
+
+{{/* Compares the text, because `--set-string maintenance=false` would otherwise count as true. */}}
+{{- define "streamkeeper.isInMaintenance" }}
+{{- if eq (toString .Values.maintenance) "true" }}true{{ end }}
 {{- end }}
 
 {{/* The configuration file. The rules come first, so that a file that is cut off cannot end one of them. */}}

@@ -64,7 +64,7 @@ spec:
             - secretRef:
                 name: {{ . }}
           {{- end }}
-          {{- if .Values.maintenance }}
+          {{- if include "streamkeeper.isInMaintenance" . }}
           # The image has no `sleep`, so an empty server keeps the container running. Without ports, it is in no Service.
           args:
             - --storage=memory

@@ -215,6 +215,19 @@ fn an_empty_value_is_omitted_unless_it_overrides_a_default() {
 }
 
 #[test]
+fn a_release_without_keys_says_that_it_is_open() {
+    if !rig::require(Tool::Program("helm")) {
+        return;
+    }
+    for (values, is_open) in [("", true), ("config.keys=null", true), ("config.keys=/k", false)] {
+        let install = ["install", "s", "deploy/helm", "--dry-run=client", "--set", values];
+        let output = run("helm", &install).unwrap();
+        assert_eq!(output.contains("WARNING: config.keys is not set"), is_open, "{output}");
+    }
+    assert!(template("config.keys=").unwrap_err().contains("open to everyone"));
+}
+
+#[test]
 fn the_pod_has_the_requested_user_secrets_and_volumes() {
     if !rig::require(Tool::Program("helm")) {
         return;
