@@ -132,12 +132,15 @@ async fn a_large_listing_holds_memory_until_it_is_received() {
 }
 
 #[tokio::test]
-async fn a_memory_limit_beyond_the_machine_is_reported() {
+async fn a_memory_limit_beyond_the_available_memory_is_reported() {
     if !rig::require_linux("figures of memory") {
         return;
     }
-    for (limit, warns) in [("100000GiB", true), ("16MiB", false)] {
-        let server = Server::start(&["--storage", "memory", "--memory-limit", limit]).unwrap();
+    for (limit, memory, warns) in
+        [("100000GiB", "200000GiB", true), ("257MiB", "256MiB", true), ("256MiB", "256MiB", false)]
+    {
+        let flags = ["--storage", "memory", "--memory-limit", limit, "--memory", memory];
+        let server = Server::start(&flags).unwrap();
         eventually("the log begins", async || !server.log().is_empty()).await;
         Stream::create(server.address(), "text/plain").await;
         let has_warning = async || server.log().contains("--memory-limit exceeds") == warns;

@@ -50,12 +50,13 @@ pub(crate) fn fitted(config: &ServerConfig) -> ServerConfig {
     fitted
 }
 
-/// Warns if the messages of `--storage memory` may exceed the memory of the machine or container.
-/// `--memory` is no such limit, because it does not include them.
+/// Warns if the messages of `--storage memory` may exceed `--memory`, which does not limit them, or
+/// the memory of the machine or container.
 fn warn_of_memory_limit(config: &ServerConfig) {
     let memory_limit = config.storage.memory_limit;
     if config.storage.storage == StorageKind::Memory
-        && let Some(available) = available_memory().filter(|available| memory_limit > *available)
+        && let Some(available) = config.limits.memory.into_iter().chain(available_memory()).min()
+        && memory_limit > available
     {
         tracing::warn!(
             memory_limit,
