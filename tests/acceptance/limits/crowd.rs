@@ -158,7 +158,7 @@ async fn write(address: SocketAddr, size: usize, erases: bool, pace: Pace) -> Op
     let removal = if erases {
         removal.header("Stream-Erase", "message:0")
     } else {
-        removal.header("Stream-Earliest-Offset", appended.next_offset().to_string())
+        removal.header("Stream-Earliest-Offset", appended.next_offset())
     };
     send(address, &removal, pace).await.map(drop)
 }

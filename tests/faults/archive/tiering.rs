@@ -49,7 +49,8 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
     let flags = [TIERED, "--archive-restore", "--archive-reads=1"];
     let server = place.start("restored", &store, &flags).expect("a server");
     let is_refused = async || {
-        let read = send(&server, Request::stream("GET", "long?offset=-1")).await;
+        // Another page than that of the waiting read below, which an equal read would join.
+        let read = send(&server, Request::stream("GET", "long?offset=-1&page-size=4096")).await;
         assert_eq!((read.status, read.header("retry-after")), (503, Some("1")));
         assert!(read.summary().contains("storage_unavailable"), "{}", read.summary());
     };
