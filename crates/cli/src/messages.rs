@@ -9,3 +9,4 @@ pub(crate) mod position;
 pub(crate) mod printer;
 pub(crate) mod reader;
 pub(crate) mod selection;
+mod utf16;

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{Cursor, ErrorKind};
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
@@ -11,8 +12,10 @@ use streamkeeper_client::WriterError;
 use streamkeeper_server::config::text::Encoding;
 use tokio::fs::File;
 use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::time::{Instant, timeout_at};
 
-use super::items::{is_json, with_line_end};
+use super::items::{is_json, is_json_lines, with_line_end};
+use super::utf16;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
@@ -21,6 +24,9 @@ const MAX_ITEM_BYTES: u64 = 64 << 20;
 
 /// Maximum bytes of one read.
 const BUFFER_BYTES: usize = 64 << 10;
+
+/// Maximum wait for the end of an input whose byte order is in doubt.
+const BYTE_ORDER_WAIT: Duration = Duration::from_secs(1);
 
 /// The kind of a stream's content, which determines how input is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,12 +56,18 @@ pub(crate) struct Input {
     name: String,
     content: Content,
     encoding: Encoding,
+    /// Whether the input began with a byte order mark of UTF-16.
+    has_mark: bool,
     is_whole: bool,
     /// The number of the last line.
     line: u64,
     /// Further messages of the last line, if it contains old line ends (CR).
     further: VecDeque<Bytes>,
     has_warned: bool,
+    /// Whether a missing line end is added to the last line.
+    ends_last_line: bool,
+    /// Whether the last piece lacked a line end.
+    is_within_line: bool,
 }
 
 impl Content {
@@ -66,6 +78,7 @@ impl Content {
         match charset.trim_start_matches('"').starts_with("utf-8") {
             _ if is_json(content_type) => Self::Json,
             true if lower.trim_start().starts_with("text/") => Self::Text,
+            true if is_json_lines(content_type) => Self::Text,
             _ => Self::Bytes,
         }
     }
@@ -133,7 +146,7 @@ impl Input {
             Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
         };
         let mut start = Vec::new();
-        let encoding = match content {
+        let mut encoding = match content {
             Content::Bytes => Encoding::Utf8,
             Content::Json | Content::Text => loop {
                 // One read of a pipe may return only a part of the byte order mark.
@@ -150,13 +163,35 @@ impl Input {
                 }
             },
         };
+        let has_mark = matches!(start[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        if encoding == Encoding::Utf16Be && !has_mark {
+            let is_complete = read_ahead(&mut from, &mut start).await.map_err(unreadable)?;
+            if utf16::is_shifted(&start, is_complete).map_err(Failure::general)? {
+                start.remove(0);
+                encoding = Encoding::Utf16Le;
+            }
+        }
         if encoding != Encoding::Utf8 {
             note("the input is UTF-16 and is appended as UTF-8");
         }
-        let from = Box::new(Cursor::new(start).chain(from));
-        let is_whole = pieces == Pieces::Whole;
-        let further = VecDeque::new();
-        Ok(Self { from, name, content, encoding, is_whole, line: 0, further, has_warned: false })
+        Ok(Self {
+            from: Box::new(Cursor::new(start).chain(from)),
+            name,
+            content,
+            encoding,
+            has_mark,
+            is_whole: pieces == Pieces::Whole,
+            line: 0,
+            further: VecDeque::new(),
+            has_warned: false,
+            ends_last_line: false,
+            is_within_line: false,
+        })
+    }
+
+    /// Adds a line end to the last line, if it has none.
+    pub(crate) fn ending_last_line(self) -> Self {
+        Self { ends_last_line: true, ..self }
     }
 
     /// The next message; `None` at the end.
@@ -168,10 +203,7 @@ impl Input {
             let Some(line) = self.next_line().await? else { return Ok(None) };
             let message = match (self.content, self.encoding) {
                 (Content::Text | Content::Bytes, Encoding::Utf8) => line,
-                (_, encoding) => {
-                    let text = encoding.decode(&line);
-                    text.map_err(|error| Failure::general(error).after(self.at()))?.into_bytes()
-                }
+                _ => self.decode(&line).map_err(|failure| failure.after(self.at()))?.into_bytes(),
             };
             match self.content {
                 Content::Json if !self.is_whole => {
@@ -186,7 +218,8 @@ impl Input {
                 Content::Text => self.check_charset(&message),
                 _ => {}
             }
-            return Ok(Some(message.into()));
+            let message = Bytes::from(message);
+            return Ok(Some(if self.ends_last_line { with_line_end(message) } else { message }));
         }
     }
 
@@ -196,7 +229,12 @@ impl Input {
         if self.content != Content::Json && self.encoding == Encoding::Utf8 {
             let piece = arrived(&mut self.from).await;
             let piece = piece.map_err(|error| unreadable(&self.name, &error))?;
-            return Ok((!piece.is_empty()).then_some(piece));
+            let lacks_line_end = self.is_within_line && self.ends_last_line;
+            self.is_within_line = piece.last().is_some_and(|byte| *byte != b'\n');
+            if piece.is_empty() {
+                return Ok(lacks_line_end.then(|| Bytes::from_static(b"\n")));
+            }
+            return Ok(Some(piece));
         }
         let Some(message) = self.next().await? else { return Ok(None) };
         match not_json(&message, true).filter(|_| self.content == Content::Json) {
@@ -237,6 +275,13 @@ impl Input {
         }
     }
 
+    fn decode(&self, line: &[u8]) -> Result<String, Failure> {
+        match self.encoding {
+            Encoding::Utf8 => Encoding::Utf8.decode(line).map_err(Failure::general),
+            encoding => utf16::decode(line, encoding, self.has_mark).map_err(Failure::general),
+        }
+    }
+
     fn check_charset(&mut self, message: &[u8]) {
         if !self.has_warned && std::str::from_utf8(message).is_err() {
             self.has_warned = true;
@@ -254,6 +299,22 @@ async fn arrived(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Bytes> {
     let arrived = Bytes::copy_from_slice(from.fill_buf().await?);
     from.consume(arrived.len());
     Ok(arrived)
+}
+
+/// Adds the data that arrives soon to `start`. Returns whether the input has ended.
+async fn read_ahead(
+    from: &mut (impl AsyncBufRead + Unpin),
+    start: &mut Vec<u8>,
+) -> io::Result<bool> {
+    let deadline = Instant::now() + BYTE_ORDER_WAIT;
+    while (start.len() as u64) < MAX_ITEM_BYTES {
+        let Ok(arrived) = timeout_at(deadline, arrived(from)).await else { break };
+        match arrived? {
+            data if data.is_empty() => return Ok(true),
+            data => start.extend_from_slice(&data),
+        }
+    }
+    Ok(false)
 }
 
 fn unreadable(name: &str, error: &io::Error) -> Failure {

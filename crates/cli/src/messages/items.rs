@@ -123,6 +123,11 @@ pub(crate) fn is_json(content_type: &str) -> bool {
     ContentType::parse(content_type).is_ok_and(|parsed| parsed.is_json())
 }
 
+/// Whether a content type is NDJSON, with a JSON value in each line.
+pub(crate) fn is_json_lines(content_type: &str) -> bool {
+    ContentType::parse(content_type).is_ok_and(|parsed| parsed.is_json_lines())
+}
+
 /// Whether a content type is text, which has lines.
 pub(crate) fn has_lines(content_type: &str) -> bool {
     let lower = content_type.to_ascii_lowercase();

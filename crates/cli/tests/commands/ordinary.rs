@@ -80,6 +80,60 @@ fn text_keeps_its_bytes_and_lines() {
     assert!(!said.contains("UTF-8"), "{said}");
 }
 
+#[test]
+fn a_utf16_log_is_stored_legibly_or_refused() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "mixed"]);
+    let mixed = [&utf16("build started\r\n")[..], b"step 1 ok\r\nstep 2 FAILED\r\n"].concat();
+    for flags in [&["--whole"][..], &[]] {
+        let refused = server.fed(&[&["append", "mixed"], flags].concat(), &mixed);
+        let said = text(&refused.stderr);
+        assert_eq!(refused.status.code(), Some(1), "{said}");
+        assert!(said.contains("continues in another encoding"), "{said}");
+    }
+    assert_eq!(server.does(&["read", "mixed"]), "build started\r\n");
+
+    let lines = "only 5 € left\r\n晚上在上海\r\n";
+    // `tail` cuts after the first byte of a line end.
+    let tail = utf16(&format!("\n{lines}"))[3..].to_vec();
+    let big_endian = lines.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    for (name, input) in [("tail", tail), ("big-endian", big_endian)] {
+        server.does(&["create", name]);
+        server.takes(&["append", name], &input);
+        assert_eq!(server.does(&["read", name]), lines, "{name}");
+    }
+}
+
+#[test]
+fn files_share_a_line_only_outside_ndjson() {
+    let server = Server::in_memory(&[]);
+    let home = tempfile::tempdir().expect("a directory");
+    let file = home.path().join("a file");
+    let path = file.to_str().expect("a path of UTF-8");
+    let ndjson = "application/x-ndjson";
+    let cases = [
+        (ndjson, &[][..], b"{}".to_vec(), "{}\n{}\n"),
+        (ndjson, &[], b"{}\r\n".to_vec(), "{}\r\n{}\r\n"),
+        (ndjson, &[], utf16("{}"), "{}\n{}\n"),
+        (ndjson, &["--whole"], b"{}".to_vec(), "{}\n{}\n"),
+        (ndjson, &["--live"], b"{}".to_vec(), "{}\n{}\n"),
+        (ndjson, &["--live"], b"{}\n".to_vec(), "{}\n{}\n"),
+        (ndjson, &["--no-newline"], b"{}".to_vec(), "{}{}"),
+        ("text/plain", &[], b"{}".to_vec(), "{}{}"),
+        ("text/plain", &["--live"], b"{}".to_vec(), "{}{}"),
+        ("application/octet-stream", &[], b"{}".to_vec(), "{}{}"),
+    ];
+    for (number, (content_type, flags, saved, stored)) in cases.into_iter().enumerate() {
+        let name = number.to_string();
+        fs::write(&file, saved).expect("it is written");
+        server.does(&["create", &name, "-t", content_type]);
+        for _ in 0..2 {
+            server.does(&[&["append", &name, "--input", path], flags].concat());
+        }
+        assert_eq!(server.does(&["read", &name]), stored, "{content_type} {flags:?}");
+    }
+}
+
 /// A terminal or a slow program gives a file a byte at a time.
 #[test]
 fn a_slow_pipe_is_read_like_a_file() {
