@@ -35,7 +35,7 @@ test("@durable-streams/aisdk-transport with ai 6", async () => {
   }
 })
 
-test("@durable-streams/tanstack-ai-transport with the client of TanStack AI", async () => {
+test("@durable-streams/tanstack-ai-transport with the server and the client of TanStack AI", async () => {
   const { prepare, read, send } = await import("./tanstack-ai/server.js")
   const origin = await serve((request) => (request.method === "POST" ? send(request) : read(request)))
   globalThis.location = { origin }

@@ -1,4 +1,4 @@
-// A scripted model for AI SDK 6, and the chunks of one for TanStack AI.
+// A scripted model for AI SDK 6 and for TanStack AI.
 
 import { MockLanguageModelV3, simulateReadableStream } from "ai/test"
 import { checkPrompt } from "../chats/kit/strict.mjs"
@@ -25,16 +25,20 @@ export const model = new MockLanguageModelV3({
   },
 })
 
-/** Stands for `chat({ adapter, messages })` of `@tanstack/ai`. */
-export async function* chat() {
-  const ids = { runId: crypto.randomUUID(), threadId: "thread" }
-  const messageId = crypto.randomUUID()
-  yield { type: "RUN_STARTED", ...ids }
-  yield { type: "TEXT_MESSAGE_START", messageId, role: "assistant" }
-  for (const delta of words) {
-    await new Promise((resolve) => setTimeout(resolve, PACE))
-    yield { type: "TEXT_MESSAGE_CONTENT", messageId, delta }
-  }
-  yield { type: "TEXT_MESSAGE_END", messageId }
-  yield { type: "RUN_FINISHED", ...ids, finishReason: "stop" }
+/** Stands for a provider's adapter, such as `openaiText("gpt-5-mini")` of `@tanstack/ai-openai`. */
+export const adapter = {
+  kind: "text",
+  name: "scripted",
+  model: "scripted",
+  async *chatStream({ runId, threadId }) {
+    const messageId = crypto.randomUUID()
+    yield { type: "RUN_STARTED", runId, threadId }
+    yield { type: "TEXT_MESSAGE_START", messageId, role: "assistant" }
+    for (const delta of words) {
+      await new Promise((resolve) => setTimeout(resolve, PACE))
+      yield { type: "TEXT_MESSAGE_CONTENT", messageId, delta }
+    }
+    yield { type: "TEXT_MESSAGE_END", messageId }
+    yield { type: "RUN_FINISHED", runId, threadId, finishReason: "stop" }
+  },
 }

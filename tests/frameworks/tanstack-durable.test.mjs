@@ -31,7 +31,8 @@ test(
     after(() => streams.stop())
     const { resume, send } = await import("./tanstack-ai/durable.js")
     const url = "http://localhost/api/chat"
-    const first = await send(new Request(url, { method: "POST", headers: { "X-Run-Id": "run-1" } }))
+    const body = JSON.stringify({ threadId: "a", runId: "run-1", messages: [{ role: "user", content: "Hello" }] })
+    const first = await send(new Request(url, { method: "POST", headers: { "X-Run-Id": "run-1" }, body }))
     assert.ok(ANSWER.startsWith(await read(first, 10)))
     for (let time = 0; time < 2; time++) {
       assert.equal(await read(await resume(new Request(`${url}?runId=run-1&offset=-1`))), ANSWER)

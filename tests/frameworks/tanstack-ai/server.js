@@ -1,5 +1,6 @@
 import { ensureDurableChatSessionStream, toDurableChatSessionResponse } from "@durable-streams/tanstack-ai-transport"
-import { chat } from "../model.js"
+import { chat } from "@tanstack/ai"
+import { adapter } from "../model.js"
 
 const streams = process.env.STREAM_URL ?? "http://localhost:4437/v1/stream"
 const session = (id) => ({ writeUrl: `${streams}/chats/${encodeURIComponent(id)}` })
@@ -10,10 +11,11 @@ export const prepare = (id) => ensureDurableChatSessionStream(session(id))
 /** POST /api/chat?id=ID */
 export async function send(request) {
   const { messages } = await request.json()
+  const threadId = new URL(request.url).searchParams.get("id")
   return toDurableChatSessionResponse({
-    stream: session(new URL(request.url).searchParams.get("id")),
+    stream: session(threadId),
     newMessages: [messages.at(-1)],
-    responseStream: chat({ messages }),
+    responseStream: chat({ adapter, messages, threadId }),
   })
 }
 
