@@ -25,11 +25,13 @@ const ANSWER =
   "Leaving does not stop it. The button does, for every tab."
 const SENT =
   "The email is on its way. It was sent once, even if you approved it on two devices at the same moment."
+const REASONING =
+  "The user wants to see me think. My reasoning is stored like the answer, so a reload keeps it."
 
-const words = (sentence) => [
-  { type: "text-start", id: "1" },
-  ...sentence.match(/\S+\s*/g).map((delta) => ({ type: "text-delta", id: "1", delta })),
-  { type: "text-end", id: "1" },
+const words = (sentence, kind = "text") => [
+  { type: `${kind}-start`, id: "1" },
+  ...sentence.match(/\S+\s*/g).map((delta) => ({ type: `${kind}-delta`, id: "1", delta })),
+  { type: `${kind}-end`, id: "1" },
 ]
 const finish = (unified) => ({
   type: "finish",
@@ -49,6 +51,8 @@ function script({ role, content }) {
       ...words("This answer fails on purpose, but its text stays."),
       { type: "error", error: "a scripted failure" },
     ]
+  if (/think/i.test(question))
+    return [...words(REASONING, "reasoning"), ...words("I have thought about it."), finish("stop")]
   if (!/mail/i.test(question)) return [...words(ANSWER), finish("stop")]
   const input = JSON.stringify({ to: "team@example.com", subject: "Launch notes" })
   const call = { type: "tool-call", toolCallId: generateId(), toolName: "sendEmail", input }

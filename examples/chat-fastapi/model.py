@@ -8,7 +8,14 @@ from itertools import pairwise
 
 from pydantic_ai import Agent, DeferredToolRequests, ModelMessage, ToolReturnPart, UserPromptPart
 from pydantic_ai.models import Model
-from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls, FunctionModel
+from pydantic_ai.models.function import (
+    AgentInfo,
+    DeltaThinkingCalls,
+    DeltaThinkingPart,
+    DeltaToolCall,
+    DeltaToolCalls,
+    FunctionModel,
+)
 
 PACE_SECONDS = int(os.environ.get("PACE", "100")) / 1000
 ANSWER = (
@@ -22,15 +29,19 @@ SENT = (
     "The email is on its way. "
     "It was sent once, even if you approved it on two devices at the same moment."
 )
+REASONING = (
+    "The user wants to see me think. My reasoning is stored like the answer, so a reload keeps it."
+)
 REPLIES = {
     "fail": "This answer fails on purpose, but its text stays.",
+    "think": "I have thought about it.",
     "mail": "I have prepared the email. You can approve it on any device.",
 }
 
 
 async def script(
     messages: list[ModelMessage], info: AgentInfo
-) -> AsyncIterator[str | DeltaToolCalls]:
+) -> AsyncIterator[str | DeltaToolCalls | DeltaThinkingCalls]:
     # The script is as strict as a real model.
     kinds = [type(part) for message in messages for part in message.parts]
     if (UserPromptPart, UserPromptPart) in pairwise(kinds):
@@ -41,6 +52,10 @@ async def script(
     text = REPLIES.get(topic, ANSWER)
     if isinstance(last, ToolReturnPart):
         text = SENT if last.outcome == "success" else "I will leave it at that."
+    if topic == "think":
+        for word in REASONING.split():
+            await asyncio.sleep(PACE_SECONDS)
+            yield {0: DeltaThinkingPart(f"{word} ")}
     for word in text.split():
         await asyncio.sleep(PACE_SECONDS)
         yield f"{word} "

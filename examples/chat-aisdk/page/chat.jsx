@@ -8,6 +8,7 @@ import { Message, TextForm } from "./message.jsx"
 const SUGGESTIONS = [
   "What happens if I reload?",
   "Email the launch notes to the team",
+  "Think before you answer",
   "Show me a failed answer",
 ]
 const CONNECTIONS = {

@@ -49,13 +49,9 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
   }
   return (
     <article className={role}>
-      {parts.map((part, index) =>
-        isToolUIPart(part) ? (
-          <Call key={index} call={part} onAnswer={chat.addToolApprovalResponse} />
-        ) : (
-          part.type === "text" && <p key={index}>{part.text}</p>
-        ),
-      )}
+      {parts.map((part, index) => (
+        <Part key={index} part={part} onAnswer={chat.addToolApprovalResponse} />
+      ))}
       {notice && <p className="notice">{notice}</p>}
       <footer inert={isBusy}>
         {role === "user" && (
@@ -73,6 +69,19 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
         </button>
       </footer>
     </article>
+  )
+}
+
+function Part({ part, onAnswer }) {
+  if (isToolUIPart(part)) return <Call call={part} onAnswer={onAnswer} />
+  if (part.type === "text") return <p>{part.text}</p>
+  // Encrypted reasoning has no text.
+  if (part.type !== "reasoning" || !part.text) return null
+  return (
+    <details className="reasoning">
+      <summary>{part.state === "streaming" ? "Thinking…" : "Reasoning"}</summary>
+      {part.text}
+    </details>
   )
 }
 

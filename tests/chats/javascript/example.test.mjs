@@ -86,6 +86,20 @@ test("SIGTERM lets the answer finish, and the devices reconnect", async () => {
   assert.equal(await laptop.getByRole("alert").count(), 0)
 })
 
+test("reasoning is folded on both devices, and remains after a reload", async () => {
+  await newChat()
+  await click(laptop, "Think before you answer")
+  await bothShow("I have thought about it.")
+  await phone.reload()
+  for (const page of [laptop, phone]) {
+    const reasoning = page.getByRole("group")
+    assert.equal(await reasoning.innerText(), "Reasoning")
+    await reasoning.getByText("Reasoning", { exact: true }).click()
+    assert.match(await reasoning.innerText(), /The user wants to see me think.*a reload keeps it/)
+  }
+  await bothShow("I have thought about it.", "reasoning")
+})
+
 test("one device asks, and the other approves", async () => {
   await newChat()
   await ask(laptop, "Email the launch notes to the team")
