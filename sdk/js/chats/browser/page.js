@@ -9,6 +9,7 @@ const { collectFitting } = require("../pending.js")
 const { runOf } = require("../records.js")
 const { answersOf, intentOf, isSame, isSameList, targetOf } = require("./intents.js")
 const { LateResults } = require("./late-results.js")
+const { withResultsInPlace } = require("./repeated-ids.js")
 const { randomId } = require("./tab.js")
 
 /** @typedef {import("../types").PartsMessage} Message */
@@ -74,6 +75,14 @@ class Page {
     return this.#unsent.length > 0
   }
 
+  /**
+   * The page's list, with each result at the call that it answers.
+   * @param {Message[]} local
+   */
+  inPlace(local) {
+    return withResultsInPlace(this.shown.messages, local)
+  }
+
   beginRequest() {
     this.openRequests++
     this.#isOutdated = true
@@ -87,7 +96,11 @@ class Page {
   intentOf(call) {
     const target = targetOf(call)
     if (target.role === "user") this.#asked.add(target.id)
-    const intent = intentOf(this.shown, call, this.#asked)
+    const intent = intentOf(
+      this.shown,
+      { ...call, messages: this.inPlace(call.messages) },
+      this.#asked,
+    )
     const edit = this.#unsent.find(({ message }) => message.id === target.id)?.edit
     if (!edit?.message || intent.kind !== "ask") return intent
     return { ...edit, message: { ...target, id: edit.message.id } }
@@ -143,14 +156,15 @@ class Page {
 
   /**
    * Brings the SDK's list up to date. Changes by `setMessages` remain until the chat changes.
-   * Returns whether another tab has added answers, whether this page has given any, and the refusal
+   * Returns whether the list has gained answers, whether this page has given any, and the refusal
    * of results that came too late.
    *
    * @param {import("../client").SdkChat} chat
    * @param {import("./view.js").View} view
    */
   update(chat, view) {
-    const local = chat.messages
+    const given = chat.messages
+    const local = this.inPlace(given)
     const base = /** @type {Message[]} */ (view.messagesBeforeAnswers())
     const open = base.at(-1)
     const { own, all, message } = Page.answers(view, local, open)
@@ -165,14 +179,16 @@ class Page {
       open !== undefined &&
       isEqual(open, this.shown.open) &&
       !isSameList(this.shown.messages, local)
-    const hasNews = all.some((answer) => !own.some((other) => isEqual(answer, other)))
+    const known = answersOf(open, given)
+    const hasNews = all.some((answer) => !known.some((other) => isEqual(answer, other)))
 
     this.#isOutdated = false
     this.#unsent = this.#unsent.filter((unsent) => !base.some(({ id }) => id === unsent.message.id))
     this.shown = { seen, messages: /** @type {Message[]} */ (view.messages()), open }
     this.lateResults.watch(open)
-    if (keepsList && hasNews) {
-      chat.messages = local.map((other) => (other.id === message.id ? message : other))
+    if (keepsList && (hasNews || local !== given)) {
+      const answered = hasNews ? message : undefined
+      chat.messages = local.map((other) => (other.id === answered?.id ? answered : other))
     } else if (!keepsList) {
       const stored = open ? [...base.slice(0, -1), message] : []
       chat.messages = [...stored, ...this.#unsent.map((unsent) => unsent.message)]

@@ -164,10 +164,10 @@ class Transport {
     const fed = { run: id, calls: new Set(), isWhole: false }
     const messageId = run.turn.reply
     const draft = draftOf(aiSdk, run.turn)
+    const local = this.#chat && page.inPlace(this.#chat.messages)
     page.fed = fed
     page.shown = { seen: id, messages: /** @type {Message[]} */ (run.earlier) }
-    const refusal =
-      this.#chat && page.lateResults.refusalOf(page.shown.messages, this.#chat.messages)
+    const refusal = local && page.lateResults.refusalOf(page.shown.messages, local)
     if (refusal) this.#session.setRefusal(refusal)
     if (this.#chat) this.#chat.messages = [...run.earlier, ...draft.messages()]
     const start = [{ type: "start", messageId }]
@@ -190,6 +190,8 @@ class Transport {
           if (runOf(view.last) !== id || (view.last.how ?? "done") !== "done") break
           fed.calls.add(chunk.toolCallId)
         }
+        // A later step may use the id again.
+        if (chunk.type.startsWith("tool-output-")) fed.calls.delete(chunk.toolCallId)
         chunks.push(chunk.type === "start" ? { ...chunk, messageId } : { ...chunk })
       }
       if (chunks.length || view.running === run) return { chunks, isEnd: false }
@@ -320,16 +322,19 @@ class Transport {
     this.#answerTimer = setTimeout(() => {
       // If the answers cannot be stored now, the next turn carries them and shows the refusal.
       this.#shareAnswers().catch(() => {})
-      this.#refuseLateResults()
+      this.#checkResults()
       this.#watchAnswers()
     }, ANSWER_POLL_MS)
   }
 
-  #refuseLateResults() {
+  /** Updates the list if the SDK has put a result at a call that is not open. */
+  #checkResults() {
     const chat = this.#chat
-    const { shown, lateResults } = this.#page
-    if (!chat || !lateResults.refusalOf(shown.messages, chat.renderedMessages ?? chat.messages))
-      return
+    const page = this.#page
+    if (!chat) return
+    const local = chat.renderedMessages ?? chat.messages
+    const isLate = page.lateResults.refusalOf(page.shown.messages, local)
+    if (!isLate && page.inPlace(local) === local) return
     this.#written = undefined
     this.#sync()
   }
