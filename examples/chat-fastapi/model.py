@@ -55,7 +55,7 @@ async def script(
     if topic == "think":
         for word in REASONING.split():
             await asyncio.sleep(PACE_SECONDS)
-            yield {0: DeltaThinkingPart(f"{word} ")}
+            yield {0: DeltaThinkingPart(content=f"{word} ")}
     for word in text.split():
         await asyncio.sleep(PACE_SECONDS)
         yield f"{word} "
