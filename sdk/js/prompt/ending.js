@@ -18,6 +18,30 @@ const REFUSED = "The model refused this question."
 const FAILED = "An error occurred."
 
 /**
+ * The names at providers for the endings of an incomplete answer. Any other name, such as `eos`,
+ * ends a complete one. sdk/cases/finish-reasons.json has the cases for both packages.
+ */
+const INCOMPLETE = {
+  length: "length max_tokens max_output_tokens model_context_window_exceeded model_length",
+  "content-filter":
+    "content_filter refusal safety recitation prohibited_content blocklist spii sensitive",
+  error:
+    "error network_error insufficient_system_resource abort malformed_function_call " +
+    "unexpected_tool_call",
+}
+
+/**
+ * The SDK reports `other` for each name that the provider's package does not know.
+ * @param {{ finishReason?: string, rawFinishReason?: string }} finish
+ */
+function reasonOf({ finishReason = "other", rawFinishReason }) {
+  if (finishReason !== "other") return finishReason
+  const name = String(rawFinishReason).toLowerCase()
+  const known = Object.entries(INCOMPLETE).find(([, names]) => names.split(" ").includes(name))
+  return known?.[0] ?? "other"
+}
+
+/**
  * @param {string} reason
  * @param {boolean} hasOutput
  * @returns {Marks}
@@ -54,7 +78,7 @@ function markEnding(own) {
     if (part.type === "start") return { isPartial: true }
     if (part.type === "error") failure ??= marksOfError(part.error, hasOutput)
     else if (part.type !== "finish") return undefined
-    return failure ?? marksOfFinish(part.finishReason ?? "other", hasOutput)
+    return failure ?? marksOfFinish(reasonOf(part), hasOutput)
   }
 
   return {

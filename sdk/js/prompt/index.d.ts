@@ -55,7 +55,8 @@ export interface EndingMetadata {
   isPartial: boolean
   /**
    * The AI SDK's finish reason, such as `length` or `content-filter`. It is `refused` after a
-   * [refusal]{@link isRefusal}, or if a content filter has allowed no output. A stop sets none.
+   * [refusal]{@link isRefusal}, or if a content filter has allowed no output. It is `error` if
+   * the provider's own reason names a failure, such as `network_error`. A stop sets none.
    */
   finishReason?: string
   /**
@@ -68,7 +69,7 @@ export interface EndingMetadata {
 /** Options of the AI SDK's `toUIMessageStream`. */
 export interface EndingOptions {
   messageMetadata(event: {
-    part: { type: string; error?: unknown; finishReason?: string }
+    part: { type: string; error?: unknown; finishReason?: string; rawFinishReason?: string }
   }): EndingMetadata | undefined
   /** A text for the user. It contains nothing of the error, which may quote a secret. */
   onError(error: unknown): string

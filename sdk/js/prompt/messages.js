@@ -118,8 +118,7 @@ const joinAnswers = (earlier, later) =>
  */
 function concluded(answer) {
   const parts = partsIn(answer)
-  const step = lastStep(parts)
-  if (step.some(hasText) && !step.some(isOwnCall)) return answer
+  if (lastStep(parts).some(hasText) && !endsWithResults(parts)) return answer
   return withParts(answer, joinSteps([...parts, STEP_START, textPart(NO_ANSWER)]))
 }
 
@@ -132,11 +131,25 @@ function joinSteps(parts) {
   /** @type {Part[]} */
   const joined = []
   for (const part of parts) {
-    const isNeedless =
-      part.type === "step-start" && joined.length > 0 && !lastStep(joined).some(isOwnCall)
-    if (!isNeedless) joined.push(part)
+    if (part.type !== "step-start" || !joined.length || endsWithResults(joined)) {
+      joined.push(part)
+    } else if (part.runningToolResults?.length || part.lateToolCallIds?.length) {
+      // The merged step takes over the history of background tools.
+      const first = joined.length - lastStep(joined).length
+      if (first > 0) joined[first - 1] = part
+      else joined.unshift(part)
+    }
   }
   return joined
+}
+
+/**
+ * Whether results follow the last step: those of its calls, or of a background tool.
+ * @param {Part[]} parts
+ */
+function endsWithResults(parts) {
+  const step = lastStep(parts)
+  return parts.at(-step.length - 1)?.lateToolCallIds?.length > 0 || step.some(isOwnCall)
 }
 
 module.exports = {

@@ -80,6 +80,16 @@ for (const { name, members, marks } of JSON.parse(errors)) {
   })
 }
 
+const reasons = readFileSync(new URL("../../cases/finish-reasons.json", import.meta.url), "utf8")
+for (const { reason, marks } of JSON.parse(reasons)) {
+  test(`the marks of a finish reason that the SDK does not know: ${reason}`, () => {
+    const { messageMetadata } = markEnding()
+    messageMetadata({ part: delta })
+    const part = { ...finish("other"), rawFinishReason: reason }
+    assert.deepEqual(messageMetadata({ part }), marks)
+  })
+}
+
 test("the route's own metadata is merged with the marks", () => {
   const { messageMetadata } = markEnding({
     messageMetadata: ({ part }) => ({ [part.type]: 1, finishReason: "own" }),

@@ -7,6 +7,7 @@ import random
 from typing import Annotated, TypedDict
 
 from langchain_core.language_models import BaseChatModel
+from langchain_core.language_models.chat_models import generate_from_stream
 from langchain_core.messages import (
     AIMessage,
     AIMessageChunk,
@@ -15,7 +16,7 @@ from langchain_core.messages import (
     ToolMessage,
     convert_to_messages,
 )
-from langchain_core.outputs import ChatGeneration, ChatGenerationChunk, ChatResult
+from langchain_core.outputs import ChatGenerationChunk
 from langgraph.checkpoint.memory import InMemorySaver
 from langgraph.graph import START, StateGraph, add_messages
 from langgraph.types import Command, Overwrite, RetryPolicy, interrupt
@@ -32,7 +33,7 @@ STATES = {
 
 
 class Model(BaseChatModel):
-    """Streams `text`. The first `failures` calls break off after other text."""
+    """Streams its reasoning and `text`. The first `failures` calls break off after other text."""
 
     text: str
     failures: int = 0
@@ -49,10 +50,13 @@ class Model(BaseChatModel):
         yield from (self.text[at : at + 3] for at in range(0, len(self.text), 3))
 
     def _generate(self, *_, **__):
-        return ChatResult(generations=[ChatGeneration(message=AIMessage("".join(self._pieces())))])
+        return generate_from_stream(self._stream())
 
     def _stream(self, *_, **__):
-        return (ChatGenerationChunk(message=AIMessageChunk(it)) for it in self._pieces())
+        for piece in ("I will say: ", self.text):
+            message = AIMessageChunk("", additional_kwargs={"reasoning_content": piece})
+            yield ChatGenerationChunk(message=message)
+        yield from (ChatGenerationChunk(message=AIMessageChunk(it)) for it in self._pieces())
 
     async def _astream(self, *_, **__):
         for chunk in self._stream():
@@ -279,6 +283,8 @@ def outline_of_parts(parts):
         elif part["type"] == "text":
             assert part["state"] == "done"
             steps[-1] = (steps[-1][0] + part["text"], steps[-1][1])
+        elif part["type"] == "reasoning":
+            assert (part["state"], steps[-1]) == ("done", ("", []))
         else:
             is_denied = part["state"] == "output-denied" and not part["approval"]["approved"]
             result = DECLINED if is_denied else part.get("output")

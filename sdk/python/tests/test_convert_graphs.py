@@ -35,8 +35,9 @@ def seeds(count):
 class Conversation:
     """Folds the runs of one answer, as a chat does."""
 
-    def __init__(self, graph):
+    def __init__(self, graph, **options):
         self.graph = graph
+        self.options = options
         self.answer = None
         self.chunks = []
         self.has_result = asyncio.Event()
@@ -57,7 +58,7 @@ class Conversation:
         )
         draft = FORMAT.draft("a", base)
         try:
-            async for chunk in langgraph_answer(turn, self.graph):
+            async for chunk in langgraph_answer(turn, self.graph, **self.options):
                 self.chunks.append(chunk)
                 if chunk["type"] == "tool-output-available":
                     self.has_result.set()
@@ -77,14 +78,16 @@ class Conversation:
         ]
 
 
-def test_each_run_of_a_random_graph_stores_the_messages_that_langgraph_returns():
+@pytest.mark.parametrize("send_reasoning", [False, True])
+def test_each_run_of_a_random_graph_stores_the_messages_that_langgraph_returns(send_reasoning):
     async def check(seed):
         generator = Generator(seed)
-        chat = Conversation(generator.graph())
+        chat = Conversation(generator.graph(), send_reasoning=send_reasoning)
         about = f"seed {seed}: {generator.state}, {generator.kinds}"
         for expected in await expected_outlines(seed, HISTORY):
             assert await chat.run() == expected, about
         assert SECRET not in json.dumps(chat.chunks), about
+        assert send_reasoning or not chat.has("reasoning-start"), about
         assert not list(chat.graph.checkpointer.list(None)), about
 
     for seed in seeds(3000 if LONG else 50):
@@ -103,7 +106,7 @@ def test_the_asking_tab_and_another_tab_end_with_the_messages_that_langgraph_ret
     @app.api_route("/{seed}", methods=["GET", "POST"])
     async def route(request: Request, seed: int):
         def answer(turn):
-            return langgraph_answer(turn, graphs[seed])
+            return langgraph_answer(turn, graphs[seed], send_reasoning=seed % 2 == 0)
 
         return await chats.handle(request, [owner, str(seed)], answer)
 
@@ -115,9 +118,9 @@ def test_the_asking_tab_and_another_tab_end_with_the_messages_that_langgraph_ret
         assert [outline_of_parts(parts) for parts in tabs] == [expected[seed][-1]] * 2, seed
 
 
-def sequence(*nodes, state=MessagesState):
+def sequence(*nodes, state=MessagesState, **options):
     builder = StateGraph(state).add_sequence([(f"n{n}", node) for n, node in enumerate(nodes)])
-    return Conversation(builder.add_edge(START, "n0").compile(InMemorySaver()))
+    return Conversation(builder.add_edge(START, "n0").compile(InMemorySaver()), **options)
 
 
 def saying(text, **options):
@@ -136,6 +139,31 @@ def test_text_that_the_graph_keeps_streams_once():
     asyncio.run(chat.run())
     assert [it["delta"] for it in chat.chunks if "delta" in it] == ["Fir", "st.", "Sec", "ond", "."]
     assert not chat.has("reset-step", "remove-steps")
+
+
+def test_reasoning_streams_once_and_ends_before_its_text():
+    chat = sequence(saying("One"), saying("Two"), send_reasoning=True)
+    asyncio.run(chat.run())
+    kinds = ("reasoning-delta", "reasoning-end", "text-delta", "reset-step", "remove-steps")
+    sent = [it.get("delta", "|") for it in chat.chunks if it["type"] in kinds]
+    assert sent == ["I will say: ", "One", "|", "One", "I will say: ", "Two", "|", "Two"]
+
+
+def test_the_reasoning_of_a_hidden_draft_stays_hidden_after_a_guard_and_an_approval():
+    def guard(state):
+        calls = [{"id": "c", "name": "mail", "args": {}}]
+        changes = {"content": "Checked", "tool_calls": calls}
+        return {"messages": [state["messages"][-1].model_copy(update=changes)]}
+
+    def tool(_):
+        return {"messages": [ToolMessage(str(interrupt({"toolCallId": "c"})), tool_call_id="c")]}
+
+    def rewrite(state):
+        return {"messages": [state["messages"][-2].model_copy(update={"content": "New"})]}
+
+    chat = sequence(saying(SECRET, tags=["nostream"]), guard, tool, rewrite, send_reasoning=True)
+    assert [asyncio.run(chat.run())[0][0] for _ in range(2)] == ["Checked", "New"]
+    assert SECRET not in json.dumps(chat.chunks)
 
 
 def test_a_task_of_the_functional_api_streams_and_a_subgraph_does_not():

@@ -12,7 +12,8 @@ const folds = JSON.parse(
   readFileSync(new URL("../../../sdk/cases/chats/folds.json", import.meta.url)),
 )
 
-for (const { name, id, base, events, expect } of folds) {
+// background.test.mjs has the newer SDK that the other cases need.
+for (const { name, id, base, events, expect } of folds.filter(({ since }) => !since)) {
   test(`${name}: the SDK folds the same message`, async () => {
     let message = structuredClone(base ?? { id, role: "assistant", parts: [] })
     const stream = ReadableStream.from(structuredClone(events))

@@ -22,6 +22,9 @@ const WHOLE_PARTS = [
 /** Members of a call that belong to one of its states. */
 const STATE_MEMBERS = ["output", "errorText", "rawInput", "inputEncoding", "preliminary"]
 
+/** @param {unknown} value */
+const listOf = (value) => (Array.isArray(value) ? value : [])
+
 class Draft {
   /** @type {string | undefined} */
   error
@@ -71,17 +74,44 @@ class Draft {
     else if (["start", "finish", "message-metadata"].includes(type))
       this.#metadata(chunk.messageMetadata ?? null)
     else if (type === "start-step") this.#parts.push({ type: "step-start" })
+    else if (type === "finish-step") this.#finishStep(chunk)
     else if (type === "reset-step") this.#resetStep()
     else if (type === "error")
       this.error ??= typeof chunk.errorText === "string" ? chunk.errorText : "The answer failed."
     else if (type === "abort") this.error ??= "The answer was aborted."
-    else return type === "finish-step"
+    else return false
     return true
   }
 
   /** @param {unknown} metadata */
   #metadata(metadata) {
     if (metadata !== null) this.#message.metadata = merge(this.#message.metadata, metadata)
+  }
+
+  /**
+   * Records when the model has seen a background tool as running, and when its result.
+   * @param {Members} chunk
+   */
+  #finishStep({ runningToolResults, lateToolCallIds }) {
+    for (const result of listOf(runningToolResults)) {
+      const ids = this.#parts.map((part) => isCall(part) && part.toolCallId)
+      const index = ids.lastIndexOf(result?.toolCallId)
+      if (index >= 0) this.#addToStep(index, "runningToolResults", result)
+    }
+    for (const id of listOf(lateToolCallIds))
+      this.#addToStep(this.#parts.length, "lateToolCallIds", id)
+  }
+
+  /**
+   * Extends a list in the last `step-start` before an index.
+   * @param {number} index
+   * @param {string} name
+   * @param {unknown} value
+   */
+  #addToStep(index, name, value) {
+    const starts = this.#parts.slice(0, index).filter(({ type }) => type === "step-start")
+    const start = starts.at(-1)
+    if (start) start[name] = [...listOf(start[name]), value]
   }
 
   #resetStep() {

@@ -6,7 +6,11 @@ answer. `NaN` and the infinities become `null`. Half of a surrogate pair becomes
 
 from __future__ import annotations
 
+import dataclasses
 import json
+from datetime import date, time
+from decimal import Decimal
+from enum import Enum
 from typing import Any
 from uuid import UUID
 
@@ -29,12 +33,19 @@ def as_bytes(text: str | bytes) -> bytes:
 
 
 def jsonable(value: Any) -> object:
-    """The JSON value of a Pydantic model or a UUID, for `json.dumps`."""
-    if isinstance(value, UUID):
+    """The JSON value of an object that `json.dumps` does not know."""
+    if hasattr(value, "model_dump"):
+        return value.model_dump(mode="json", by_alias=True)
+    # A number would lose digits of a decimal.
+    if isinstance(value, (UUID, Decimal)):
         return str(value)
-    if not hasattr(value, "model_dump"):
-        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
-    return value.model_dump(mode="json", by_alias=True)
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, Enum):
+        return value.value
+    if dataclasses.is_dataclass(type(value)):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
 
 
 _compact = json.JSONEncoder(separators=(",", ":"), allow_nan=False, default=jsonable).encode

@@ -6,6 +6,8 @@ import secrets
 from contextlib import asynccontextmanager
 from typing import Any, AsyncGenerator, AsyncIterator, Dict, Iterable, TypeVar
 
+from .._client.tasks import logger
+
 T = TypeVar("T")
 
 Chunk = Dict[str, Any]
@@ -54,6 +56,12 @@ def approval_response(approval: Part) -> Chunk:
     """Repeats the user's decision, for a call that is sent again."""
     decision = {name: approval[name] for name in ("approved", "reason") if name in approval}
     return {"type": "tool-approval-response", "approvalId": approval["id"], **decision}
+
+
+def warn_of_omitted(kinds: set[str]) -> None:
+    """Logs the kinds of the model's content that have no chunk, but not the content itself."""
+    if kinds:
+        logger.warning("the answer omits content of an unknown kind: %s", ", ".join(sorted(kinds)))
 
 
 @asynccontextmanager

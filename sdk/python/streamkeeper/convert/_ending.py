@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import AsyncGenerator
 
 from ..chats import Message, Turn
-from ..chats._formats.marks import CUT, VAGUE, is_cut
-from ..chats._json import merge
+from ..chats._formats.marks import CUT, VAGUE
+from ..chats._json import member, merge
 from ._chunks import Chunk, aclosing
 from ._errors import has_other_cause, is_refusal
+from ._reasoning import is_shown_reasoning
 
 _OUTPUT = ("text-delta", "reasoning-delta", "tool-input-start", "tool-input-available", "file")
 """Chunks which show that the provider has accepted the prompt."""
@@ -17,12 +18,19 @@ _REFUSED = "The model refused this question."
 """It names no cause, because providers also respond 400 to a wrong setting or a lack of credit."""
 
 _REASONS = {
-    "stop": ("stop", "end_turn", "stop_sequence"),
-    "tool-calls": ("tool_calls", "tool_use"),
-    "length": ("length", "max_tokens", "max_output_tokens", "model_context_window_exceeded"),
-    "content-filter": ("content_filter", "refusal", "safety", "recitation", "prohibited_content"),
+    "stop": "stop end_turn stop_sequence",
+    "tool-calls": "tool_calls tool_use",
+    "length": "length max_tokens max_output_tokens model_context_window_exceeded model_length",
+    "content-filter": "content_filter refusal safety recitation prohibited_content blocklist spii "
+    "sensitive",
+    "error": "error network_error insufficient_system_resource abort malformed_function_call "
+    "unexpected_tool_call",
 }
-"""For each finish reason of the AI SDK, its names at OpenAI, Anthropic and Gemini."""
+"""For each finish reason of the AI SDK, its names at providers. Any other name, such as `eos`, ends
+a complete answer. sdk/cases/finish-reasons.json has the cases for both packages.
+"""
+
+_INCOMPLETE = (*CUT, "error")
 
 
 async def mark_ending(answer: AsyncGenerator[Chunk, None]) -> AsyncGenerator[Chunk, None]:
@@ -40,7 +48,8 @@ async def mark_ending(answer: AsyncGenerator[Chunk, None]) -> AsyncGenerator[Chu
     try:
         async with aclosing(answer):
             async for chunk in answer:
-                has_output = has_output or chunk["type"] in _OUTPUT
+                is_output = chunk["type"] in _OUTPUT and not is_shown_reasoning(chunk)
+                has_output = has_output or is_output
                 if chunk["type"] == "start":
                     yield _with_metadata(chunk, {"isPartial": True})
                 elif chunk["type"] == "finish":
@@ -64,19 +73,25 @@ def continued_answer(turn: Turn) -> Message | None:
     return turn.messages[-1] if is_continued else None
 
 
-def finish_chunk(provider_reason: object, continued: Message | None) -> Chunk:
-    """The last chunk of a converter. If the token limit or a content filter has ended the answer,
-    the chunk marks it as partial, even without `mark_ending`.
-    """
+def unified_reason(provider_reason: object) -> str:
+    """The AI SDK's name for a provider's finish reason."""
     name = str(provider_reason).lower()
-    reason = next((reason for reason, names in _REASONS.items() if name in names), "other")
+    return next((reason for reason, names in _REASONS.items() if name in names.split()), "other")
+
+
+def finish_chunk(provider_reason: object, continued: Message | None) -> Chunk:
+    """The last chunk of a converter. If the token limit, a content filter or a failure has ended
+    the answer, the chunk marks it as partial, even without `mark_ending`.
+    """
+    reason = unified_reason(provider_reason)
     chunk = {"type": "finish", "finishReason": reason}
-    was_cut = continued is not None and is_cut(continued.get("metadata"))
-    return _with_metadata(chunk, _marks(reason)) if reason in CUT or was_cut else chunk
+    earlier = member(continued, "metadata")
+    was_marked = member(earlier, "isPartial") and member(earlier, "finishReason") in _INCOMPLETE
+    return _with_metadata(chunk, _marks(reason)) if reason in _INCOMPLETE or was_marked else chunk
 
 
 def _marks(reason: str) -> Chunk:
-    return {"isPartial": reason in (*CUT, "error", "refused"), "finishReason": reason}
+    return {"isPartial": reason in (*_INCOMPLETE, "refused"), "finishReason": reason}
 
 
 def _marks_of_finish(reason: str, has_output: bool) -> Chunk:

@@ -11,12 +11,15 @@ from typing import Any, Dict, Iterator, Optional, Sequence, Tuple
 from ..chats._json import member
 from . import _chunks as chunks
 from ._chunks import Chunk, Part
+from ._reasoning import reasoning_in
 from ._steps import Step
 
 Approvals = Dict[Tuple[Optional[str], str], Part]
 """The user's decisions, by the ids of the model's message and of its call."""
 
 _PROMPT_ID = re.compile(r"chat-(\d+)(-user)?")
+
+_CONVERTED_BLOCKS = ("text", "tool_call", "tool_call_chunk", "invalid_tool_call")
 
 _NOT_BLOCKED = (None, 0, "BLOCK_REASON_UNSPECIFIED", "BLOCKED_REASON_UNSPECIFIED")
 
@@ -99,7 +102,9 @@ def finish_reason_of(answer: list[Any]) -> object:
         return "content_filter"
     # Anthropic and OpenAI's Responses API have their own members.
     incomplete = member(metadata.get("incomplete_details"), "reason")
-    return metadata.get("finish_reason") or metadata.get("stop_reason") or incomplete
+    reason = metadata.get("finish_reason") or metadata.get("stop_reason") or incomplete
+    # OpenRouter sends the reason twice, and LangChain joins both, as in `errorerror`.
+    return re.sub(r"^(\w+?)\1+$", r"\1", reason) if isinstance(reason, str) else reason
 
 
 def _is_from_model(message: Any) -> bool:
@@ -120,18 +125,51 @@ def approvals_of(answer: list[Any], stored_calls: Sequence[Part]) -> Approvals:
     }
 
 
-def steps_of(answer: list[Any], approvals: Approvals) -> list[Step]:
-    """One step for each message of the model that has content."""
+def reasoning_of(message: Any) -> str:
+    """The readable reasoning in a message of the model, or in a chunk of one."""
+    text = "".join(reasoning_in(block) or "" for block in _blocks(message))
+    # LangChain overlooks this member if the provider's class extends `ChatOpenAI`.
+    extra = message.additional_kwargs.get("reasoning_content")
+    return text or (extra if isinstance(extra, str) else "")
+
+
+def omitted_kinds(answer: list[Any]) -> set[str]:
+    """The types of the model's blocks that no step contains."""
+    return {
+        str(member(block, "type"))
+        for message in filter(_is_from_model, answer)
+        for block in _blocks(message)
+        if member(block, "type") not in _CONVERTED_BLOCKS
+        and not _is_image(block)
+        and reasoning_in(block) is None
+    }
+
+
+def _blocks(message: Any) -> list[Any]:
+    """LangChain wraps the blocks that it does not know."""
+    blocks = message.content_blocks
+    return [it.get("value") if it["type"] == "non_standard" else it for it in blocks]
+
+
+def _is_image(block: object) -> bool:
+    return member(block, "type") == "image" and bool(
+        member(block, "url") or member(block, "base64")
+    )
+
+
+def steps_of(answer: list[Any], approvals: Approvals, *, with_reasoning: bool) -> list[Step]:
+    """One step for each message of the model, even for an empty one."""
     steps = []
     callers: dict[str, tuple[Step, Part | None]] = {}
     for message in answer:
         if _is_from_model(message):
             texts = [str(message.text)] if message.text else []
             # A later node may change the message in place.
-            step = Step(texts, copy.deepcopy(list(_attachments(message, approvals))))
+            attachments = copy.deepcopy(list(_attachments(message, approvals)))
+            reasoning = reasoning_of(message) if with_reasoning else ""
+            step = Step(texts, attachments, reasoning=reasoning)
             callers.update((id, (step, approvals.get((message.id, id)))) for id in step.call_ids())
-            if step.texts or step.attachments:
-                steps.append(step)
+            steps.append(step)
         elif message.type == "tool" and message.tool_call_id in callers:
             step, approval = callers[message.tool_call_id]
             step.results[message.tool_call_id] = _result(message, approval)
@@ -139,9 +177,7 @@ def steps_of(answer: list[Any], approvals: Approvals) -> list[Step]:
 
 
 def _attachments(message: Any, approvals: Approvals) -> Iterator[Chunk]:
-    for block in message.content_blocks:
-        if block["type"] == "image" and ("url" in block or "base64" in block):
-            yield _file(block)
+    yield from map(_file, filter(_is_image, message.content_blocks))
     for call in _calls(message):
         yield chunks.tool_call(call["id"], call["name"], call["args"])
         if approval := approvals.get((message.id, call["id"])):

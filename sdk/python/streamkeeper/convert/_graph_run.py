@@ -20,11 +20,12 @@ from ._graph_messages import (
     approvals_of,
     as_objects,
     finish_reason_of,
+    omitted_kinds,
     steps_of,
     texts_in,
 )
-from ._model_calls import HiddenText, TextSoFar, UsageSoFar
-from ._prompt import denial_text
+from ._model_calls import HiddenReasoning, HiddenText, ReasoningSoFar, TextSoFar, UsageSoFar
+from ._prompt import calls_of, denial_text
 from ._repair import messages_of
 from ._steps import ShownSteps, Step
 from ._usage import Usage
@@ -33,10 +34,11 @@ from ._usage import Usage
 class GraphRun:
     """Converts the events of one run. `question` is the content of the user's last message."""
 
-    def __init__(self, question: object) -> None:
+    def __init__(self, question: object, *, send_reasoning: bool) -> None:
         self.denials: dict[str, str] = {}
         """The text for the model of each declined call, until the call has ended."""
         self._question = question
+        self._send_reasoning = send_reasoning
         self._approvals: Approvals = {}
         self._state: list[Any] | None = None
         """The messages of the newest state. `None` if the graph has reported none."""
@@ -46,10 +48,14 @@ class GraphRun:
         """The messages of tools whose parallel tasks have not all ended."""
         self._steps: list[Step] = []
         self._previews: dict[str, str] = {}
+        self._reasoning: ReasoningSoFar | None = None
+        """The preview of the first task that has begun to reason."""
         self._past_previews: list[str] = []
         self._has_answered = False
         """Whether `messages` has ever contained a step of the answer."""
         self._hidden_texts: set[str] = set()
+        self._hidden_reasoning: set[str] = set()
+        """It never appears, because it may quote a draft that a guard has replaced."""
         self._seen_texts: set[str] = set()
         self._shown = ShownSteps()
         self._usage = Usage()
@@ -57,11 +63,14 @@ class GraphRun:
         self._is_resumed = False
         self._skips_state = False
 
-    def resume(self, messages: Any, stored_calls: Sequence[Part]) -> None:
+    def resume(self, messages: Any, stored_parts: Sequence[Part]) -> None:
         """Continues from the messages of a checkpoint, which the chat already shows."""
         self._state = as_objects(messages)
+        stored_calls = calls_of(stored_parts)
         self._approvals = approvals_of(self._answer(), stored_calls)
-        self._steps = steps_of(self._answer(), self._approvals)
+        shown = {part["text"] for part in stored_parts if part["type"] == "reasoning"}
+        self._hidden_reasoning = {step.reasoning for step in self._all_steps()} - shown
+        self._steps = self._steps_with_output()
         self._shown = ShownSteps(self._steps)
         self._is_resumed = True
         self._has_answered = True
@@ -77,13 +86,21 @@ class GraphRun:
             yield from self._usage.report(event.call, event.tokens)
         elif isinstance(event, HiddenText):
             self._hidden_texts.add(event.text)
+        elif isinstance(event, HiddenReasoning):
+            self._hidden_reasoning.add(event.text)
+        elif isinstance(event, ReasoningSoFar):
+            # A change before streaming text would send that text again with each token.
+            if not self._previews and (self._reasoning or event).task == event.task:
+                self._reasoning = event
         elif isinstance(event, TextSoFar):
             self._previews[event.task] = event.text
         else:
             mode, data = event
             (self._take_state if mode == "values" else self._take_update)(data)
-        preview = [Step(list(self._previews.values()), is_open=True)] if self._previews else []
-        yield from self._shown.show([*self._steps, *preview])
+        reasoning = self._reasoning.text if self._reasoning else ""
+        preview = Step(list(self._previews.values()), is_open=True, reasoning=reasoning)
+        has_preview = preview.texts or preview.reasoning
+        yield from self._shown.show([*self._steps, preview] if has_preview else self._steps)
 
     def finish(self) -> Iterator[Chunk]:
         """The chunks after which the chat equals the graph's last state."""
@@ -91,7 +108,7 @@ class GraphRun:
             require(self._previews, "the graph's state has no `messages`, so it has no answer")
             self._steps = [Step([text]) for text in self._previews.values()]
         elif self._has_answered:
-            self._steps = steps_of(self._answer(), self._approvals)
+            self._steps = self._steps_with_output()
         else:
             self._steps = self._steps_outside_messages()
         require(
@@ -103,7 +120,11 @@ class GraphRun:
             logger.warning(
                 "the answer is empty, because the graph kept no AI message in `messages`"
             )
-        yield from self._shown.show(self._steps, is_final=True)
+        chunks.warn_of_omitted(omitted_kinds(self._answer()))
+        # The token limit may end the last message while the model is still reasoning.
+        last = [step for step in self._all_steps()[-1:] if step.reasoning and not step.has_output()]
+        steps = self._steps if self._interrupts else [*self._steps, *last]
+        yield from self._shown.show(steps, is_final=True)
 
     def finish_reason(self) -> object:
         """The provider's reason for the end of the answer, if it has reported one."""
@@ -142,6 +163,14 @@ class GraphRun:
     def _answer(self) -> list[Any]:
         return [*answer_of(self._state or [], self._question), *self._early_results]
 
+    def _all_steps(self) -> list[Step]:
+        steps = steps_of(self._answer(), self._approvals, with_reasoning=self._send_reasoning)
+        hidden = self._hidden_reasoning
+        return [replace(step, reasoning="") if step.reasoning in hidden else step for step in steps]
+
+    def _steps_with_output(self) -> list[Step]:
+        return [step for step in self._all_steps() if step.has_output()]
+
     def _steps_outside_messages(self) -> list[Step]:
         """Only streamed text qualifies, because the rest of the state may be private."""
         kept = list(texts_in(self._other_members))
@@ -160,6 +189,7 @@ class GraphRun:
         self._past_previews += self._previews.values()
         self._seen_texts.update(self._previews.values())
         self._previews.clear()
+        self._reasoning = None
         self._early_results.clear()
         self._update_steps()
 
@@ -178,10 +208,10 @@ class GraphRun:
 
     def _update_steps(self) -> None:
         self._seen_texts.update(text for step in self._steps for text in step.texts)
-        complete = steps_of(self._answer(), self._approvals)
+        complete = self._steps_with_output()
         self._has_answered = self._has_answered or bool(complete)
         steps = map(self._without_hidden_text, complete)
-        self._steps = [step for step in steps if step.texts or step.attachments]
+        self._steps = [step for step in steps if step.has_output()]
 
     def _without_hidden_text(self, step: Step) -> Step:
         """Withholds the text of a `nostream` call until the end, because a guard may follow."""

@@ -25,6 +25,7 @@ from ._graph_messages import graph_input
 from ._graph_run import GraphRun
 from ._model_calls import ModelCalls
 from ._prompt import calls_of, convert_messages
+from ._reasoning import without_shown_reasoning
 from ._repair import RepairMessages
 from ._turns import Prompt
 
@@ -40,14 +41,16 @@ async def langgraph_answer(
     config: Mapping[str, Any] | None = None,
     media_types: Collection[str] = MEDIA_TYPES,
     prompt: Prompt | None = None,
+    send_reasoning: bool = False,
     **options: Any,
 ) -> AsyncGenerator[Chunk, None]:
     """Runs the graph until it ends, or until a tool waits for the user's approval.
 
     The stored answer equals the graph's final messages after the history, even if other text has
     streamed before. The message's metadata contains the `usage` of this run's model calls. If
-    the token limit or a content filter has ended the last AI message, the metadata also contains
-    `isPartial` and `finishReason`.
+    the token limit, a content filter or a failure has ended the last AI message, the metadata also
+    contains `isPartial` and `finishReason`. Content without a part, such as audio, is omitted and
+    logged as a warning.
 
     * If the graph changes, removes, trims or summarizes messages of the answer, the chat does the
       same, even to tool calls that have run. Changes of the earlier history are ignored.
@@ -55,7 +58,7 @@ async def langgraph_answer(
       state. But if the graph adds no AI message, and keeps streamed text in another member of its
       state, that text is stored.
     * The text of a call with the tag `nostream` appears when the run ends, if `messages` still
-      contains it.
+      contains it. Its reasoning never appears.
     * Parallel nodes have separate texts, and the messages of a subgraph appear when it ends.
     * A tool call with a repeated or missing id receives a new one, also in the graph.
 
@@ -83,10 +86,13 @@ async def langgraph_answer(
         media_types: The types of the files that the model receives. Others become a note.
         prompt: Takes the history, and returns the messages for the model. Pass `to_prompt`, or a
             function that calls it. The answer then also passes through `mark_ending`.
+        send_reasoning: Whether the answer contains the reasoning of its AI messages as reasoning
+            parts. They are for pages: neither `prompt` nor the graph receives them.
         options: Further arguments of `astream`, such as `context`.
     """
-    history = convert_messages(prompt(turn.messages) if prompt else turn.messages, media_types)
-    answer = _run_graph(turn, graph, history, state or {}, config or {}, options)
+    messages = without_shown_reasoning(turn.messages)
+    history = convert_messages(prompt(messages) if prompt else messages, media_types)
+    answer = _run_graph(turn, graph, history, state or {}, config or {}, options, send_reasoning)
     async with aclosing(mark_ending(answer) if prompt else answer) as output:
         async for chunk in output:
             yield chunk
@@ -99,13 +105,14 @@ async def _run_graph(
     state: Mapping[str, Any],
     given_config: Mapping[str, Any],
     options: Mapping[str, Any],
+    send_reasoning: bool,
 ) -> AsyncGenerator[Chunk, None]:
     checkpointer = graph.checkpointer
     decided = _decided_calls(turn)
     thread = decided[0]["approval"]["id"].partition(":")[0] if decided else secrets.token_hex(16)
     config = _configure(given_config, thread, turn.name)
     question = next((it["content"] for it in reversed(prompt) if it["role"] == "user"), None)
-    run = GraphRun(question)
+    run = GraphRun(question, send_reasoning=send_reasoning)
     # `with_config` adds callbacks. Those in the `config` of a call may replace the graph's own.
     graph = graph.with_config(callbacks=config.pop("callbacks", None))
     graph = graph.with_config(callbacks=[_callback_class(RepairMessages)(run.denials)])
@@ -113,13 +120,13 @@ async def _run_graph(
     try:
         yield {"type": "start"}
         if decided:
-            run.resume(await _checkpointed(graph, config), calls_of(turn.messages[-1]["parts"]))
+            run.resume(await _checkpointed(graph, config), turn.messages[-1]["parts"])
             input = _resume_command(decided)
         else:
             # An approval that the user has passed over can no longer be answered.
             await delete_checkpoints(graph, turn.name)
             input = {**state, "messages": graph_input(prompt, graph)}
-        async with aclosing(_events(graph, input, config, options)) as events:
+        async with aclosing(_events(graph, input, config, options, send_reasoning)) as events:
             async for event in events:
                 for chunk in run.convert(event):
                     yield chunk
@@ -182,7 +189,7 @@ def _resume_command(decided: list[Part]) -> Any:
 
 
 async def _events(
-    graph: Any, input: object, config: Any, options: Mapping[str, Any]
+    graph: Any, input: object, config: Any, options: Mapping[str, Any], send_reasoning: bool
 ) -> AsyncGenerator[object, None]:
     """Runs the graph in a task, so that the events of its model calls arrive while a node runs."""
     # The queue holds at most the model output of one superstep, because `pump` waits for it.
@@ -193,7 +200,8 @@ async def _events(
         loop.call_soon_threadsafe(queue.put_nowait, event)
 
     async def pump() -> None:
-        observed = graph.with_config(callbacks=[_callback_class(ModelCalls)(report)])
+        observer = _callback_class(ModelCalls)(report, send_reasoning)
+        observed = graph.with_config(callbacks=[observer])
         # The mode `messages` makes the models stream, also in `invoke`.
         modes = ["messages", "updates", "values"]
         stream = observed.astream(input, config, stream_mode=modes, **options)

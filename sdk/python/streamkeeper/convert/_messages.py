@@ -64,8 +64,7 @@ def concluded(answer: Message) -> Message:
     question only after a step with text, not after a tool result.
     """
     parts = _parts_in(answer)
-    step = last_step(parts)
-    if any(map(_has_text, step)) and not any(map(_is_own_call, step)):
+    if any(map(_has_text, last_step(parts))) and not _ends_with_results(parts):
         return answer
     return _with_parts(answer, _join_steps([*parts, {"type": "step-start"}, _text_part(NO_ANSWER)]))
 
@@ -82,10 +81,20 @@ def _join_steps(parts: list[Part]) -> list[Part]:
     """
     joined: list[Part] = []
     for part in parts:
-        is_boundary = part.get("type") == "step-start" and bool(joined)
-        if not is_boundary or any(map(_is_own_call, last_step(joined))):
+        if part.get("type") != "step-start" or not joined or _ends_with_results(joined):
             joined.append(part)
+        elif part.get("runningToolResults") or part.get("lateToolCallIds"):
+            # The merged step takes over the history of background tools.
+            first = len(joined) - len(last_step(joined))
+            joined[max(first - 1, 0) : first] = [part]
     return joined
+
+
+def _ends_with_results(parts: list[Part]) -> bool:
+    """Whether results follow the last step: those of its calls, or of a background tool."""
+    step = last_step(parts)
+    start = parts[-len(step) - 1] if len(step) < len(parts) else {}
+    return bool(start.get("lateToolCallIds")) or any(map(_is_own_call, step))
 
 
 def _is_plain(message: Message) -> bool:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Callable, Mapping, Sequence
 from uuid import UUID
 
+from ._graph_messages import reasoning_of
 from ._usage import Tokens
 
 
@@ -22,8 +23,23 @@ class TextSoFar:
 
 
 @dataclass(frozen=True)
+class ReasoningSoFar:
+    """The reasoning that the newest model call of a task has streamed."""
+
+    task: str
+    text: str
+
+
+@dataclass(frozen=True)
 class HiddenText:
     """The result of a call with the tag `nostream`."""
+
+    text: str
+
+
+@dataclass(frozen=True)
+class HiddenReasoning:
+    """The reasoning of a call with the tag `nostream`."""
 
     text: str
 
@@ -43,17 +59,20 @@ class _Call:
     is_in_subgraph: bool
     """A subgraph may keep its messages to itself, so its text does not stream."""
     text: str = ""
+    reasoning: str = ""
     tokens: Tokens | None = None
 
 
 class ModelCalls:
     """The methods of a LangChain callback. A node that is not `async` calls them in its thread."""
 
-    def __init__(self, report: Callable[[object], object]) -> None:
+    def __init__(self, report: Callable[[object], object], with_reasoning: bool) -> None:
         self._report = report
+        self._with_reasoning = with_reasoning
         self._calls: dict[UUID, _Call] = {}
         self._newest: dict[str, UUID] = {}
         """By task, the last call that has begun to stream text."""
+        self._newest_reasoning: dict[str, UUID] = {}
 
     def on_chat_model_start(
         self,
@@ -75,11 +94,24 @@ class ModelCalls:
         if tokens := _tokens_of(message):
             call.tokens = _with_chunk(call.tokens or Tokens(), tokens)
             self._report(UsageSoFar(run_id, call.tokens))
-        if not message.text or call.is_hidden or call.is_in_subgraph:
+        if call.is_hidden or call.is_in_subgraph:
             return
+        if self._with_reasoning and (reasoning := reasoning_of(message)):
+            self._add_reasoning(run_id, call, reasoning)
+        if message.text:
+            self._add_text(run_id, call, message.text)
+
+    def _add_reasoning(self, run_id: UUID, call: _Call, text: str) -> None:
+        if not call.reasoning:
+            self._newest_reasoning[call.task] = run_id
+        call.reasoning += text
+        if self._newest_reasoning[call.task] == run_id:
+            self._report(ReasoningSoFar(call.task, call.reasoning))
+
+    def _add_text(self, run_id: UUID, call: _Call, text: str) -> None:
         if not call.text:
             self._newest[call.task] = run_id
-        call.text += message.text
+        call.text += text
         if self._newest[call.task] == run_id:
             self._report(TextSoFar(call.task, call.text))
 
@@ -93,6 +125,8 @@ class ModelCalls:
         for message in messages:
             if call.is_hidden and message.text.strip():
                 self._report(HiddenText(message.text.strip()))
+            if call.is_hidden and self._with_reasoning and (reasoning := reasoning_of(message)):
+                self._report(HiddenReasoning(reasoning))
 
     def on_llm_error(self, *_: object, run_id: UUID, **__: object) -> None:
         self._calls.pop(run_id, None)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import inspect
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from typing import (
     Any,
     AsyncGenerator,
@@ -27,7 +28,15 @@ from ._completion import Completion
 from ._ending import continued_answer, finish_chunk, mark_ending
 from ._errors import is_refusal
 from ._files import MEDIA_TYPES
-from ._prompt import calls_of, to_openai, tool_name, without_files, without_provider_members
+from ._prompt import (
+    calls_of,
+    for_provider,
+    to_openai,
+    tool_name,
+    without_files,
+    without_provider_members,
+)
+from ._reasoning import without_shown_reasoning
 from ._turns import Prompt
 from ._usage import Usage
 
@@ -35,6 +44,7 @@ CallModel = Callable[[Any], Union[Awaitable[Any], AsyncIterable[Any]]]
 Tools = Mapping[str, Callable[..., object]]
 
 _TOOL_FAILED = "The tool failed."
+_NO_SUCH_TOOL = "There is no tool with this name."
 
 
 async def openai_answer(
@@ -46,34 +56,57 @@ async def openai_answer(
     max_steps: int = 10,
     media_types: Collection[str] = MEDIA_TYPES,
     prompt: Prompt | None = None,
+    browser_tools: Collection[str] | None = None,
+    send_reasoning: bool = False,
+    provider: str | None = None,
 ) -> AsyncGenerator[Chunk, None]:
     """Calls the model and its tools until the model has answered, or a call waits for the user.
 
-    The message's metadata contains the `usage` of this run, if the provider reports it. After the
-    token limit or a content filter, it also contains `isPartial` and `finishReason`.
+    The message's metadata contains the `usage` of this run, if the provider reports it. If the
+    finish reason names the token limit, a content filter or a failure, it also contains `isPartial`
+    and `finishReason`. The calls of a failed response do not run. A response that ends with neither
+    a finish reason nor its usage fails the answer. Content without a part, such as audio, is
+    omitted and logged as a warning.
 
     If the provider refuses a prompt, the call is repeated without the files of earlier questions,
     and then also without the provider's own members in earlier answers.
 
     A refusal has the status 400, 413, 415 or 422, and is logged as a warning. The provider's own
-    members are Gemini's `extra_content` and DeepSeek's `reasoning_content`. The chat stores them in
-    the provider metadata of the answer's parts, which pages receive but do not show.
+    members are Gemini's `extra_content`, DeepSeek's `reasoning_content` and OpenRouter's
+    `reasoning_details`. The chat stores them in the provider metadata of the answer's parts, which
+    pages receive but do not show.
 
     Args:
         turn: The argument of `answer`.
         call_model: Takes the prompt, and returns `client.chat.completions.create(stream=True)` of
             an async client, or an async generator of its events.
         tools: Functions by name. They take the model's arguments as keywords, and return a JSON
-            value or a Pydantic model. One that is not `async` runs in a thread. A call of any other
-            tool waits for the browser's result.
+            value, which may contain Pydantic models, dataclasses, enums, UUIDs, dates and decimals.
+            The last three become strings. One that is not `async` runs in a thread.
         needs_approval: The names of the tools that run only after the user's approval.
         max_steps: The calls of the model in one run. An answer that needs more fails.
         media_types: The types of the files that the model receives. Others become a note.
         prompt: Takes the history, and returns the messages for the model. Pass `to_prompt`, or a
             function that calls it. The answer then also passes through `mark_ending`.
+        browser_tools: The names of the tools whose calls wait for the browser's result. A call of
+            any other unknown tool returns an error to the model. By default, all such calls wait.
+        send_reasoning: Whether the answer contains the model's reasoning as reasoning parts. They
+            are for pages: neither `prompt` nor the model receives them.
+        provider: Your name for the provider, if a chat can move between several. The provider's own
+            members then return only to answers with the same name.
     """
     require(not isinstance(needs_approval, str), "needs_approval must be a list of tool names")
-    answer = _Answer(turn, call_model, tools or {}, needs_approval, media_types, prompt)
+    require(not isinstance(browser_tools, str), "browser_tools must be a list of tool names")
+    options = _Options(
+        tools=tools or {},
+        needs_approval=needs_approval,
+        browser_tools=browser_tools,
+        media_types=media_types,
+        prompt=prompt or list,
+        send_reasoning=send_reasoning,
+        provider=provider,
+    )
+    answer = _Answer(turn, call_model, options)
     run = answer.run(max_steps)
     async with aclosing(mark_ending(run) if prompt else run) as output:
         async for chunk in output:
@@ -81,28 +114,31 @@ async def openai_answer(
             yield chunk
 
 
+@dataclass(frozen=True)
+class _Options:
+    tools: Tools
+    needs_approval: Collection[str]
+    browser_tools: Collection[str] | None
+    media_types: Collection[str]
+    prompt: Prompt
+    send_reasoning: bool
+    provider: str | None
+
+    def is_known(self, tool: str) -> bool:
+        return self.browser_tools is None or tool in self.browser_tools or tool in self.tools
+
+
 class _Answer:
     """Reads its state from the message so far, so each prompt equals what the log will contain."""
 
-    def __init__(
-        self,
-        turn: Turn,
-        call_model: CallModel,
-        tools: Tools,
-        needs_approval: Collection[str],
-        media_types: Collection[str],
-        prompt: Prompt | None,
-    ) -> None:
+    def __init__(self, turn: Turn, call_model: CallModel, options: _Options) -> None:
         continued = continued_answer(turn)
         self._continued = continued
-        self._select = prompt or list
         self._finish_reason: str | None = None
         self.draft = AiSdk().draft("", continued)
         self._history = turn.messages[:-1] if continued else turn.messages
         self._call_model = call_model
-        self._tools = tools
-        self._needs_approval = needs_approval
-        self._media_types = media_types
+        self._options = options
         self._usage = Usage()
 
     async def run(self, max_steps: int) -> AsyncGenerator[Chunk, None]:
@@ -119,17 +155,19 @@ class _Answer:
                 yield {"type": "error", "errorText": text}
                 return
             known = len(self._calls())
-            has_text = False
+            sent: set[str] = set()
             try:
                 async with aclosing(self._step()) as output:
                     async for chunk in output:
-                        has_text = has_text or chunk["type"] == "text-delta"
+                        sent.add(chunk["type"])
                         yield chunk
             except Exception as error:
                 # An error event can follow text, which a second call would repeat.
-                if has_text or not is_refusal(error) or not self._reduce():
+                if "text-delta" in sent or not is_refusal(error) or not self._reduce():
                     raise
                 logger.warning("the provider has refused a prompt, which is now reduced: %s", error)
+                if "reasoning-start" in sent:
+                    yield {"type": "reset-step"}
                 continue
             steps += 1
             if len(self._calls()) == known:
@@ -137,8 +175,10 @@ class _Answer:
         yield finish_chunk(self._finish_reason, self._continued)
 
     def _prompt(self) -> list[Any]:
-        messages = [*self._history, *as_json(self.draft.messages())]
-        return to_openai(self._select(messages), media_types=self._media_types)
+        options = self._options
+        stored = without_shown_reasoning([*self._history, *as_json(self.draft.messages())])
+        messages = [for_provider(message, options.provider) for message in stored]
+        return to_openai(options.prompt(messages), media_types=options.media_types)
 
     def _reduce(self) -> bool:
         """Omits content of earlier turns that may block the chat. Returns whether there was any."""
@@ -160,7 +200,10 @@ class _Answer:
             "call_model must return chat.completions.create(..., stream=True) of an async client, "
             "or an async generator of its events",
         )
-        completion = Completion(self._usage)
+        options = self._options
+        completion = Completion(
+            self._usage, provider=options.provider, send_reasoning=options.send_reasoning
+        )
         async with AsyncExitStack() as cleanup:
             if hasattr(stream, "__aenter__"):
                 await cleanup.enter_async_context(stream)
@@ -171,7 +214,10 @@ class _Answer:
                     yield chunk
         self._finish_reason = completion.finish_reason
         for chunk in completion.end():
-            yield chunk
+            if chunk["type"] == "tool-input-available" and not options.is_known(chunk["toolName"]):
+                yield {**chunk, "type": "tool-input-error", "errorText": _NO_SUCH_TOOL}
+            else:
+                yield chunk
 
     def _calls(self) -> list[Part]:
         return [call for message in self.draft.messages() for call in calls_of(message["parts"])]
@@ -183,17 +229,18 @@ class _Answer:
         """The next chunk of an open call. `None` if the call waits for the browser."""
         id = call["toolCallId"]
         name = tool_name(call)
+        tools = self._options.tools
         if call["state"] == "approval-requested":
             return None
         if call["state"] == "approval-responded":
             if not call["approval"]["approved"]:
                 return chunks.tool_denial(id)
-        elif name in self._needs_approval:
+        elif name in self._options.needs_approval:
             return chunks.approval_request(id, id)
-        if name not in self._tools:
+        if name not in tools:
             return None
         try:
-            return chunks.tool_output(id, await _run_tool(self._tools[name], call["input"]))
+            return chunks.tool_output(id, await _run_tool(tools[name], call["input"]))
         except Exception:
             # The text of an exception may contain secrets.
             logger.exception("the tool %r has failed", name)

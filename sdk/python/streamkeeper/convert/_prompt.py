@@ -8,6 +8,7 @@ from typing import Any, Collection, Iterator, Sequence
 
 from .._client.options import require
 from ..chats import Message
+from ..chats._formats.calls import parts_of
 from ..chats._json import member, omit
 from ._chunks import Chunk, Part
 from ._files import MEDIA_TYPES, file_block, file_note
@@ -27,8 +28,8 @@ def to_openai(
 
     Text, tool calls with their results, and the user's images and PDF files are converted. A file
     whose type is not in `media_types` becomes a note with its name. Reasoning parts, sources, data
-    and the model's files are left out. The `reasoning_content` and `extra_content` that
-    `openai_answer` has stored return to their places.
+    and the model's files are left out. The `reasoning_content`, `reasoning_details` and
+    `extra_content` that `openai_answer` has stored return to their places.
 
     A PDF file needs a `data:` URL. A question without content, or a removed question before a tool
     call, becomes a note that the user has written nothing.
@@ -55,14 +56,24 @@ def convert_messages(messages: Sequence[Message], media_types: Collection[str]) 
     return prompt
 
 
-def with_provider_members(chunk: Chunk, members: Part) -> Chunk:
+def with_provider_members(chunk: Chunk, members: Part, provider: str | None) -> Chunk:
     """Stores members of the provider's response in the chunk's part, for later prompts."""
-    return {**chunk, "providerMetadata": {_PROVIDER: members}} if members else chunk
+    named = {**members, "provider": provider} if provider else members
+    return {**chunk, "providerMetadata": {_PROVIDER: named}} if members else chunk
+
+
+def for_provider(message: Message, provider: str | None) -> Message:
+    """A copy without the members that are stored under another provider's name."""
+    parts = [
+        part if _stored([part], "provider").get("provider", provider) == provider else _bare(part)
+        for part in parts_of(message)
+    ]
+    return {**message, "parts": parts} if parts else message
 
 
 def without_provider_members(message: Message) -> Message:
     """A copy for another provider than the one that wrote the message."""
-    return {**message, "parts": [omit(part, *_METADATA) for part in message["parts"]]}
+    return {**message, "parts": list(map(_bare, message["parts"]))}
 
 
 def without_files(message: Message) -> Message:
@@ -89,6 +100,10 @@ def denial_text(call: Part) -> str:
     return f"{_DENIED} {reason}" if reason else _DENIED
 
 
+def _bare(part: Part) -> Part:
+    return omit(part, *_METADATA)
+
+
 def _user_content(parts: list[Part], media_types: Collection[str]) -> object:
     content = []
     for part in parts:
@@ -107,10 +122,11 @@ def _steps(parts: list[Part]) -> list[list[Part]]:
     """One stored message contains all calls of the model for an answer."""
     steps: list[list[Part]] = [[]]
     for part in parts:
-        if part["type"] == "step-start":
+        # Here each result follows its call, so a background tool's result separates no steps.
+        has_late_results = any("lateToolCallIds" in each for each in steps[-1][:1])
+        if part["type"] == "step-start" and not (has_late_results and not calls_of(steps[-1])):
             steps.append([])
-        else:
-            steps[-1].append(part)
+        steps[-1].append(part)
     return steps
 
 
@@ -126,7 +142,8 @@ def _assistant_messages(step: list[Part]) -> Iterator[Part]:
     text = "".join(part["text"] for part in step if part["type"] == "text")
     # Providers refuse a call without a result.
     calls = [call for call in calls_of(step) if call["state"].startswith("output-")]
-    message = {"role": "assistant", "content": text or None, **_stored(step, "reasoning_content")}
+    reasoning = {**_stored(step, "reasoning_content"), **_stored(step, "reasoning_details")}
+    message = {"role": "assistant", "content": text or None, **reasoning}
     if calls:
         yield {**message, "tool_calls": [_request(call) for call in calls]}
     elif text:

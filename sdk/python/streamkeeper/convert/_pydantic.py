@@ -5,13 +5,16 @@ from __future__ import annotations
 import importlib
 from typing import Any, AsyncGenerator
 
-from ..chats import Turn
-from ..chats._json import parse, serialize
+from ..chats import Message, Turn
+from ..chats._formats.calls import parts_of
+from ..chats._json import member, omit, parse, serialize
 from ._chunks import Chunk, aclosing
-from ._ending import mark_ending
+from ._ending import mark_ending, unified_reason
 from ._turns import Prompt, to_prompt
 
 _SDK_VERSION = 7
+
+_STEP_START = {"type": "step-start"}
 
 
 def pydantic_answer(
@@ -35,18 +38,24 @@ async def _run(
     turn: Turn, agent: Any, prompt: Prompt, options: dict[str, Any]
 ) -> AsyncGenerator[Chunk, None]:
     adapter_class = importlib.import_module("pydantic_ai.ui.vercel_ai").VercelAIAdapter
-    messages = prompt(turn.messages)
+    messages = [each for message in prompt(turn.messages) for each in _for_adapter(message)]
     body = {"trigger": "submit-message", "id": "/".join(turn.name), "messages": messages}
     run_input = adapter_class.build_run_input(serialize(body))
     adapter = adapter_class(agent, run_input, sdk_version=_SDK_VERSION)
     failure: Exception | None = None
+    provider_reason = None
 
     async def observed_events() -> AsyncGenerator[object, None]:
-        """Keeps the run's exception, because the adapter's error chunk lacks its HTTP status."""
-        nonlocal failure
+        """Keeps the facts that the adapter's chunks lack: the run's exception with its HTTP
+        status, and a finish reason that Pydantic AI does not know.
+        """
+        nonlocal failure, provider_reason
         try:
             async with aclosing(adapter.run_stream_native(**options)) as events:
                 async for event in events:
+                    if getattr(event, "event_kind", None) == "agent_run_result":
+                        details = event.result.response.provider_details
+                        provider_reason = member(details, "finish_reason")
                     yield event
         except Exception as error:
             failure = error
@@ -56,5 +65,25 @@ async def _run(
         async for chunk in chunks:
             if chunk.type == "error":
                 raise failure or RuntimeError(chunk.error_text)
-            if chunk.type != "done":
-                yield parse(chunk.encode(_SDK_VERSION))
+            if chunk.type == "done":
+                continue
+            members = parse(chunk.encode(_SDK_VERSION))
+            if chunk.type == "finish" and members.get("finishReason", "other") == "other":
+                members["finishReason"] = unified_reason(provider_reason)
+            yield members
+
+
+def _for_adapter(message: Message) -> list[Message]:
+    """Splits an answer before the step whose approvals are due.
+
+    The adapter skips an approval if its message has a result with the same call id, but some models
+    use an id again in a later step.
+    """
+    # The adapter refuses the members with which the AI SDK records background tools.
+    parts = [_STEP_START if it.get("type") == "step-start" else it for it in parts_of(message)]
+    if not parts:
+        return [message]
+    due = next((n for n, it in enumerate(parts) if it.get("state") == "approval-responded"), 0)
+    start = max((n for n in range(due) if parts[n] is _STEP_START), default=0)
+    earlier = {**omit(message, "metadata"), "id": f"{message['id']}-start", "parts": parts[:start]}
+    return [*([earlier] if start else []), {**message, "parts": parts[start:]}]

@@ -11,6 +11,7 @@ from itertools import zip_longest
 from typing import Iterator, Sequence
 
 from ._chunks import Chunk
+from ._reasoning import reasoning_chunk
 
 
 @dataclass
@@ -25,6 +26,16 @@ class Step:
     """By the id of the call."""
     is_open: bool = False
     """Whether the text is still streaming. Only the last step can be open."""
+    reasoning: str = ""
+    """It precedes the text, and ends when the text begins."""
+
+    def has_output(self) -> bool:
+        """Whether the step contains more than reasoning."""
+        return bool(self.texts or self.attachments)
+
+    def is_reasoning(self) -> bool:
+        """Whether the reasoning can still grow."""
+        return self.is_open and not self.texts
 
     def call_ids(self) -> set[str]:
         """The ids of the step's tool calls."""
@@ -56,6 +67,10 @@ class ShownSteps:
         old = self._steps[index]
         if old is new:
             return True
+        if old.is_reasoning():
+            return new.reasoning.startswith(old.reasoning)
+        if old.reasoning != new.reasoning:
+            return False
         if old.is_open:
             pairs = zip(old.texts, new.texts)
             return len(old.texts) <= len(new.texts) and all(b.startswith(a) for a, b in pairs)
@@ -72,13 +87,20 @@ class ShownSteps:
         # After `reset-step`, the AI SDK would run a repeated call again.
         if len(surplus) == 1 and may_leave_empty and not surplus[0].call_ids():
             self._steps.append(Step(is_open=True))
-            if surplus[0].texts or surplus[0].attachments:
+            if surplus[0].has_output() or surplus[0].reasoning:
                 yield {"type": "reset-step"}
         elif surplus:
             yield {"type": "remove-steps", "count": len(surplus)}
 
 
 def _additions(old: Step, new: Step) -> Iterator[Chunk]:
+    if old.is_reasoning() and new.reasoning:
+        if not old.reasoning:
+            yield reasoning_chunk("start")
+        if len(new.reasoning) > len(old.reasoning):
+            yield reasoning_chunk("delta", delta=new.reasoning[len(old.reasoning) :])
+        if not new.is_reasoning():
+            yield reasoning_chunk("end")
     for index, (text, before) in enumerate(zip_longest(new.texts, old.texts, fillvalue="")):
         if not before:
             yield {"type": "text-start", "id": str(index)}

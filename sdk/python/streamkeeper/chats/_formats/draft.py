@@ -69,6 +69,8 @@ class PartsDraft:
                 )
         elif kind == "start-step":
             self._add({"type": "step-start"})
+        elif kind == "finish-step":
+            self._finish_step(chunk)
         elif kind == "reset-step":
             del self._parts[len(self._parts) - len(last_step(self._parts)) :]
             self._open.clear()
@@ -81,8 +83,26 @@ class PartsDraft:
         elif kind == "abort" and self.error is None:
             self.error = "The answer was aborted."
         else:
-            return kind in ("finish-step", "error", "abort")
+            return kind in ("error", "abort")
         return True
+
+    def _finish_step(self, chunk: Members) -> None:
+        """Records when the model has seen a background tool as running, and when its result."""
+        for result in _list_of(chunk.get("runningToolResults")):
+            id = member(result, "toolCallId")
+            calls = [
+                n for n, it in enumerate(self._parts) if is_call(it) and it["toolCallId"] == id
+            ]
+            if calls:
+                self._add_to_step(calls[-1], "runningToolResults", result)
+        for id in _list_of(chunk.get("lateToolCallIds")):
+            self._add_to_step(len(self._parts), "lateToolCallIds", id)
+
+    def _add_to_step(self, index: int, name: str, value: object) -> None:
+        """Extends a list in the last `step-start` before an index."""
+        starts = [part for part in self._parts[:index] if part.get("type") == "step-start"]
+        if starts:
+            starts[-1][name] = [*_list_of(starts[-1].get(name)), value]
 
     def _remove_steps(self, count: Any) -> bool:
         starts = [index for index, it in enumerate(self._parts) if it.get("type") == "step-start"]
@@ -190,6 +210,10 @@ class PartsDraft:
     def _add(self, part: Members) -> Members:
         self._parts.append(part)
         return part
+
+
+def _list_of(value: object) -> list[Any]:
+    return value if isinstance(value, list) else []
 
 
 def _extend(part: Members, name: str, more: str) -> None:
