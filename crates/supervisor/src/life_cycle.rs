@@ -102,7 +102,7 @@ impl<P> LifeCycle<P> {
     /// The shutdown was an escalation.
     pub(crate) fn closed(&mut self, report: ShutdownReport) -> Result<(), ChildFailure> {
         let Some(closing) = &mut self.closing else { return Ok(()) };
-        tracing::info!(
+        tracing::debug!(
             drained = report.drained,
             stopped = report.stopped.len(),
             killed = report.killed.len(),
