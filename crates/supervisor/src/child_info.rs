@@ -53,6 +53,8 @@ pub enum ChildState {
     Stopping,
     /// The child is down until its quarantine is lifted. The reason is that of its last exit.
     Quarantined(ExitReason),
+    /// The child was ended by [`Supervisor::terminate_child`](crate::Supervisor::terminate_child).
+    Terminated,
 }
 
 /// The number of children by state.

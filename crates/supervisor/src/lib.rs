@@ -75,6 +75,9 @@
 //!
 //! # Differences from OTP
 //!
+//! A test compares both supervisors with OTP's. These differences matter most, and the project's
+//! decision 008 lists all of them:
+//!
 //! * In a [`DynamicSupervisor`] restarts are counted per child, not per supervisor, and a child
 //!   that exceeds its intensity is *quarantined*: it stays down, its key stays in use, and its
 //!   siblings are not affected. [`lift_quarantine`](DynamicSupervisor::lift_quarantine) starts it
@@ -86,6 +89,7 @@
 //!   `stop` overtakes queued messages.
 //! * A child of a [`Supervisor`] whose policy returned [`Verdict::Stop`] is not started again when
 //!   its siblings are restarted; siblings that are up are restarted even if they are temporary.
+//! * A shutdown cancels a restart in progress.
 //!
 //! # Limitations
 //!
@@ -147,5 +151,5 @@ pub use restart::Restart;
 pub use shutdown_report::ShutdownReport;
 pub use standard_policy::{ExactDelays, FittedDelays, OnExhausted, StandardPolicy};
 pub use start_error::ChildStartError;
-pub use supervisor::{Strategy, Supervisor, SupervisorFlags};
+pub use supervisor::{RestartError, Strategy, Supervisor, SupervisorFlags};
 pub use task::{TaskContext, TaskFailure, TaskId, TaskRef, TaskScope};

@@ -60,6 +60,13 @@ pub trait RestartPolicy: Send + Sync + 'static {
     fn warning(&self) -> Option<String> {
         None
     }
+
+    /// Whether `Supervisor::terminate_child` removes the child. Asking `decide` would report an
+    /// incident that has not happened.
+    #[doc(hidden)]
+    fn is_temporary(&self) -> bool {
+        false
+    }
 }
 
 impl<P: RestartPolicy + ?Sized> RestartPolicy for Arc<P> {
@@ -77,6 +84,10 @@ impl<P: RestartPolicy + ?Sized> RestartPolicy for Arc<P> {
 
     fn warning(&self) -> Option<String> {
         (**self).warning()
+    }
+
+    fn is_temporary(&self) -> bool {
+        (**self).is_temporary()
     }
 }
 

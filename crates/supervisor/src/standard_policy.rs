@@ -167,6 +167,10 @@ impl RestartPolicy for StandardPolicy {
     fn warning(&self) -> Option<String> {
         self.warning_about(self.delays())
     }
+
+    fn is_temporary(&self) -> bool {
+        self.restart == Restart::Temporary
+    }
 }
 
 /// Says whether [`FittedDelays`] may shorten the backoff of a policy.
@@ -210,6 +214,10 @@ impl RestartPolicy for ExactDelays {
 
     fn warning(&self) -> Option<String> {
         self.0.warning_about(Delays::Exact)
+    }
+
+    fn is_temporary(&self) -> bool {
+        self.0.is_temporary()
     }
 }
 
@@ -255,6 +263,10 @@ impl<P: RestartPolicy> RestartPolicy for FittedDelays<P> {
 
     fn warning(&self) -> Option<String> {
         self.0.warning()
+    }
+
+    fn is_temporary(&self) -> bool {
+        self.0.is_temporary()
     }
 }
 

@@ -2,7 +2,10 @@
 
 mod actor;
 mod message;
+mod requests;
+mod restarts;
 mod shutdown;
+mod slot;
 mod slots;
 mod strategy;
 
@@ -13,12 +16,15 @@ use std::time::Duration;
 use ractor::ActorCell;
 
 use self::message::Message;
+use self::requests::Request;
+pub use self::requests::RestartError;
 use self::slots::{Arguments, Slots};
 pub use self::strategy::Strategy;
 use crate::handle::Handle;
 use crate::life_cycle;
 use crate::{
-    ChildInfo, ChildSpec, ChildStartError, ExitReason, Intensity, Observer, ShutdownReport,
+    ChildInfo, ChildRef, ChildSpec, ChildStartError, ExitReason, Intensity, Observer,
+    ShutdownReport, TerminateError,
 };
 
 /// OTP's supervisor: starts its children in the order of the list and stops them in reverse.
@@ -28,6 +34,10 @@ use crate::{
 /// There is no quarantine, because the children depend on each other:
 /// [`Quarantine`](crate::Verdict::Quarantine) escalates too. A child whose policy returns
 /// [`Stop`](crate::Verdict::Stop) is never started again, not even by restarts of its siblings.
+///
+/// A child's delay also holds back the siblings that restart with it, but no others. If a child
+/// fails while it is due for a restart with a sibling, that restart counts only once towards the
+/// supervisor's limit.
 ///
 /// This is a handle: cheap to clone, and dropping it stops nothing.
 #[derive(Clone)]
@@ -74,6 +84,70 @@ impl Supervisor {
     /// Returns the children in the order of the list, without those that will not be started again.
     pub async fn which_children(&self) -> Vec<ChildInfo<String>> {
         self.handle.ask(|reply| Message::Which { reply }).await.unwrap_or_default()
+    }
+
+    /// Returns the current incarnation of a child, or `None` if no child with this id is running.
+    /// A restart replaces the incarnation, so ask again instead of keeping it.
+    ///
+    /// ```
+    /// use std::sync::Arc;
+    /// use streamkeeper_supervisor::{ChildSpec, NoObserver, StandardPolicy, Supervisor};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let auditor = ChildSpec::task("auditor", StandardPolicy::permanent(), |context| async move {
+    ///     context.drain_requested().await;
+    ///     Ok(())
+    /// });
+    /// let flags = Default::default();
+    /// let tree = Supervisor::start(flags, vec![auditor], Arc::new(NoObserver), None).await?;
+    ///
+    /// tree.terminate_child("auditor").await?;
+    /// assert!(tree.child("auditor").await.is_none());
+    /// tree.restart_child("auditor").await?;
+    /// assert!(tree.child("auditor").await.is_some());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn child(&self, id: &str) -> Option<ChildRef> {
+        let id = id.to_owned();
+        self.handle.ask(|reply| Message::Find { id, reply }).await.flatten()
+    }
+
+    /// OTP's `terminate_child`: ends a child as its spec says, and returns once it has ended. Its
+    /// siblings keep running, and nothing counts as a restart. If the child waits for a restart,
+    /// that restart is cancelled.
+    ///
+    /// The child stays down until [`restart_child`](Self::restart_child), or until the strategy
+    /// restarts it with a sibling. A [temporary](crate::StandardPolicy::temporary) child is removed
+    /// instead.
+    ///
+    /// The request waits for a stop or start in progress, so do not await it in a start function.
+    /// Dropping this future does not cancel the request.
+    ///
+    /// # Errors
+    ///
+    /// There is no such child, it was removed, or the supervisor is shutting down.
+    pub async fn terminate_child(&self, id: &str) -> Result<(), TerminateError> {
+        let id = id.to_owned();
+        let request = |reply| Message::Request { id, request: Request::Terminate(reply) };
+        self.handle.ask(request).await.unwrap_or(Err(TerminateError::NotFound))
+    }
+
+    /// OTP's `restart_child`: starts a [terminated](Self::terminate_child) child, and returns once
+    /// it is up. Its siblings keep running, and the start counts towards no limit.
+    ///
+    /// The request waits for a stop or start in progress, so do not await it in a start function.
+    /// Dropping this future does not cancel the request.
+    ///
+    /// # Errors
+    ///
+    /// See [`RestartError`]. If the start fails, the child remains terminated, and its policy is
+    /// not asked.
+    pub async fn restart_child(&self, id: &str) -> Result<ChildRef, RestartError> {
+        let id = id.to_owned();
+        let request = |reply| Message::Request { id, request: Request::Restart(reply) };
+        self.handle.ask(request).await.unwrap_or(Err(ChildStartError::ShuttingDown.into()))
     }
 
     /// Kills a child, as a crash would end it. Returns `false` if no child with this id is running.

@@ -284,7 +284,7 @@ impl<K: Key> Children<K> {
                 ChildState::Running => counts.running += 1,
                 ChildState::Restarting => counts.restarting += 1,
                 ChildState::Quarantined(_) => counts.quarantined += 1,
-                ChildState::Starting | ChildState::Stopping => {}
+                ChildState::Starting | ChildState::Stopping | ChildState::Terminated => {}
             }
         }
         counts

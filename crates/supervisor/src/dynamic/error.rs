@@ -2,7 +2,8 @@
 
 use crate::ChildStartError;
 
-/// Error of [`terminate_child`](crate::DynamicSupervisor::terminate_child).
+/// Error of `terminate_child`, of a [dynamic](crate::DynamicSupervisor::terminate_child) or a
+/// [static](crate::Supervisor::terminate_child) supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TerminateError {
     /// There is no such child.

@@ -35,6 +35,8 @@ impl Supervision for Slots {
                 // The caller may have dropped its receiver.
                 let _ = reply.send(self.which());
             }
+            Message::Find { id, reply } => drop(reply.send(self.running(&id))),
+            Message::Request { id, request } => self.request(&id, request),
             Message::Kill { id, reply } => drop(reply.send(self.kill(&id))),
             Message::Shutdown { deadline, reply } => self.shutdown(deadline, reply),
             Message::ChildStarted { index, generation, child } => {
@@ -42,6 +44,11 @@ impl Supervision for Slots {
             }
             Message::StartFailed { index, error } => self.start_failed(index, error),
             Message::JobDone { job, indices } => self.job_done(job, &indices),
+            Message::DelayEnded => self.launch(),
+            Message::Terminated { index, reply } => self.terminated(index, reply),
+            Message::StartedAgain { index, generation, result, reply } => {
+                self.started_again(index, generation, result, reply);
+            }
             Message::JobsEnded => self.jobs_ended(),
             Message::Closed { report } => self.closed(report)?,
             Message::TaskExited { task, reason } => self.exited(ChildId::Task(task), reason),

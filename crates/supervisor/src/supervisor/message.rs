@@ -4,12 +4,21 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::requests::{Request, RestartReply, TerminateReply};
 use crate::{ChildInfo, ChildRef, ChildStartError, ExitReason, ShutdownReport, TaskId};
 
 pub(super) enum Message {
     // From the handle.
     Which {
         reply: oneshot::Sender<Vec<ChildInfo<String>>>,
+    },
+    Find {
+        id: String,
+        reply: oneshot::Sender<Option<ChildRef>>,
+    },
+    Request {
+        id: String,
+        request: Request,
     },
     Kill {
         id: String,
@@ -32,6 +41,17 @@ pub(super) enum Message {
     JobDone {
         job: u64,
         indices: Vec<usize>,
+    },
+    DelayEnded,
+    Terminated {
+        index: usize,
+        reply: TerminateReply,
+    },
+    StartedAgain {
+        index: usize,
+        generation: u64,
+        result: Result<ChildRef, ChildStartError>,
+        reply: RestartReply,
     },
     JobsEnded,
     Closed {

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use super::ShutdownOrder;
 use super::message::Message;
-use super::slots::{Phase, Slots};
+use super::slot::Phase;
+use super::slots::Slots;
 use crate::deadline::deadline_after;
 use crate::stopping::{StopTarget, shutdown_timeout, stop_all, stop_in_turn};
 use crate::{ChildEvent, ChildFailure, ExitReason, ShutdownReport, TaskRef};
@@ -99,7 +100,7 @@ impl Slots {
                     generation,
                     reason: ExitReason::Shutdown,
                 }),
-                Phase::Down => {}
+                Phase::Down | Phase::Terminated => {}
             }
             if generation > 0 {
                 self.emit(ChildEvent::Stopped { key });
@@ -108,11 +109,13 @@ impl Slots {
     }
 }
 
-/// Kills the jobs and waits until they have ended.
-async fn end_all(jobs: Vec<TaskRef>) {
+/// Kills the jobs at once, so that they start no further child. The future waits for their end.
+fn end_all(jobs: Vec<TaskRef>) -> impl Future<Output = ()> {
     jobs.iter().for_each(TaskRef::kill);
-    for job in jobs {
-        job.wait().await;
+    async move {
+        for job in jobs {
+            job.wait().await;
+        }
     }
 }
 

@@ -28,6 +28,14 @@ impl Strategy {
             Self::RestForOne => ended..count,
         }
     }
+
+    /// Returns the indices of the children whose restarts can involve the child at `index`.
+    pub(super) fn group(self, index: usize, count: usize) -> Range<usize> {
+        match self {
+            Self::OneForOne => index..index + 1,
+            Self::OneForAll | Self::RestForOne => 0..count,
+        }
+    }
 }
 
 /// Writes OTP's name, such as `rest_for_one`.

@@ -3,6 +3,8 @@
 mod closing;
 mod dynamic;
 mod introspection;
+mod one_child;
+mod overlapping;
 mod partitioned;
 mod probe;
 mod quarantine;

@@ -94,6 +94,17 @@ pub(crate) fn flaky(
     })
 }
 
+/// A permanent policy that waits exactly this long before each restart.
+pub(crate) fn delayed(delay: Duration) -> StandardPolicy {
+    let backoff = Backoff { initial: delay, max: delay, factor: 1.0, jitter: 0.0 };
+    StandardPolicy::permanent().backoff(backoff)
+}
+
+/// Returns once everything has happened that waits for no timer. It needs paused time.
+pub(crate) async fn settle() {
+    tokio::time::sleep(Duration::from_millis(1)).await;
+}
+
 /// A transient policy that never waits.
 pub(crate) fn eager() -> StandardPolicy {
     StandardPolicy::transient().backoff(Backoff::NONE)
@@ -131,6 +142,11 @@ impl Recorder {
 
     pub(crate) fn lines(&self) -> Vec<String> {
         self.0.borrow().lines.clone()
+    }
+
+    /// Returns how often `line` has been recorded.
+    pub(crate) fn count(&self, line: &str) -> usize {
+        self.0.borrow().lines.iter().filter(|recorded| *recorded == line).count()
     }
 
     /// Waits until `line` has been recorded `times` times.

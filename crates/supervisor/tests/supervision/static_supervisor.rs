@@ -13,22 +13,25 @@ use crate::probe::{Command, Recorder, eager, flaky, named, ping, ping_later, sen
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-fn permanent() -> StandardPolicy {
+pub(crate) fn permanent() -> StandardPolicy {
     StandardPolicy::permanent().backoff(Backoff::NONE)
 }
 
-async fn tree(strategy: Strategy, children: Vec<ChildSpec>) -> (Supervisor, Arc<Recorder>) {
+pub(crate) async fn tree(
+    strategy: Strategy,
+    children: Vec<ChildSpec>,
+) -> (Supervisor, Arc<Recorder>) {
     let recorder = Recorder::new();
     let flags = SupervisorFlags { strategy, ..Default::default() };
     let supervisor = Supervisor::start(flags, children, recorder.clone(), None).await;
     (supervisor.expect("the children start"), recorder)
 }
 
-fn abc(policy: impl RestartPolicy + Clone) -> Vec<ChildSpec> {
+pub(crate) fn abc(policy: impl RestartPolicy + Clone) -> Vec<ChildSpec> {
     ["a", "b", "c"].map(|id| named(id, policy.clone())).into()
 }
 
-async fn cells(recorder: &Recorder) -> [ChildRef; 3] {
+pub(crate) async fn cells(recorder: &Recorder) -> [ChildRef; 3] {
     [recorder.started("a", 1).await, recorder.started("b", 1).await, recorder.started("c", 1).await]
 }
 
