@@ -42,7 +42,7 @@ jobs:
           - tools arm
           - tools newest
           - tools build newest-packages
-          - tools client
+          - tools client otp
           - tools build released
           - tools build upgrade connections growth
           - tools build browsers
