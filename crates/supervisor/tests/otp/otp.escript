@@ -175,7 +175,8 @@ end_until_held(W, Exit) ->
 %% Returns once all supervisors are idle: each has answered twice, and nothing happened meanwhile.
 settle(W) ->
     Before = find(W, activity),
-    [catch sys:get_state(Sup, infinity) || _ <- [1, 2], [Sup] <- ets:match(W, {{supervisor, '_'}, '$1'})],
+    [try sys:get_state(Sup, infinity) catch exit:_ -> ended end
+     || _ <- [1, 2], [Sup] <- ets:match(W, {{supervisor, '_'}, '$1'})],
     find(W, activity) == Before orelse settle(W).
 
 running_below(W, Path) ->
