@@ -21,7 +21,8 @@ use crate::engine::index::usage::{containing, needed_bytes};
 use crate::engine::{CompactedSegment, Engine, Runs};
 use crate::env::File;
 use crate::files::compacted::{
-    BlockCache, CompactedReader, CompactedState, CompactedWriter, Cover, Gap, Run, entry_bytes,
+    BlockCache, BlockPlace, CompactedReader, CompactedState, CompactedWriter, Cover, Gap, Run,
+    entry_bytes,
 };
 
 /// Number of bytes of a run that are copied at once.
@@ -155,8 +156,8 @@ impl Engine {
         chunks.iter().rev().for_each(|chunk| folding.examine(chunk));
         for (reader, run) in runs.iter().rev().filter(|(_, run)| !run.is_gap()) {
             let damaged = |error: &StorageError| self.mark_damaged(reader.cover, error);
-            let blocks = reader.blocks_from(run, run.first, u64::MAX).inspect_err(damaged)?;
-            for (offset, size) in blocks.into_iter().rev() {
+            let blocks = reader.blocks_from(run, run.first, u64::MAX, &BlockCache::NONE);
+            for BlockPlace { offset, size, .. } in blocks.inspect_err(damaged)?.into_iter().rev() {
                 folding.examine(&reader.read_block(offset, size).inspect_err(damaged)?);
                 self.throttle_reading(size.into())
                     .map_err(|error| self.compaction_failed(&error))?;

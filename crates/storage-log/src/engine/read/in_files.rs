@@ -5,7 +5,7 @@ use streamkeeper_storage::{FilePart, Range, StorageError};
 use super::locate::{Location, Seeking, Span, do_not_wait};
 use super::read_records;
 use crate::engine::Engine;
-use crate::files::compacted::{InFile, Source};
+use crate::files::compacted::{BlockPlace, InFile, Source};
 
 impl Engine {
     /// Implements [`streamkeeper_storage::Storage::find_in_files`].
@@ -34,7 +34,8 @@ impl Engine {
         match location {
             Location::Compacted(reader, run) => {
                 let room = span.max_bytes.saturating_sub(found.at - span.from);
-                for (offset, size) in reader.blocks_from(run, found.at, room)? {
+                let blocks = reader.blocks_from(run, found.at, room, &self.cache)?;
+                for BlockPlace { offset, size, .. } in blocks {
                     let read = || reader.read_plain_block(offset, size);
                     let source = Source::Compacted(reader.cover);
                     let block = self.checked.find(source, (offset, size), read)?;

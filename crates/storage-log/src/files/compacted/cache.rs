@@ -1,13 +1,14 @@
-//! The cache of verified and decoded blocks of the log's files. Readers of the same history share
-//! this work.
+//! The cache of verified and decoded blocks of the log's files, and of the indexes that lead to
+//! them. Readers of the same history share this work.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
 use streamkeeper_storage::{CacheStats, Chunk, StorageError};
 
-use super::{BLOCK_BYTES, Cover};
+use super::{BLOCK_BYTES, BlockPlace, Cover};
 
 /// Fraction of the cache for blocks that were read repeatedly. The rest is for blocks that were
 /// read once: when several readers follow each other through a long history, they must find the
@@ -24,6 +25,16 @@ const MOST_SHARDS: usize = 64;
 /// Memory in bytes that an entry needs besides its messages. For a short answer, that is most of it.
 const ENTRY_BYTES: u64 = 192;
 
+/// Memory in bytes for indexes, besides that for blocks. It holds those of some 80 runs of the
+/// largest size.
+const INDEXES_BYTES: u64 = 1 << 20;
+
+/// Size in bytes of the decoded index of a large run.
+const INDEX_BYTES: u64 = 12 << 10;
+
+/// The blocks of a run.
+type Index = Arc<[BlockPlace]>;
+
 /// A file that no longer changes in the cached ranges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Source {
@@ -38,17 +49,25 @@ pub(crate) struct BlockCache(Option<Blocks>);
 
 struct Blocks {
     cache: Cache<(Source, u64), Chunk, Bytes>,
+    /// A replay reads a run in hundreds of steps, each of which needs its index.
+    indexes: Cache<(Cover, u64), Index, Bytes>,
     hits: AtomicU64,
     misses: AtomicU64,
 }
 
-/// Measures the size of a block in bytes.
+/// Measures the size of an entry in bytes.
 #[derive(Clone)]
 struct Bytes;
 
 impl Weighter<(Source, u64), Chunk> for Bytes {
     fn weight(&self, _: &(Source, u64), block: &Chunk) -> u64 {
         block.batch.memory() + ENTRY_BYTES
+    }
+}
+
+impl Weighter<(Cover, u64), Index> for Bytes {
+    fn weight(&self, _: &(Cover, u64), index: &Index) -> u64 {
+        size_of_val(&**index) as u64 + ENTRY_BYTES
     }
 }
 
@@ -69,7 +88,9 @@ impl BlockCache {
         let cache = options.ok().filter(|_| bytes > 0).map(|options| {
             let (hashes, cycle) = Default::default();
             let cache = Cache::with_options(options, Bytes, hashes, cycle);
-            Blocks { cache, hits: AtomicU64::new(0), misses: AtomicU64::new(0) }
+            let runs = (INDEXES_BYTES / INDEX_BYTES) as usize;
+            let indexes = Cache::with_weighter(runs, INDEXES_BYTES, Bytes);
+            Blocks { cache, indexes, hits: AtomicU64::new(0), misses: AtomicU64::new(0) }
         });
         Self(cache)
     }
@@ -81,9 +102,28 @@ impl BlockCache {
         }
     }
 
-    /// Drops all blocks.
+    /// Drops all blocks and indexes.
     pub(crate) fn clear(&self) {
-        self.0.iter().for_each(|blocks| blocks.cache.clear());
+        if let Some(Blocks { cache, indexes, .. }) = &self.0 {
+            cache.clear();
+            indexes.clear();
+        }
+    }
+
+    /// Returns the index at an offset, and reads it if necessary.
+    pub(super) fn index(
+        &self,
+        cover: Cover,
+        offset: u64,
+        read: impl FnOnce() -> Result<Vec<BlockPlace>, StorageError>,
+    ) -> Result<Index, StorageError> {
+        let Some(Blocks { indexes, .. }) = &self.0 else { return read().map(Index::from) };
+        if let Some(index) = indexes.get(&(cover, offset)) {
+            return Ok(index);
+        }
+        let index = Index::from(read()?);
+        indexes.insert((cover, offset), index.clone());
+        Ok(index)
     }
 
     /// Returns the block at an offset, and reads it if necessary.
@@ -117,7 +157,9 @@ impl BlockCache {
     }
 
     pub(crate) fn stats(&self) -> CacheStats {
-        let Some(Blocks { cache, hits, misses }) = &self.0 else { return CacheStats::default() };
+        let Some(Blocks { cache, hits, misses, .. }) = &self.0 else {
+            return CacheStats::default();
+        };
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         CacheStats { hits: count(hits), misses: count(misses), bytes: cache.weight() }
     }
@@ -156,6 +198,26 @@ mod tests {
         );
         assert!(!is_read(&cache, SEGMENT, 0) && !is_read(&cache, SEGMENT, 8));
         assert_eq!((cache.stats().hits, cache.stats().misses), (2, 3));
+    }
+
+    #[test]
+    fn an_index_is_read_once_and_their_memory_is_bounded() {
+        let cache = BlockCache::new(10 * SIZE);
+        let is_read = |generation, offset| {
+            let was_read = Cell::new(false);
+            let places = vec![BlockPlace { position: generation, offset, size: 1 }; 512];
+            let read = || {
+                was_read.set(true);
+                Ok(places.clone())
+            };
+            let index = cache.index(Cover { first: 1, last: 1, generation }, offset, read);
+            assert_eq!(*index.unwrap(), *places);
+            was_read.get()
+        };
+        assert!(is_read(0, 0) && is_read(0, 8) && is_read(1, 0));
+        assert!(!is_read(0, 0) && !is_read(0, 8) && !is_read(1, 0));
+        assert!((0..1000).all(|offset| is_read(2, offset)));
+        assert!(cache.0.as_ref().unwrap().indexes.weight() <= INDEXES_BYTES);
     }
 
     #[test]

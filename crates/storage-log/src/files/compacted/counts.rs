@@ -8,7 +8,7 @@ use quick_cache::sync::Cache;
 use streamkeeper_protocol::stream::Numbered;
 use streamkeeper_storage::{Chunk, StorageError};
 
-use super::{BlockCache, CompactedReader, Cover, Run};
+use super::{BlockCache, BlockPlace, CompactedReader, Cover, Run};
 use crate::codec::{Malformed, Reader};
 
 /// Maximum size in bytes: enough for some 30 GB of compacted messages. Indexes of older versions
@@ -101,13 +101,13 @@ impl CompactedReader {
         }
         let (blocks, counts) = self.index(run)?;
         if counts.is_empty() {
-            let read = |(_, offset, size): &(u64, u64, u32)| self.read_block(*offset, *size);
+            let read = |block: &BlockPlace| self.read_block(block.offset, block.size);
             return blocks.iter().map(|block| read(block).map(counted)).collect();
         }
         let mut r = Reader(&counts);
         let counts: Result<Vec<u64>, Malformed> = blocks.iter().map(|_| r.varint()).collect();
         let counts = counts.map_err(|_| self.damaged(run.index))?;
-        let ends = blocks.iter().skip(1).map(|(position, ..)| *position).chain([run.end]);
+        let ends = blocks.iter().skip(1).map(|block| block.position).chain([run.end]);
         Ok(ends.zip(counts).collect())
     }
 }
@@ -149,13 +149,7 @@ mod tests {
         let (blocks, counts) = reader.index(&run).unwrap();
         assert!(!counts.is_empty() && blocks.len() > 5);
         let mut body = Vec::new();
-        let mut w = Writer(&mut body);
-        w.varint(blocks.len() as u64);
-        for (position, offset, size) in blocks {
-            w.varint(position);
-            w.varint(offset);
-            w.varint(u64::from(size));
-        }
+        BlockPlace::encode_all(&blocks, &mut Writer(&mut body));
         let index = reader.file.len().unwrap();
         journal::write_all(&*reader.file, &frame::seal_body(&body), index).unwrap();
         let older = Run { index, ..run };

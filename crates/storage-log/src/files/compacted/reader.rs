@@ -11,10 +11,10 @@ use streamkeeper_storage::{Chunk, StorageError};
 use super::entry::{FooterEntry, entries};
 use super::writer::trailer;
 use super::{
-    BlockCache, CompactedState, Cover, HEADER_BYTES, MAGIC, Run, Source, TRAILER_BYTES, block,
-    read_footer,
+    BlockCache, BlockPlace, CompactedState, Cover, HEADER_BYTES, MAGIC, Run, Source, TRAILER_BYTES,
+    block, read_footer,
 };
-use crate::codec::{Malformed, Reader};
+use crate::codec::Reader;
 use crate::env::File;
 use crate::files::{frame, journal, load_limit};
 
@@ -22,7 +22,7 @@ use crate::files::{frame, journal, load_limit};
 const READ_AHEAD_BYTES: u64 = 256 << 10;
 
 /// The blocks of a run, and the encoded numbers of messages in them.
-type Index = (Vec<(u64, u64, u32)>, Bytes);
+type Index = (Vec<BlockPlace>, Bytes);
 
 /// An open compacted segment.
 #[derive(Clone)]
@@ -85,38 +85,46 @@ impl CompactedReader {
         bytes: u64,
         cache: &BlockCache,
     ) -> Result<Vec<Chunk>, StorageError> {
-        let blocks = self.blocks_from(run, from, bytes)?;
-        let size: u64 = blocks.iter().map(|block| u64::from(block.1)).sum();
-        if let Some((begin, _)) = blocks.first()
+        let blocks = self.blocks_from(run, from, bytes, cache)?;
+        let size: u64 = blocks.iter().map(|block| u64::from(block.size)).sum();
+        if let Some(first) = blocks.first()
             && run.index != 0
             && size >= READ_AHEAD_BYTES
         {
-            self.file.will_read(*begin, 2 * size);
+            self.file.will_read(first.offset, 2 * size);
         }
-        let cached = |(offset, size)| {
+        let cached = |BlockPlace { offset, size, .. }| {
             cache.block(Source::Compacted(self.cover), offset, || self.read_block(offset, size))
         };
         blocks.into_iter().map(cached).collect()
     }
 
-    /// Finds the blocks with messages from a position on: up to `bytes`, but at least one. Returns
-    /// their offsets and sizes.
+    /// Finds the blocks with messages from a position on: up to `bytes`, but at least one.
     pub(crate) fn blocks_from(
         &self,
         run: &Run,
         from: u64,
         bytes: u64,
-    ) -> Result<Vec<(u64, u32)>, StorageError> {
+        cache: &BlockCache,
+    ) -> Result<Vec<BlockPlace>, StorageError> {
         if run.index == 0 {
-            return Ok(vec![(run.offset, run.size)]);
+            return Ok(vec![BlockPlace {
+                position: run.first,
+                offset: run.offset,
+                size: run.size,
+            }]);
         }
-        let blocks = self.blocks(run)?;
-        let first = blocks.partition_point(|(position, ..)| *position <= from).saturating_sub(1);
-        let Some(&(position, offset, _)) = blocks.get(first) else { return Ok(Vec::new()) };
+        let blocks = cache.index(self.cover, run.index, || Ok(self.index(run)?.0))?;
+        let at = blocks.partition_point(|block| block.position <= from).saturating_sub(1);
+        let Some(first) = blocks.get(at) else { return Ok(Vec::new()) };
         // A sparse block is smaller in the file than in memory.
-        let distance = |block: &(u64, u64, u32)| (block.0 - position).max(block.1 - offset);
-        let wanted = blocks[first..].iter().take_while(|block| distance(block) < bytes.max(1));
-        Ok(wanted.map(|(_, offset, size)| (*offset, *size)).collect())
+        let distance =
+            |block: &BlockPlace| (block.position - first.position).max(block.offset - first.offset);
+        Ok(blocks[at..]
+            .iter()
+            .take_while(|block| distance(block) < bytes.max(1))
+            .copied()
+            .collect())
     }
 
     /// Reads and verifies a block.
@@ -134,27 +142,15 @@ impl CompactedReader {
         if block::is_sparse(&body) { Err(StorageError::NotFound) } else { self.block(&body) }
     }
 
-    fn blocks(&self, run: &Run) -> Result<Vec<(u64, u64, u32)>, StorageError> {
-        Ok(self.index(run)?.0)
-    }
-
-    /// Reads the index of a run: position, offset and size of each block, and the encoded numbers
-    /// of messages in them. Older versions write no numbers.
+    /// Reads the index of a run: the place of each block, and the encoded numbers of messages in
+    /// them. Older versions write no numbers.
     pub(super) fn index(&self, run: &Run) -> Result<Index, StorageError> {
         let mut header = [0; frame::HEADER_BYTES];
         journal::read_full(&*self.file, &mut header, run.index).map_err(unavailable)?;
         let length = frame::body_length(header).ok_or_else(|| self.damaged(run.index))?;
         let body = self.frame(run.index, (frame::HEADER_BYTES + length) as u64)?;
         let mut r = Reader(&body);
-        let count = r.count().map_err(|_| self.damaged(run.index))?;
-        let block = |r: &mut Reader<'_>| {
-            let position = r.varint()?;
-            let offset = r.varint()?;
-            let size = u32::try_from(r.varint()?).map_err(|_| Malformed("a block is too large"))?;
-            Ok((position, offset, size))
-        };
-        let blocks: Result<Vec<_>, Malformed> = (0..count).map(|_| block(&mut r)).collect();
-        let blocks = blocks.map_err(|_| self.damaged(run.index))?;
+        let blocks = BlockPlace::decode_all(&mut r).map_err(|_| self.damaged(run.index))?;
         Ok((blocks, body.slice(body.len() - r.0.len()..)))
     }
 

@@ -11,7 +11,8 @@ use streamkeeper_storage::{Chunk, IoFailure};
 
 use super::entry::{self, FooterEntry};
 use super::{
-    BLOCK_BYTES, CompactedState, Cover, Gap, HEADER_BYTES, MAGIC, Run, TRAILER_BYTES, block,
+    BLOCK_BYTES, BlockPlace, CompactedState, Cover, Gap, HEADER_BYTES, MAGIC, Run, TRAILER_BYTES,
+    block,
 };
 use crate::OpenError;
 use crate::codec::Writer;
@@ -88,8 +89,7 @@ struct OpenRun {
     /// The position after the last complete block.
     end: u64,
     offset: u64,
-    /// Position, offset and size of each block.
-    blocks: Vec<(u64, u64, u32)>,
+    blocks: Vec<BlockPlace>,
     /// Number of messages in each block.
     counts: Vec<u64>,
 }
@@ -283,7 +283,8 @@ impl<'a> CompactedWriter<'a> {
         self.buffer.extend_from_slice(&[0; frame::HEADER_BYTES]);
         block::encode(&mut self.buffer, run.end, &self.lengths, [&self.messages, last]);
         frame::seal(&mut self.buffer[start..], NO_SALT);
-        run.blocks.push((run.end, offset, (self.offset() - offset) as u32));
+        let size = (self.offset() - offset) as u32;
+        run.blocks.push(BlockPlace { position: run.end, offset, size });
         run.counts.push(self.lengths.count());
         run.end += (self.messages.len() + last.len()) as u64;
         self.lengths.clear();
@@ -301,12 +302,7 @@ impl<'a> CompactedWriter<'a> {
             index = end;
             let mut body = Vec::with_capacity(15 * run.blocks.len());
             let mut w = Writer(&mut body);
-            w.varint(run.blocks.len() as u64);
-            for (position, offset, size) in &run.blocks {
-                w.varint(*position);
-                w.varint(*offset);
-                w.varint(u64::from(*size));
-            }
+            BlockPlace::encode_all(&run.blocks, &mut w);
             run.counts.iter().for_each(|count| w.varint(*count));
             self.buffer.extend_from_slice(&frame::seal_body(&body));
         }

@@ -5,9 +5,9 @@ use std::io;
 use bytes::Bytes;
 use streamkeeper_storage::{Chunk, StorageError};
 
-use crate::codec::{Malformed, Reader};
+use crate::codec::Reader;
 use crate::env::File;
-use crate::files::compacted::{BlockCache, CompactedReader, Damage, Run, walk};
+use crate::files::compacted::{BlockCache, BlockPlace, CompactedReader, Damage, Run, walk};
 use crate::files::{frame, journal};
 
 /// A block of a run, which may be damaged.
@@ -26,7 +26,7 @@ pub(crate) fn read_blocks(
     mut take: impl FnMut(Block) -> io::Result<()>,
 ) -> io::Result<Option<Damage>> {
     if run.index == 0 {
-        let place = (run.first, run.offset, u64::from(run.size));
+        let place = BlockPlace { position: run.first, offset: run.offset, size: run.size };
         take(read_block(reader, place, run.end))?;
         return Ok(None);
     }
@@ -45,7 +45,7 @@ pub(crate) fn read_blocks(
         }
     };
     for (at, place) in blocks.iter().enumerate() {
-        let end = blocks.get(at + 1).map_or(run.end, |next| next.0);
+        let end = blocks.get(at + 1).map_or(run.end, |next| next.position);
         take(read_block(reader, *place, end))?;
     }
     if blocks.is_empty() {
@@ -55,8 +55,8 @@ pub(crate) fn read_blocks(
     Ok(damage)
 }
 
-fn read_block(reader: &CompactedReader, (first, offset, size): (u64, u64, u64), end: u64) -> Block {
-    let size = u32::try_from(size).unwrap_or(u32::MAX);
+fn read_block(reader: &CompactedReader, place: BlockPlace, end: u64) -> Block {
+    let BlockPlace { position: first, offset, size } = place;
     let alone = Run { first, end, offset, size, index: 0 };
     let chunk = match reader
         .read(&alone, first, u64::MAX, &BlockCache::NONE)
@@ -70,9 +70,8 @@ fn read_block(reader: &CompactedReader, (first, offset, size): (u64, u64, u64), 
     Block { first, end, offset, chunk }
 }
 
-/// Reads the position, offset and size of each block from the index; `None` if the index is
-/// damaged.
-fn index(file: &dyn File, run: &Run) -> Option<Vec<(u64, u64, u64)>> {
+/// Reads the place of each block from the index; `None` if the index is damaged.
+fn index(file: &dyn File, run: &Run) -> Option<Vec<BlockPlace>> {
     let mut header = [0; frame::HEADER_BYTES];
     journal::read_full(file, &mut header, run.index).ok()?;
     let size = frame::HEADER_BYTES + frame::body_length(header)?;
@@ -82,37 +81,31 @@ fn index(file: &dyn File, run: &Run) -> Option<Vec<(u64, u64, u64)>> {
     let mut framed = vec![0; size];
     journal::read_full(file, &mut framed, run.index).ok()?;
     let body = frame::unseal(&Bytes::from(framed))?;
-    let mut r = Reader(&body);
-    let count = r.count().ok()?;
-    let blocks = (0..count).map(|_| Ok((r.varint()?, r.varint()?, r.varint()?)));
-    let blocks: Vec<_> = blocks.collect::<Result<_, Malformed>>().ok()?;
-    let sound = blocks.first().is_some_and(|first| (first.0, first.1) == (run.first, run.offset))
-        && blocks.windows(2).all(|two| two[0].1 + two[0].2 == two[1].1 && two[0].0 < two[1].0)
-        && blocks.last().is_some_and(|last| last.1 + last.2 == run.offset + u64::from(run.size));
+    let blocks = BlockPlace::decode_all(&mut Reader(&body)).ok()?;
+    let first = blocks.first()?;
+    let follows = |before: &BlockPlace, next: &BlockPlace| {
+        before.end_offset() == next.offset && before.position < next.position
+    };
+    let sound = first.position == run.first
+        && first.offset == run.offset
+        && blocks.is_sorted_by(follows)
+        && blocks.last()?.end_offset() == run.offset + u64::from(run.size);
     sound.then_some(blocks)
 }
 
 /// Finds the positions of blocks without an index. The list ends before a damaged block, because
 /// the position after it is unknown unless the next block contains it.
-fn positions(reader: &CompactedReader, run: &Run, frames: &[(u64, u64)]) -> Vec<(u64, u64, u64)> {
-    let position = |(offset, size): &(u64, u64)| {
-        let size = u32::try_from(*size).ok()?;
-        let alone = Run { first: 0, end: 0, offset: *offset, size, index: 0 };
-        reader
-            .read(&alone, 0, u64::MAX, &BlockCache::NONE)
-            .ok()?
-            .first()
-            .map(|chunk| chunk.position)
+fn positions(reader: &CompactedReader, run: &Run, frames: &[(u64, u64)]) -> Vec<BlockPlace> {
+    let place = |&(offset, size): &(u64, u64)| {
+        let size = u32::try_from(size).ok()?;
+        let alone = Run { first: 0, end: 0, offset, size, index: 0 };
+        let chunks = reader.read(&alone, 0, u64::MAX, &BlockCache::NONE).ok()?;
+        Some(BlockPlace { position: chunks.first()?.position, offset, size })
     };
-    let mut blocks: Vec<(u64, u64, u64)> = Vec::new();
-    for frame in frames {
-        // A damaged block is merged with the one before it, whose check then fails.
-        if let Some(position) = position(frame) {
-            blocks.push((position, frame.0, frame.1));
-        }
-    }
-    if blocks.first().is_some_and(|first| first.0 > run.first) {
-        blocks.insert(0, (run.first, run.offset, 1));
+    // A damaged block is merged with the one before it, whose check then fails.
+    let mut blocks: Vec<BlockPlace> = frames.iter().filter_map(place).collect();
+    if blocks.first().is_some_and(|first| first.position > run.first) {
+        blocks.insert(0, BlockPlace { position: run.first, offset: run.offset, size: 1 });
     }
     blocks
 }
