@@ -47,7 +47,7 @@ pub fn data_event(encoding: SseEncoding, chunks: &[Bytes]) -> Bytes {
     event.push_str("event: data\n");
     match encoding {
         SseEncoding::Text => push_text(&mut event, &concat(chunks)),
-        SseEncoding::Json => push_text(&mut event, &json::wrap_to_vec(chunks)),
+        SseEncoding::Json => push_json(&mut event, chunks),
         SseEncoding::Base64 => push_base64(&mut event, &concat(chunks)),
     }
     event.push('\n');
@@ -113,6 +113,23 @@ fn push_text(event: &mut String, text: &[u8]) {
         rest = &rest[end + line_break..];
     }
     push_line(event, rest);
+}
+
+/// Writes stored JSON as an array. It is one line of valid text, so it need not be joined first.
+/// Anything else is written like text, and cannot end the event.
+fn push_json(event: &mut String, chunks: &[Bytes]) {
+    let start = event.len();
+    event.push_str("data:");
+    for segment in json::wrap(chunks) {
+        match std::str::from_utf8(&segment) {
+            Ok(text) if memchr::memchr2(b'\r', b'\n', &segment).is_none() => event.push_str(text),
+            _ => {
+                event.truncate(start);
+                return push_text(event, &json::wrap_to_vec(chunks));
+            }
+        }
+    }
+    event.push('\n');
 }
 
 fn push_line(event: &mut String, line: &str) {
@@ -197,6 +214,13 @@ mod tests {
         let json = event(SseEncoding::Json, &[br#"{"a":1},"\n","#, b"[2],"]);
         assert_eq!(json, "event: data\ndata:[{\"a\":1},\"\\n\",[2]]\n\n");
         assert_eq!(event(SseEncoding::Json, &[]), "event: data\ndata:[]\n\n");
+    }
+
+    #[test]
+    fn json_that_is_not_in_stored_form_is_written_like_text() {
+        let json = |chunks: &[&[u8]]| decoded(&event(SseEncoding::Json, chunks));
+        assert_eq!(json(&[b"1,", b"\r\n\n2,"]), "[1,\n\n2]");
+        assert_eq!(json(&[b"\"\xe2\x82", b"\xac\xff\","]), "[\"€\u{fffd}\"]");
     }
 
     #[test]

@@ -32,7 +32,17 @@ impl Lengths {
         let mut at = 0;
         let mut total = 0;
         let mut has_zero = false;
-        for _ in 0..count {
+        let mut left = count;
+        while left > 0 {
+            if left >= 8
+                && let Some(sum) = sum_of_eight(bytes, at)
+            {
+                total += sum;
+                at += 8;
+                left -= 8;
+                continue;
+            }
+            left -= 1;
             let length = next(bytes, &mut at)?;
             total += u64::from(length);
             has_zero |= length == 0;
@@ -105,6 +115,21 @@ impl Lengths {
         let mut last = 0;
         let mut cut = 0;
         while end < until {
+            // Eight messages at once, if all of them are before the part, or all are in it.
+            if let Some(next_end) = sum_of_eight(&self.packed, last).map(|sum| end + sum)
+                && next_end <= until
+            {
+                if next_end <= from {
+                    (end, last) = (next_end, last + 8);
+                    (begin, first) = (end, last);
+                    continue;
+                }
+                if end >= from && next_end - begin <= most {
+                    (end, last) = (next_end, last + 8);
+                    part.count += 8;
+                    continue;
+                }
+            }
             let mut at = last;
             let Some(length) = next(&self.packed, &mut at) else { break };
             let next_end = end + u64::from(length);
@@ -128,6 +153,22 @@ impl Lengths {
         }
         (begin, part)
     }
+}
+
+/// The sum of the eight lengths from index `at` on, if each of them is from 1 to 127. A replay of
+/// small messages would otherwise spend much of its time on their lengths.
+#[inline]
+fn sum_of_eight(packed: &[u8], at: usize) -> Option<u64> {
+    const ONES: u64 = 0x0101_0101_0101_0101;
+    const EVEN_BYTES: u64 = 0x00ff_00ff_00ff_00ff;
+    let word = u64::from_le_bytes(*packed.get(at..)?.first_chunk()?);
+    // Subtracting one sets the highest bit of a byte that is zero.
+    if (word | word.wrapping_sub(ONES)) & (ONES << 7) != 0 {
+        return None;
+    }
+    let pairs = (word & EVEN_BYTES) + ((word >> 8) & EVEN_BYTES);
+    // The multiplication adds the four sums of pairs in the highest 16 bits.
+    Some(pairs.wrapping_mul(0x0001_0001_0001_0001) >> 48)
 }
 
 /// Decodes the number at index `at` and advances `at`. `None` at the end, or if the number is not
@@ -172,7 +213,58 @@ impl From<Vec<u32>> for Lengths {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    /// Long runs of one-byte lengths, between a few of the given others.
+    fn mostly_small(others: impl Strategy<Value = u32>) -> impl Strategy<Value = Vec<u32>> {
+        prop::collection::vec(prop_oneof![20 => 1..128_u32, 5 => Just(127), 1 => others], 0..100)
+    }
+
+    /// What `slice` returns, computed from the start and end of each message.
+    fn expected_slice(sizes: &[u32], from: u64, until: u64, most: u64) -> (u64, Lengths) {
+        let mut begin = 0;
+        let mut end = 0;
+        let mut part = Lengths::default();
+        for size in sizes {
+            let start = end;
+            end += u64::from(*size);
+            if end <= from {
+                begin = end;
+            } else if start < until && (part.is_empty() || end.min(until) - begin <= most) {
+                part.push((end.min(until) - start) as u32);
+            }
+        }
+        (begin, part)
+    }
+
+    proptest! {
+        #[test]
+        fn any_number_of_lengths_is_unpacked(sizes in mostly_small(prop_oneof![Just(0), 128..300_u32])) {
+            let all = Lengths::from(sizes.clone());
+            for count in 0..=sizes.len() {
+                let expected = Lengths::from(sizes[..count].to_vec());
+                let mut unpacked = Lengths::default();
+                let used = unpacked.unpack(count as u64, all.packed());
+                prop_assert_eq!(used, Some(expected.packed().len()));
+                prop_assert_eq!(unpacked, expected);
+            }
+            prop_assert_eq!(Lengths::default().unpack(all.count() + 1, all.packed()), None);
+        }
+
+        #[test]
+        fn a_slice_has_the_messages_that_fit(
+            sizes in mostly_small(128..300_u32),
+            cuts in prop::collection::vec((0..4000_u64, 1..4000_u64, 0..4000_u64), 50),
+        ) {
+            let lengths = Lengths::from(sizes.clone());
+            for (from, length, most) in cuts {
+                let expected = expected_slice(&sizes, from, from + length, most);
+                prop_assert_eq!(lengths.slice(from, from + length, most), expected);
+            }
+        }
+    }
 
     #[test]
     fn lengths_of_any_size_are_packed_and_read_back() {
