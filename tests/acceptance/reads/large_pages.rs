@@ -68,10 +68,9 @@ async fn a_large_json_page_is_one_array() {
     for i in 0..12 {
         stream.append(format!("[{i}, \"{text}\"]")).await;
     }
-    // Its messages may include their offsets, so the length is unknown until the page was read
-    // once.
+    // The server has found no table message in the appends, so it knows the length.
     let read = stream.read("").await.expect(200);
-    assert_eq!(read.header("transfer-encoding"), Some("chunked"));
+    assert_eq!(read.header("content-length"), Some(read.body.len().to_string().as_str()));
     for query in ["message-offsets=false", ""] {
         let again = stream.read(query).await.expect(200);
         let length = again.body.len().to_string();
@@ -85,6 +84,24 @@ async fn a_large_json_page_is_one_array() {
     assert_eq!(tail.text(), "[]");
 }
 
+#[tokio::test]
+async fn a_table_message_among_large_appends_receives_its_offset() {
+    let server = Setup::default().start().await;
+    let text = format!("\"{}\"", "y".repeat(300_000));
+    for place in [0, 6, 11] {
+        let stream = Stream::create(server.address, "application/json").await;
+        for i in 0..12 {
+            let change = r#"{"type":"t","key":"k","headers":{"operation":"delete"}}"#;
+            stream.append(if i == place { change } else { &text }.to_owned()).await;
+        }
+        for _ in 0..2 {
+            let read = stream.read("").await.expect(200);
+            let values: Vec<serde_json::Value> = serde_json::from_slice(&read.body).unwrap();
+            assert!(values[place]["headers"]["offset"].is_string(), "{}", values[place]);
+        }
+    }
+}
+
 /// The length of such a page is not known in advance. Still, several messages are sent per system
 /// call: one call per message would cost more than reading it.
 #[tokio::test]
@@ -92,7 +109,7 @@ async fn messages_of_a_large_json_page_are_sent_together() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = Stream::create(server.address(), "application/json").await;
     for i in 0..400 {
-        stream.append(format!("\"{i} {}\"", "y".repeat(3000))).await;
+        stream.append(format!(r#"{{"headers":{{}},"text":"{i} {}"}}"#, "y".repeat(3000))).await;
     }
     let mut connection = Connection::open(server.address()).await;
     connection.write(&stream.get("").encode()).await;

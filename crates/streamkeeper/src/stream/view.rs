@@ -169,8 +169,11 @@ impl Live {
         self.touched_at.max(self.access.latest())
     }
 
-    /// Adds the newest messages to the tail cache.
+    /// Adds the newest messages to the tail cache, and notes whether they are served as stored.
     pub(crate) fn remember(&self, chunk: Chunk) {
+        if self.config.content_type.is_json() {
+            self.as_stored.search(&chunk);
+        }
         self.recent.push(chunk, &self.incarnation);
     }
 
