@@ -35,6 +35,8 @@ class Proxy {
     this.#faults = faults
     // A client that reads for long is not cut off.
     this.#server.requestTimeout = 0
+    // Clients receive the server's `Keep-Alive`, so an idle connection must last at least as long.
+    this.#server.keepAliveTimeout = 0
   }
 
   /**

@@ -23,6 +23,25 @@ async fn a_connection_serves_many_requests() {
 }
 
 #[tokio::test]
+async fn a_connection_that_stays_open_announces_its_idle_time() {
+    let server = Shared::with(&[]);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    stream.append_and_close("x").await;
+    let mut connection = Connection::open(stream.address).await;
+    for request in [stream.get(""), stream.post("late"), stream.get("offset=-1&live=sse")] {
+        let response = connection.send(&request).await;
+        assert_eq!(response.header("keep-alive"), Some("timeout=60"), "{response:?}");
+    }
+    let last = connection.send(&stream.get("").header("Connection", "close")).await;
+    assert_eq!(last.header("keep-alive"), None);
+
+    let mut connection = Connection::open(stream.address).await;
+    let old = format!("GET {} HTTP/1.0\r\nConnection: keep-alive\r\n\r\n", stream.path);
+    connection.write(old.as_bytes()).await;
+    assert_eq!(connection.response("GET").await.expect(200).header("keep-alive"), None);
+}
+
+#[tokio::test]
 async fn errors_do_not_end_a_connection() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = Stream::create(server.address(), "application/json").await;

@@ -196,6 +196,7 @@ async fn a_client_that_waits_before_its_body_is_told_that_the_connection_ends() 
     connection.write(head.as_bytes()).await;
     let refused = connection.response("POST").await;
     assert_eq!(refused.header("connection"), Some("close"));
+    assert_eq!(refused.header("keep-alive"), None);
     refused.expect_problem(415, "unsupported_content_encoding");
 }
 

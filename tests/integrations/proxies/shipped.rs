@@ -52,6 +52,7 @@ async fn nginx() {
     for proxy in [nginx_before(server.address()).await, nginx_with(balancer, &nodes).await] {
         everything_passes(proxy.address).await;
         a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
+        the_idle_time_is_announced(proxy.address).await;
     }
 }
 
@@ -77,10 +78,11 @@ async fn caddy() {
     ];
     let file = changed(include_str!("../../../deploy/Caddyfile"), &changes);
     let mut settings = file.lines().filter(|line| !line.trim_start().starts_with('#'));
-    assert!(!settings.any(|line| line.contains("timeout")), "it would cut live appends");
+    assert!(!settings.any(|line| line.contains("_timeout")), "it would cut live appends");
     let proxy = Proxy::start("caddy run", &[("Caddyfile", &file)], address).await;
     everything_passes(proxy.address).await;
     a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
+    the_idle_time_is_announced(proxy.address).await;
 }
 
 #[tokio::test]
@@ -133,6 +135,11 @@ async fn everything_passes(proxy: SocketAddr) {
     assert_eq!(EventReader::begin(connection).await.head.status, 200);
 
     pieces_pass_at_once_and_a_cut_stays_a_cut(proxy).await;
+}
+
+async fn the_idle_time_is_announced(proxy: SocketAddr) {
+    let response = Connection::open(proxy).await.send(&Request::new("GET", "/v1/stream/")).await;
+    assert_eq!(response.header("keep-alive"), Some("timeout=60"), "{response:?}");
 }
 
 /// Sends the head of a live append that closes its stream.

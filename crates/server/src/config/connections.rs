@@ -89,7 +89,9 @@ pub struct ConnectionConfig {
     pub header_timeout: Duration,
 
     /// Idle time after which a connection is closed. Set it above your proxy's keep-alive time
-    /// (nginx: 60 s)
+    /// (nginx: 60 s).
+    ///
+    /// On HTTP/1.1, the header `Keep-Alive` announces four fifths of this time, at most 60 s.
     #[arg(long, default_value = "75s", value_name = "TIME", value_parser = value::duration(LEAST))]
     pub keep_alive: Duration,
 

@@ -17,12 +17,12 @@ export const listen = (server, port = 0) =>
   })
 
 /**
- * Serves HTTP until a test ends. Without one, even idle connections stay open. Returns the origin.
+ * Serves HTTP until a test ends, if one is given. Idle connections stay open. Returns the origin.
  * @param {import("node:http").RequestListener} handler
  * @param {Pick<import("node:test").TestContext, "after">} [context]
  */
 export async function serveHttp(handler, context) {
-  const server = createHttpServer(context ? {} : { keepAliveTimeout: 0 }, handler)
+  const server = createHttpServer({ keepAliveTimeout: 0 }, handler)
   if (context) context.after(() => server.close().closeAllConnections())
   else server.unref()
   return `http://127.0.0.1:${await listen(server)}`

@@ -16,6 +16,7 @@ const NOT_FOR_SCRIPTS: &[&str] = &[
     "connection",
     "cross-origin-resource-policy",
     "date",
+    "keep-alive",
     "transfer-encoding",
     "vary",
     "x-accel-buffering",
@@ -35,7 +36,8 @@ pub(in crate::matrix) async fn versions(seed: u64) -> RuleServer {
             }
             let names = answer.headers.keys().map(ToString::to_string);
             let mut names: BTreeSet<String> = names.collect();
-            names.retain(|name| !["connection", "transfer-encoding"].contains(&name.as_str()));
+            let of_http1 = ["connection", "keep-alive", "transfer-encoding"];
+            names.retain(|name| !of_http1.contains(&name.as_str()));
             responses.push((answer.status, names, answer.header("content-type")));
             if cell.row.method == "HEAD" {
                 cell.check("body", &*answer.text, "");

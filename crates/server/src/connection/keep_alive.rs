@@ -1,0 +1,56 @@
+//! The header `Keep-Alive`, which tells a client of HTTP/1.1 how long it may keep an idle
+//! connection. Node.js closes the connection after 4 s unless the last response had this header.
+
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+const NAME: HeaderName = HeaderName::from_static("keep-alive");
+
+/// The longest time that is announced. Routers and firewalls forget idle connections without
+/// telling either side, and the next request then waits for its timeout.
+const MAX_SECONDS: u8 = 60;
+const MAX_VALUE: HeaderValue = HeaderValue::from_static("timeout=60");
+
+/// Node.js subtracts up to two seconds, and reuses no connection if nothing remains.
+const MIN_SECONDS: u8 = 3;
+
+/// The announced idle time in seconds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct KeepAlive(u8);
+
+impl KeepAlive {
+    /// Four fifths of the real limit, so that no request meets a connection that is being closed.
+    /// `None` if that is too short to be of use.
+    pub(super) fn below(limit: Duration) -> Option<Self> {
+        let seconds = (limit.as_secs().saturating_mul(4) / 5).min(MAX_SECONDS.into()) as u8;
+        (seconds >= MIN_SECONDS).then_some(Self(seconds))
+    }
+
+    /// Adds the header to a response.
+    pub(super) fn announce(self, headers: &mut HeaderMap) {
+        let value = match self.0 {
+            MAX_SECONDS => MAX_VALUE,
+            seconds => format!("timeout={seconds}").try_into().expect("digits are valid"),
+        };
+        headers.insert(NAME, value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_announced_time_is_below_the_limit_and_at_most_a_minute() {
+        let announced = |limit| {
+            let mut headers = HeaderMap::new();
+            KeepAlive::below(limit)?.announce(&mut headers);
+            Some(headers[NAME].to_str().unwrap().to_owned())
+        };
+        for (limit, seconds) in [(4, 3), (10, 8), (74, 59), (75, 60), (600, 60), (u64::MAX, 60)] {
+            assert_eq!(announced(Duration::from_secs(limit)), Some(format!("timeout={seconds}")));
+        }
+        assert_eq!(announced(Duration::from_millis(3999)), None);
+    }
+}
