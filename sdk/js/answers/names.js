@@ -20,7 +20,10 @@ const { isEventStream } = require("./events.js")
 
 /** @typedef {import("../client/request.js").Stream} Stream */
 /** @typedef {import("../answers").AnswerName} Name */
-/** @typedef {{ url: string, headers: Record<string, string>, startMs: number }} Server */
+/**
+ * @typedef {{ url: string, headers: Record<string, string>, startMs: number, isRoute?: boolean }}
+ *   Server
+ */
 
 const MARKER = ".next"
 const CHAT_LIST = ".chats"
@@ -77,7 +80,7 @@ const spareOf = (list) => below(list, SPARE)
  * @param {Name} name
  * @returns {Stream}
  */
-function locate({ url, headers, startMs }, name) {
+function locate({ url, headers, startMs, isRoute }, name) {
   const parts = typeof name === "string" ? name.split("/") : [name].flat()
   if (!parts.length || !parts.every(isPart)) {
     const rule =
@@ -86,7 +89,8 @@ function locate({ url, headers, startMs }, name) {
   }
   if (byteLength(parts.join("/")) > LONGEST_NAME)
     throw invalid(name, `it is longer than ${LONGEST_NAME} bytes`)
-  return { url: `${url}/${parts.map(encodeURIComponent).join("/")}`, headers, retryMs: startMs }
+  const path = parts.map(encodeURIComponent).join("/")
+  return { url: `${url}/${path}`, headers, retryMs: startMs, isRoute }
 }
 
 /**

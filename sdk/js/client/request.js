@@ -12,6 +12,7 @@ const { exchange } = require("./transport.js")
  * @property {string} url
  * @property {Record<string, string>} headers of each request
  * @property {number} retryMs time for which a request that fails is repeated
+ * @property {boolean} [isRoute] whether its requests serve a chat's route, and so never a page
  */
 
 /**
@@ -23,7 +24,7 @@ const { exchange } = require("./transport.js")
  * @property {number[]} [accept] statuses besides 2xx that are returned
  * @property {(reply: Reply) => boolean} [isGenuine] whether the reply is the server's own, and not
  *   the page of a proxy
- * @property {boolean} [isFrequent] whether it is made for tokens
+ * @property {boolean} [isFrequent] whether it is made for tokens or turns
  * @property {number} [waitMs] time for which the server may hold the request
  * @property {AbortSignal} [signal]
  */
@@ -44,6 +45,9 @@ const { exchange } = require("./transport.js")
  */
 const ATTEMPT_MS = 10_000
 const REDIRECTS = 5
+
+/** Error codes of Node.js for a connection that the peer has closed. */
+const CLOSED = ["UND_ERR_SOCKET", "ECONNRESET", "EPIPE"]
 
 /**
  * Whether a request is repeated, and fails as `unavailable`. This includes every status after which
@@ -69,11 +73,32 @@ async function request(stream, init) {
     // Next.js throws through `fetch` to learn that a page is dynamic.
     if (Object(reply.cause).digest) throw reply.cause
     backoff ??= new Backoff(stream.retryMs)
-    const pause = reply.code === "unavailable" ? backoff.next(reply.retryAfter) : undefined
+    const pause = reply.code === "unavailable" ? pauseAfter(reply, backoff) : undefined
     if (pause === undefined) throw reply
     await sleep(pause, init.signal)
   }
 }
+
+/**
+ * The pause before the next attempt, unless the time is used up. An idle connection may have been
+ * closed unnoticed, as while a function was frozen. That is no outage, so the first repetition is
+ * immediate.
+ *
+ * @param {Failure} failure
+ * @param {Backoff} backoff
+ */
+function pauseAfter({ cause, retryAfter }, backoff) {
+  const isStale = backoff.failures === 0 && CLOSED.includes(networkError(cause).code)
+  const pause = backoff.next(retryAfter)
+  return pause && isStale ? 0 : pause
+}
+
+/**
+ * `fetch` wraps the error of the connection.
+ * @param {unknown} error
+ * @returns {{ message?: string, code: string }}
+ */
+const networkError = (error) => Object(Object(error).cause ?? error)
 
 /**
  * Sends a request once. Never rejects.
@@ -85,9 +110,10 @@ async function attempt(stream, init) {
   const { method, query } = init
   let url = query ? `${stream.url}?${new URLSearchParams(query)}` : stream.url
   let headers = { ...stream.headers, ...init.headers }
+  const outgoing = stream.isRoute ? { ...init, isFrequent: true } : init
   try {
     for (let redirects = 0; ; redirects++) {
-      const reply = await receive(url, headers, init)
+      const reply = await receive(url, headers, outgoing)
       const location = mayFollow(method, reply.status) && reply.headers.get("location")
       if (!location || redirects === REDIRECTS) return judge(stream, init, reply)
       const next = new URL(location, url)
@@ -95,7 +121,7 @@ async function attempt(stream, init) {
       url = next.href
     }
   } catch (cause) {
-    const { message, code } = Object(Object(cause).cause ?? cause)
+    const { message, code } = networkError(cause)
     return new AnswerError(
       "unavailable",
       `${method} ${stream.url}: the server does not answer (${message || code})`,
@@ -220,4 +246,4 @@ function describe({ url }, method, { status, code, detail = "", retryAfter }) {
   return new AnswerError(isTemporary(status) ? "unavailable" : "refused", message, details)
 }
 
-module.exports = { attempt, describe, isFromServer, refusal, request, sleep }
+module.exports = { attempt, describe, isFromServer, pauseAfter, refusal, request, sleep }

@@ -7,6 +7,7 @@ const { Channel, LAZY_MS, sendAlone } = require("./channel.js")
 const { AnswerError, hasStatus } = require("./error.js")
 const { Feed } = require("./feed.js")
 const { GONE, uniqueId } = require("./lives.js")
+const { pauseAfter } = require("./request.js")
 const { Backoff, deferred } = require("./time.js")
 
 /** @typedef {import("./channel.js").Entry} Entry */
@@ -339,7 +340,7 @@ class Writer {
       this.#backoff ??= new Backoff(
         this.#opening ? this.#incarnation.stream.retryMs : this.#options.retryMs,
       )
-      const pause = this.#backoff.next(error.retryAfter)
+      const pause = pauseAfter(error, this.#backoff)
       if (pause !== undefined) return this.#sendAfter(pause)
       this.feed.detach(error)
     }

@@ -54,6 +54,7 @@ class Handler(BaseHTTPRequestHandler):
             method=self.command, path=self.path, headers=self.headers, body=body
         )
         request.at, request.is_batch = time.monotonic(), self.path.endswith("/__ds/batch")
+        request.peer = self.client_address
         self.server.requests.append(request)
         fault = self.server.fault(request)
         if isinstance(fault, int | tuple):

@@ -29,7 +29,8 @@ NETWORK_ERRORS = (OSError, httpcore.NetworkError, httpcore.ProtocolError, httpco
 
 ATTEMPT_SECONDS = 10.0
 
-_IDLE_SECONDS = 5.0
+_IDLE_SECONDS = 55.0
+"""Below the 60 s of common load balancers. A new connection with TLS costs two round trips."""
 _MAX_IDLE = 128
 _MAX_APPENDS = 32
 _MAX_REDIRECTS = 5
@@ -38,6 +39,12 @@ _PLAIN_URL = re.compile(r"(https?://[^/?#]+)((?:/\.?[\w~-][\w.~-]*)+(?:\?[\w.=&-
 
 _pools: WeakValueDictionary[object, Pool] = WeakValueDictionary()
 """A pool exists while a request uses it, or its task waits to close idle connections."""
+
+
+class StaleConnection(httpcore.NetworkError):
+    """A connection from the pool has failed before a response. The peer may have closed it
+    unnoticed, as while a function was frozen. The request may still have been applied.
+    """
 
 
 class Reply:
@@ -114,7 +121,9 @@ class Connection:
 
 class Pool:
     """Opens a connection whenever none is idle. Needs no cleanup: idle connections are closed
-    soon.
+    within a minute.
+
+    Their age is that of the wall clock, because the monotonic one may stop in a frozen function.
     """
 
     def __init__(self) -> None:
@@ -129,33 +138,39 @@ class Pool:
         """Removes the connection that was used last."""
         while self._idle:
             connection, until = self._idle.pop()
-            if connection.sockets.is_open and time.monotonic() < until:
+            if connection.sockets.is_open and time.time() < until:
                 return connection
             connection.sockets.close()
         return None
 
     def put(self, connection: Connection) -> None:
         """Keeps a connection for the next request."""
-        self._idle.append((connection, time.monotonic() + _IDLE_SECONDS))
+        self._idle.append((connection, time.time() + _IDLE_SECONDS))
         if len(self._idle) > _MAX_IDLE:
             self._idle.pop(0)[0].sockets.close()
         if self._closer is None:
             self._closer = spawn(self._close_unused())
             self._closer.add_done_callback(self._close_all)
 
+    def clear(self) -> None:
+        """Closes the idle connections."""
+        while self._idle:
+            self._idle.pop()[0].sockets.close()
+
     async def _close_unused(self) -> None:
+        pause = _IDLE_SECONDS
         while True:
-            await asyncio.sleep(_IDLE_SECONDS)
-            while self._idle and self._idle[0][1] <= time.monotonic():
+            await asyncio.sleep(pause)
+            while self._idle and self._idle[0][1] <= time.time():
                 self._idle.pop(0)[0].sockets.close()
             if not self._idle:
                 return
+            pause = min(self._idle[0][1] - time.time(), _IDLE_SECONDS)
 
     def _close_all(self, _: object) -> None:
         """Also runs when `asyncio.run` ends, which cancels all tasks."""
         self._closer = None
-        while self._idle:
-            self._idle.pop()[0].sockets.close()
+        self.clear()
 
 
 def pool(options: Options, url: str) -> Pool:
@@ -183,15 +198,21 @@ async def send(
         # The credential is only for the configured server.
         own = options.headers if _origin(url) == home else {}
         idle = pool(options, url)
-        connection = idle.take() or Connection(options, url)
+        reused = idle.take()
+        connection = reused or Connection(options, url)
         try:
             reply = await connection.start(
                 method, url, {**own, **headers}, body, ATTEMPT_SECONDS + wait
             )
+            reused = None
             reply.body = await connection.finish()
-        except BaseException:
+        except BaseException as error:
             connection.sockets.close()
-            raise
+            if not reused or not isinstance(error, NETWORK_ERRORS):
+                raise
+            # The others have been idle for even longer.
+            idle.clear()
+            raise StaleConnection(str(error)) from error
         idle.put(connection)
         if reply.status not in (307, 308) or not (location := _location(url, reply)):
             break

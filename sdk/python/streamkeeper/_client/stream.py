@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import AsyncIterator, Collection, Mapping, NamedTuple
 from urllib.parse import unquote, urlencode
 
-from .connections import NETWORK_ERRORS, Reply, pool, send
+from .connections import NETWORK_ERRORS, Reply, StaleConnection, pool, send
 from .errors import AnswerError, ErrorCode
 from .options import Options
 
@@ -91,6 +91,11 @@ class Stream:
             except NETWORK_ERRORS as cause:
                 error = self._silence(method, cause)
                 wanted_pause = 0.0
+                if isinstance(cause, StaleConnection) and deadline is None:
+                    # That is no outage, so the first repetition is immediate.
+                    deadline = time.monotonic() + retry_for
+                    self.retries += 1
+                    continue
             else:
                 is_expected = reply.is_success or reply.status in accept
                 if is_expected and _is_from_server(method, reply):

@@ -1,0 +1,101 @@
+// The way of requests to the server: idle connections, and replacements of `fetch`.
+
+import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
+import { randomUUID } from "node:crypto"
+import { after, test } from "node:test"
+import { promisify } from "node:util"
+import { createChats, plainText } from "streamkeeper/chats"
+import { ask, data, worker } from "./answers-kit.mjs"
+import { Program, eventually, proxy } from "./kit/index.mjs"
+
+const server = await Program.server().start()
+after(() => Program.endAll())
+
+/** The delays of the timers that are set until the test ends. */
+function recordTimers(context) {
+  const { mock } = context.mock.method(globalThis, "setTimeout")
+  return () => mock.calls.map((call) => call.arguments[1])
+}
+
+for (const fault of ["close", "reset", "lose"]) {
+  test(`a used connection that fails by "${fault}" costs one immediate repetition`, async (context) => {
+    const failed = []
+    let fails = () => false
+    const front = await proxy(context, server, (request, { socket }) => {
+      if (!fails(request)) return false
+      fails = () => false
+      failed.push(request.method)
+      if (fault === "lose") return fault
+      return fault === "close" ? socket.destroy() : socket.resetAndDestroy()
+    })
+    const one = worker(front)
+    await (await ask(one)).finish()
+    const delays = recordTimers(context)
+    fails = () => true
+    const answer = await ask(one)
+    fails = ({ body }) => body.includes("once")
+    await answer.say("once")
+    await answer.finish()
+    assert.deepEqual(await data(worker(server).resume(answer.name)), ["once"])
+    assert.deepEqual([failed.length, one.errors], [2, []])
+    assert.ok(!delays().includes(50) && delays().includes(0), `${delays()}`)
+  })
+}
+
+test("only the first repetition is immediate", async (context) => {
+  const front = await proxy(context, server, (_, { socket }) => socket.destroy())
+  const { resume } = worker(front, { startTimeout: 0.3 })
+  await resume("name").catch(() => {})
+  assert.ok(front.requests.length >= 2 && front.requests.length <= 10, `${front.requests.length}`)
+})
+
+test("a program exits although its connections are idle", async () => {
+  const program = `
+    const { keep } = require("streamkeeper/answers").createAnswers({ url: "${server.url}/v1/stream" })
+    const headers = { "Content-Type": "text/event-stream" }
+    keep("exit", () => new Response("data: 1\\n\\n", { headers })).then((it) => it.text()).then(console.log)`
+  const options = { cwd: new URL("..", import.meta.url), timeout: 40_000 }
+  const { stdout } = await promisify(execFile)(process.execPath, ["-e", program], options)
+  assert.match(stdout, /data: 1/)
+})
+
+/** Takes a turn and loads the chat. Returns the numbers of requests of both that were fetched. */
+async function fetchedBy(context, replace) {
+  const front = await proxy(context, server)
+  await fetch(front.url).then((response) => response.text())
+  front.requests.length = 0
+  const original = fetch
+  let fetched = 0
+  globalThis.fetch = replace((...given) => (fetched++, original(...given)))
+  context.after(() => void (globalThis.fetch = original))
+
+  let hasEnded = false
+  const onEnd = () => (hasEnded = true)
+  const chats = createChats({ url: `${front.url}/v1/stream`, format: plainText, onEnd })
+  const name = [randomUUID(), "chat"]
+  const message = { id: "q", role: "user", content: "Why?" }
+  const request = new Request("http://localhost/", {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ kind: "ask", tab: "t", message }),
+  })
+  assert.equal((await chats.handle(name, request, () => ReadableStream.from(["So."]))).status, 202)
+  await eventually("the end", () => hasEnded)
+  const turn = fetched
+  const all = front.requests.length
+  assert.equal((await chats.load(name)).length, 2)
+  return { turn, all, load: fetched - turn }
+}
+
+const asNext = (wrapper) => Object.assign(wrapper, { __nextPatched: true })
+
+test("a chat's route bypasses the `fetch` of Next.js, but a page's `load` does not", async (context) => {
+  const { turn, load } = await fetchedBy(context, asNext)
+  assert.deepEqual({ turn, load }, { turn: 0, load: 1 })
+})
+
+test("an application's own `fetch` receives every request of a chat", async (context) => {
+  const { turn, all, load } = await fetchedBy(context, (wrapper) => wrapper)
+  assert.deepEqual({ turn, load }, { turn: all, load: 1 })
+})
