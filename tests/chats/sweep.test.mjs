@@ -109,6 +109,7 @@ const second = () => ask("q2", "second")
  */
 const OPERATIONS = {
   "first question": { run: turn(() => ask("q", "first")), adds: "first" },
+  "first question without admit": { run: turn(() => ask("q", "first"), "open"), adds: "first" },
   "later question": { seed: {}, run: turn(second), adds: "second", keeps: "old" },
   "question after an unsettled run": {
     seed: { run: "old", closed: true },

@@ -5,7 +5,8 @@
 //   POST /call                   {verb, args} calls a function, and gives {result} or {error: CODE}
 //
 // PROFILES has the options of each profile. The model is at MODEL_URL, the queue at MODEL_URL/jobs,
-// and `onEnd` reports to MODEL_URL/ends. `body.refuse` and `body.link` control `admit`.
+// and `onEnd` reports to MODEL_URL/ends. `body.refuse` and `body.link` control `admit`, which
+// a profile with `admitsAll` lacks.
 
 import { createServer } from "node:http"
 import { json } from "node:stream/consumers"
@@ -14,9 +15,10 @@ import { aiSdk, createChats, pipe, plainText, shutdown } from "streamkeeper/chat
 const { MODEL_URL, PORT, PROFILES } = process.env
 const onEnd = (end) => post(`${MODEL_URL}/ends`, end)
 const profiles = {}
-for (const [name, { text, queue, ...options }] of Object.entries(JSON.parse(PROFILES))) {
+for (const [name, { text, queue, admitsAll, ...options }] of Object.entries(JSON.parse(PROFILES))) {
   profiles[name] = {
     queue,
+    admit: admitsAll ? undefined : admit,
     chats: createChats({ ...options, onEnd, format: text ? plainText : aiSdk }),
   }
 }
@@ -51,7 +53,7 @@ async function call({ verb, args }) {
 async function route(request) {
   if (request.url === "/call") return Response.json(await call(await json(request)))
   const [, profile, user, id] = request.url.split("?")[0].split("/").map(decodeURIComponent)
-  const { chats, queue } = profiles[profile]
+  const { chats, queue, admit } = profiles[profile]
   const name = ["users", user, id]
   return chats.handle(name, request, queue ? { admit, enqueue } : { admit, answer: model(name) })
 }

@@ -19,6 +19,7 @@ export const WORKER = process.env.STREAMKEEPER_CHAT_WORKER
  */
 const PROFILES = {
   chat: { startTimeout: 60 },
+  open: { admitsAll: true, startTimeout: 60 },
   text: { text: true },
   small: { maxBody: 1000, followFor: 0.2, startTimeout: 0.1 },
   beating: { heartbeat: 0.3 },

@@ -27,13 +27,14 @@ async def on_end(end):
 
 def profile(text=False, queue=False, **given):
     options = {re.sub("([A-Z])", r"_\1", name).lower(): value for name, value in given.items()}
+    admits_all = options.pop("admits_all", False)
     own = {
         name: options.pop(name)
         for name in ("max_body", "queue_timeout", "follow_for")
         if name in options
     }
     format = PlainText() if text else AiSdk()
-    return Chats(Answers(**options), format=format, on_end=on_end, **own), queue
+    return Chats(Answers(**options), format=format, on_end=on_end, **own), queue, admits_all
 
 
 PROFILES = {
@@ -97,10 +98,13 @@ async def call(request):
 
 async def route(request):
     path = request.path_params
-    (chats, queue), name = PROFILES[path["profile"]], ["users", path["user"], path["id"]]
+    chats, queue, admits_all = PROFILES[path["profile"]]
+    name = ["users", path["user"], path["id"]]
     if queue:
         return await chats.handle(request, name, enqueue=enqueue, admit=admit)
-    return await chats.handle(request, name, partial(model, name), admit=admit)
+    return await chats.handle(
+        request, name, partial(model, name), admit=None if admits_all else admit
+    )
 
 
 routes = [

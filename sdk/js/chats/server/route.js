@@ -55,7 +55,8 @@ async function handle(settings, name, request, given) {
     throw invalidOption("`handle` takes a Request, or the request of Node.js, Express or Fastify")
   let chat
   try {
-    chat = addressOf(settings, name)
+    const answers = { ...settings.answers, isRoute: true }
+    chat = addressOf({ ...settings, answers }, name)
     return await respond(chat, request, handlers)
   } catch (error) {
     if (error instanceof Refusal) return error.response
@@ -122,14 +123,15 @@ const admission =
  * @param {Handlers} handlers
  */
 async function takeTurn(chat, request, handlers) {
-  const { answer, enqueue } = handlers
+  const { admit, answer, enqueue } = handlers
   const { body } = request
   const wait = enqueue ? chat.queueMs : Math.ceil(chat.answers.deadAfterMs)
-  const claim = new Claim(chat, request, wait, admission(chat, request, handlers))
+  const claim = new Claim(chat, request, wait, admit && admission(chat, request, handlers))
   const { run, reply, history, incarnation } = await claim.take()
   const fail = (/** @type {unknown} */ error) => abandon(chat, history, error)
   if (incarnation && answer) {
-    const written = tracked(write(chat, history, incarnation, body, answer).catch(fail))
+    const start = { isOwn: true, isProven: claim.hasAppended }
+    const written = tracked(write(chat, history, incarnation, body, answer, start).catch(fail))
     chat.answers.waitUntil?.(written)
   }
   const job = { name: [...chat.name], run, body }

@@ -48,23 +48,31 @@ class Claim {
    * @type {Message | undefined}
    */
   #question
-  #hasCreatedRun = false
+  #mayHaveRun = false
   /** @type {Incarnation | undefined} */
   #incarnation
   /** Whether an append has ended without a definite result. */
   #mayBeStored = false
+  /**
+   * Whether the next attempt creates the run during its read, which saves a round trip. A question
+   * of a tab that has seen no turn is rarely refused, unless by `admit`.
+   */
+  #createsEarly
+  /** Whether the turn was appended to a log, which proves that grant. Creating a log does not. */
+  hasAppended = false
 
   /**
    * @param {Address} chat
    * @param {import("../requests.js").TurnRequest} request
    * @param {number} wait milliseconds for a writer to begin
-   * @param {Admit} admit
+   * @param {Admit} [admit]
    */
   constructor(chat, request, wait, admit) {
     this.#chat = chat
     this.#request = request
     this.#fresh = { run: uniqueId(), reply: uniqueId(), at: 0, wait }
     this.#admit = admit
+    this.#createsEarly = !admit && request.kind === "ask" && request.seen === null
   }
 
   /** @returns {Promise<Outcome>} */
@@ -83,7 +91,12 @@ class Claim {
   /** @returns {Promise<Outcome | undefined>} */
   async #attempt() {
     const chat = this.#chat
-    const { history, unsaved } = await readSettled(chat)
+    const creation = this.#createsEarly ? this.#createRun() : undefined
+    this.#createsEarly = false
+    // A failed creation matters only if the turn is to be stored.
+    const [read] = await Promise.allSettled([readSettled(chat), creation])
+    if (read.status === "rejected") throw read.reason
+    const { history, unsaved } = read.value
     if (history?.last.run === this.#fresh.run) return this.#won(history)
     this.#mayBeStored = false
     const decision = this.#decide(history ?? replay([]), unsaved?.refusal)
@@ -91,12 +104,14 @@ class Claim {
 
     const turn = await this.#admitted(decision.append, history)
     const state = replay([turn], history)
-    await allOf([this.#createRun(), history && deleteRun(chat, runOf(history.last))])
+    this.#mayHaveRun = true
+    await allOf([creation ?? this.#createRun(), history && deleteRun(chat, runOf(history.last))])
     // The writer's time begins now, however long `admit` has taken.
     turn.at = Date.now()
     const tail = this.#incarnation && (await this.#append(history, turn))
     if (!tail) return undefined
-    if (!history) announce(chat.log)
+    if (history) this.hasAppended = true
+    else announce(chat.log)
     const bytes = (history?.bytes ?? 0) + JSON.stringify(turn).length
     return this.#won({ ...state, ...tail, bytes, readAt: 0 })
   }
@@ -130,7 +145,6 @@ class Claim {
   }
 
   async #createRun() {
-    this.#hasCreatedRun = true
     this.#incarnation ??= await createRun(this.#chat, this.#fresh.run)
   }
 
@@ -158,7 +172,7 @@ class Claim {
 
   /** If this fails too, the run is left to its TTL and to `delete`. */
   async #undo() {
-    if (this.#hasCreatedRun)
+    if (this.#incarnation || this.#mayHaveRun)
       await deleteRun(this.#chat, this.#fresh.run).catch(this.#chat.answers.onError)
   }
 }

@@ -29,8 +29,10 @@ const { sourceOf, withMetadataOf } = require("./source.js")
  * @param {import("../../client/lives.js").Incarnation} incarnation of the run
  * @param {Record<string, unknown>} body
  * @param {Answer} answer
+ * @param {{ isOwn: boolean, isProven: boolean }} [start] of a run that this request has claimed. A
+ *   job has none, because only its first append shows that no other job has taken the run
  */
-async function write(address, history, incarnation, body, answer) {
+async function write(address, history, incarnation, body, answer, start) {
   const turn = /** @type {Turn} */ (history.last)
   const { retryMs } = address.answers
   const chat = duringRun(addressOf(address, address.name, retryMs), turn)
@@ -49,8 +51,9 @@ async function write(address, history, incarnation, body, answer) {
     metadata = withMetadataOf(metadata, block)
     return block
   }
-  const recording = new Recording({ ...chat.answers, onError }, { name: chat.name, map })
-  if (!(await recording.begin(incarnation.retrying(retryMs)))) return null
+  const options = { name: chat.name, map, remembersProof: true }
+  const recording = new Recording({ ...chat.answers, onError }, options)
+  if (!(await recording.begin(incarnation.retrying(retryMs), start))) return null
 
   // The application may change its messages.
   const prompt = promptOf(chat.format, history.messages, turn)

@@ -43,7 +43,9 @@ class Producer:
     `release` at the end.
     """
 
-    def __init__(self, incarnation: Incarnation, id: str, heartbeat: bytes) -> None:
+    def __init__(
+        self, incarnation: Incarnation, id: str, heartbeat: bytes, *, remembers_proof: bool = False
+    ) -> None:
         self.incarnation = incarnation
         self.state: State = "open"
         self.error: AnswerError | None = None
@@ -54,7 +56,7 @@ class Producer:
         self._options = incarnation.stream.options
         self._loop = asyncio.get_running_loop()
         self._batcher = batcher(self._options, incarnation.route.url) if incarnation.route else None
-        if self._batcher and self._options.run_ahead:
+        if self._batcher and (remembers_proof or self._options.run_ahead):
             self._batcher.remember_proof()
         fixed = {
             "stream": incarnation.route and incarnation.route.name,
@@ -116,11 +118,11 @@ class Producer:
                     self._note_silence(message)
                 self._schedule()
 
-    def open_if_proven(self, message: bytes) -> bool:
-        """If the credential is known to work, queues a first message that goes with the next one,
-        or with a tick.
+    def open_if_proven(self, message: bytes, is_proven: bool = False) -> bool:
+        """If the credential is known to work, to the caller or from other writers, queues a first
+        message that goes with the next one, or with a tick.
         """
-        if not (self._batcher and self._batcher.is_proven):
+        if not (is_proven or (self._batcher and self._batcher.is_proven)):
             return False
         self._queue.append(message)
         self._queued_bytes += len(message)

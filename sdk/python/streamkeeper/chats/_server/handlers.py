@@ -68,9 +68,11 @@ class Handlers:
     async def take_turn(self, chat: Address, asked: Request, queue_timeout: float) -> Members:
         """Starts or joins a run, and returns its `run` and `reply`."""
         wait = queue_timeout if self.enqueue else chat.options.dead_after
-        ids, history, run = await Claim(chat, asked, wait, self.admission(chat, asked)).take()
+        claim = Claim(chat, asked, wait, self.admission(chat, asked) if self.admit else None)
+        ids, history, run = await claim.take()
         if run and self.answer:
-            tracked(_write(chat, history, run, asked.body, self.answer), chat.options.report)
+            writing = _write(chat, history, run, asked.body, self.answer, claim.has_appended)
+            tracked(writing, chat.options.report)
         # A repeated request also writes the row, because the first worker may have died before it
         # did.
         listing = None if asked.kind == "continue" else tracked(_list_chat(chat, history))
@@ -86,10 +88,15 @@ class Handlers:
 
 
 async def _write(
-    chat: Address, history: History, run: Incarnation, body: Members, answer: Answer
+    chat: Address,
+    history: History,
+    run: Incarnation,
+    body: Members,
+    answer: Answer,
+    is_proven: bool,
 ) -> None:
     try:
-        await write(chat, history, run, body, answer)
+        await write(chat, history, run, body, answer, is_proven=is_proven)
     except AnswerError as error:
         await abandon(chat, history, error)
 

@@ -5,12 +5,14 @@ The rules decide, and a conditional append makes the decision hold across worker
 
 from __future__ import annotations
 
+import asyncio
 import math
 import secrets
 from typing import Awaitable, Callable, List, NamedTuple, Optional
 
 from ..._client.errors import AnswerError
 from ..._client.stream import Incarnation
+from ..._client.tasks import spawn
 from .._deltas import with_overlap
 from .._errors import ChatError
 from .._extensions import with_answers
@@ -25,7 +27,7 @@ from .history import commit, known_messages
 from .log import LAST, Log, all_of, append, create_log, find, read_log, until_decided
 from .new_chats import announce
 from .runs import close_run, create_run, delete_run, now, read_run
-from .settle import Settled, append_end, read_settled, report_end
+from .settle import Current, Settled, append_end, read_settled, report_end
 
 Admit = Callable[[Record, List[Message]], Awaitable[Optional[Message]]]
 """Asks the application whether it accepts a turn. It refuses by an exception, and may return a
@@ -49,7 +51,7 @@ class Claim:
     `wait` is the seconds for a writer to begin.
     """
 
-    def __init__(self, chat: Address, asked: Request, wait: float, admit: Admit) -> None:
+    def __init__(self, chat: Address, asked: Request, wait: float, admit: Admit | None) -> None:
         self._chat = chat
         self._asked = asked
         self._id = secrets.token_hex(16)
@@ -59,13 +61,21 @@ class Claim:
             "at": 0,
             "wait": math.ceil(1000 * wait),
         }
-        self._admit: Admit | None = admit
+        self._admit = admit
         self._question: Message | None = None
         """The question as `admit` has rewritten it."""
-        self._has_created_run = False
+        self._may_have_run = False
         self._run: Incarnation | None = None
         self._may_be_stored = False
         """Whether an append has ended without a definite result."""
+        self._creates_early = not admit and asked.kind == "ask" and asked.seen is None
+        """Whether the next attempt creates the run during its read, which saves a round trip. A
+        question of a tab that has seen no turn is rarely refused, unless by `admit`.
+        """
+        self.has_appended = False
+        """Whether the turn was appended to a log, which proves that grant. Creating a log does
+        not.
+        """
 
     async def take(self) -> Outcome:
         """Stores the turn, or finds an equal one."""
@@ -82,7 +92,7 @@ class Claim:
 
     async def _attempt(self) -> Outcome | None:
         chat = self._chat
-        history, _, unsaved = await read_settled(chat)
+        (history, _, unsaved), creation = await self._read()
         if history and history.last.get("run") == self._id:
             return self._won(history)
         self._may_be_stored = False
@@ -93,15 +103,33 @@ class Claim:
 
         turn = await self._admitted(decision["append"], before)
         state = replay([turn], before)
-        await all_of(self._create_run(), delete_run(chat, run_of(before.last)))
+        self._may_have_run = True
+        await all_of(creation or self._create_run(), delete_run(chat, run_of(before.last)))
         # The writer's time begins now, however long `admit` has taken.
         turn["at"] = now()
         if not self._run or not (tail := await self._append(history, turn)):
             return None
-        if not history:
+        if history:
+            self.has_appended = True
+        else:
             announce(Log(tail, [turn]), self._run)
         size = (history.size if history else 0) + len(serialize(turn))
         return self._won(History(tail, state, size, 0))
+
+    async def _read(self) -> tuple[Current, Awaitable[None] | None]:
+        """Also returns an early creation of the run, which has ended. Its failure matters only if
+        the turn is to be stored.
+        """
+        if not self._creates_early:
+            return await read_settled(self._chat), None
+        self._creates_early = False
+        creation = spawn(self._create_run(), None)
+        current, _ = await asyncio.gather(
+            read_settled(self._chat), creation, return_exceptions=True
+        )
+        if isinstance(current, BaseException):
+            raise current
+        return current, creation
 
     def _decide(self, state: State, unsaved: Settled | None) -> dict[str, Record]:
         try:
@@ -123,7 +151,6 @@ class Claim:
         return {**turn, "messages": [*turn["messages"][:-1], self._question], "rewritten": True}
 
     async def _create_run(self) -> None:
-        self._has_created_run = True
         self._run = self._run or await create_run(self._chat, self._id)
 
     async def _append(self, history: History | None, turn: Record) -> Incarnation | None:
@@ -144,7 +171,7 @@ class Claim:
     async def _undo(self) -> None:
         """If this fails too, the run is left to its TTL and to `delete`."""
         try:
-            await delete_run(self._chat, self._id if self._has_created_run else None)
+            await delete_run(self._chat, self._id if self._run or self._may_have_run else None)
         except AnswerError as error:
             self._chat.options.report(error)
 

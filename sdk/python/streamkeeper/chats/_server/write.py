@@ -39,16 +39,18 @@ async def write(
     answer: Answer,
     *,
     is_job: bool = False,
+    is_proven: bool = False,
 ) -> Ending | None:
     """Returns the ending when that is in the log, or `None` if the run was taken or has ended.
 
-    The last record of `history` is the turn.
+    The last record of `history` is the turn. With `is_proven`, the caller has just appended it.
     """
     turn = history.last
     chat = chat.during(turn)
     model: asyncio.Task[None] | None = None
     recorder = Recorder(run.stream, lambda: model and model.cancel())
-    await recorder.begin(run)
+    # Only its first append shows a job that no other job has taken the run.
+    await recorder.begin(run, is_own=not is_job, is_proven=is_proven, remembers_proof=True)
     if recorder.is_aborted:
         await recorder.close()
         return None

@@ -1,0 +1,176 @@
+// The round trips to the server before a model is called, and the checks that they must not skip.
+// With STREAMKEEPER_LONG=1, a worker is idle for 45 s instead of 6 s.
+
+import assert from "node:assert/strict"
+import { join } from "node:path"
+import { test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { Program, newFolder, proxy } from "../../sdk/js/test/kit/index.mjs"
+import { ChatApp, WORKER, ask, becomes, lines, say, withVariables } from "./kit/app.mjs"
+import { app as shared } from "./kit/shared.mjs"
+
+/** Requests that a worker sends together arrive within this time, unless the machine is busy. */
+const DELAY_MS = 100
+const IDLE_MS = process.env.STREAMKEEPER_LONG ? 45_000 : 6000
+/** A busy machine can only raise a count, so a count that is too high is repeated. */
+const ATTEMPTS = 5
+/** The round trips of TCP and TLS. */
+const HANDSHAKES = 2
+const GRANTS = ["create", "append", "close", "read", "delete"]
+const body = { events: say("ok") }
+
+/** Delays requests, and finds the longest chain in which each began after another had ended. */
+class Link {
+  /** Undefined unless it counts. */
+  trips
+  #sockets = new WeakSet()
+
+  intercept = async (_, response) => {
+    const isNew = !this.#sockets.has(response.socket)
+    this.#sockets.add(response.socket)
+    if (this.trips === undefined) return
+    const depth = this.trips + 1 + (isNew && this.hasTls ? HANDSHAKES : 0)
+    response.on("finish", () => this.trips >= 0 && (this.trips = Math.max(this.trips, depth)))
+    await sleep(DELAY_MS)
+  }
+}
+
+/** A worker whose profiles have their own credentials, behind a link. */
+async function start(t, app, profiles) {
+  const link = new Link()
+  const front = await proxy(t, app.server, link.intercept)
+  const variables = {
+    STREAM_URL: `${front.url}/v1/stream`,
+    MODEL_URL: app.modelUrl,
+    PROFILES: JSON.stringify(profiles),
+  }
+  const worker = await withVariables(variables, WORKER).start()
+  t.after(() => worker.kill())
+  async function post(chat, profile, id) {
+    const response = await fetch(`${worker.url}/${profile}/${chat.path}`, {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify({ tab: "raw", ...ask(id, id), body }),
+    })
+    return { ...(await response.json()), status: response.status }
+  }
+  /** Takes a turn to its end, and returns the round trips before its model. */
+  async function turn(chat, profile, id) {
+    let trips
+    chat.model.calls.push = () => ([trips, link.trips] = [link.trips, undefined])
+    link.trips = 0
+    const { run } = await post(chat, profile, id)
+    await becomes(() => chat.model.ends.at(-1)?.run, run)
+    return trips
+  }
+  return { link, post, turn }
+}
+
+async function assertTrips(expected, count) {
+  const counts = []
+  while (counts.length < ATTEMPTS && !(counts.at(-1) <= expected))
+    counts.push(await count(counts.length))
+  assert.equal(counts.at(-1), expected, `counted ${counts}`)
+}
+
+test("a model is called after few round trips", async (t) => {
+  const profiles = { known: { admitsAll: true }, admits: {} }
+  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+    profiles[`first${attempt}`] = { admitsAll: true, auth: `first${attempt}` }
+    profiles[`other${attempt}`] = { admitsAll: true, auth: `other${attempt}` }
+  }
+  const { link, turn } = await start(t, shared, profiles)
+  const first = (profile) => turn(shared.chat(), profile, "q1")
+  async function followUp(profile, pause) {
+    const chat = shared.chat()
+    await turn(chat, "known", "q1")
+    await pause?.()
+    return turn(chat, profile, "q2")
+  }
+  await first("known")
+
+  await t.test("a first question: 3", () => assertTrips(3, (n) => first(`first${n}`)))
+  await t.test("with a key that has just worked: 2", () => assertTrips(2, () => first("known")))
+  await t.test("and with `admit`: 3", () => assertTrips(3, () => first("admits")))
+  await t.test("a follow-up: 3", () => assertTrips(3, (n) => followUp(`other${n}`)))
+  await t.test("with `admit`: 3", () => assertTrips(3, () => followUp("admits")))
+  link.hasTls = true
+  await t.test("and no handshake after a pause", () =>
+    assertTrips(3, () => followUp("known", () => sleep(IDLE_MS))),
+  )
+})
+
+test("no model is called with a key that lacks a grant, although another key has just worked", async (t) => {
+  const keys = ["--keys", join(newFolder(), "keys.json")]
+  function profileWithout(missing) {
+    const grant = `${GRANTS.filter((it) => it !== missing)}:users/`
+    const auth = Program.run("key", "create", ...keys, "--grant", grant).trim()
+    return [missing, { admitsAll: true, auth }]
+  }
+  const profiles = Object.fromEntries(["nothing", "create", "append", "read"].map(profileWithout))
+  const app = await new ChatApp().startWithoutWorkers(...keys)
+  t.after(() => app.server.kill())
+  const { post, turn } = await start(t, app, profiles)
+  const headers = { Authorization: `Bearer ${profiles.nothing.auth}` }
+  const hasLog = async (chat) => (await fetch(`${chat.stream}/history`, { headers })).ok
+
+  const old = app.chat()
+  await turn(old, "nothing", "q1")
+  old.model.calls = []
+  const chats = [old]
+  for (const missing of ["create", "append", "read"]) {
+    // The second chat would use what the worker remembers of the first.
+    for (const chat of [app.chat(), app.chat()]) {
+      const { status } = await post(chat, missing, "q1")
+      const isStored = missing === "append"
+      assert.deepEqual([status === 202, await hasLog(chat)], [isStored, isStored], missing)
+      chats.push(chat)
+    }
+    assert.notEqual((await post(old, missing, "q2")).status, 202, missing)
+  }
+  // A wrong call would come before the end of this turn.
+  await turn(app.chat(), "nothing", "q1")
+  assert.deepEqual(
+    chats.flatMap(({ model }) => model.calls),
+    [],
+  )
+})
+
+test("two workers that race for a new chat without `admit` produce one answer and one run", async () => {
+  for (const ids of [
+    ["q1", "q1"],
+    ["q1", "q2"],
+  ]) {
+    const chat = shared.chat()
+    const isLog = ({ method, url }) => method === "PUT" && url.endsWith("/history")
+    const held = shared.back.hold(chat.path, isLog)
+    const post = (worker) => chat.post(ask(ids[worker], "one #wait"), { worker, profile: "open" })
+    const late = post(0)
+    await held.arrival
+    const winner = await post(1)
+    held.release()
+    const { status, run } = await late
+    assert.deepEqual([status, run], ids[0] === ids[1] ? [202, winner.run] : [409, undefined])
+    await chat.release()
+    await chat.shows([], ["one #wait", "one"])
+    assert.equal(chat.model.calls.length, 1)
+    assert.deepEqual(await chat.streams(), ["history", `runs/${winner.run}`])
+  }
+})
+
+test("a first question is refused if its run cannot be created, but its repetition still joins", async () => {
+  const chat = shared.chat()
+  const post = () => chat.post({ ...ask("q1", "one"), body }, { profile: "open" })
+  const isRun = ({ method, url }) => method === "PUT" && url.includes("/runs/")
+  const refuseRun = () => shared.back.once(chat.path, isRun, { status: 507, code: "quota" })
+  refuseRun()
+  assert.notEqual((await post()).status, 202)
+  assert.deepEqual([await chat.streams(), chat.model.calls], [[], []])
+
+  const first = await post()
+  await chat.shows([], ["one", "ok"])
+  refuseRun()
+  assert.deepEqual([await post(), await post()], [first, first])
+  assert.deepEqual(await chat.streams(), ["history", `runs/${first.run}`])
+  assert.deepEqual([lines(await chat.load()), chat.model.calls.length], [["one", "ok"], 1])
+})
