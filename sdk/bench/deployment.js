@@ -12,7 +12,11 @@ import { startCluster, startRedis, startServer } from "../suite/kit/servers.js"
 /** The measured process has one core. All others share the second. */
 export const [MEASURED_CORE, SHARED_CORE] = [0, 1]
 const PYTHON_PACKAGES = ["fastapi==0.168.5", "uvicorn[standard]==0.58.0", "redis[hiredis]==8.2.1"]
+const DISTANT_MS = 20
 const cwd = import.meta.dirname
+
+/** @param {Case["store"]} store */
+const usesRedis = (store) => store === "redis" || store === "resumable"
 
 /** An identity provider: the server's flags, and a function that issues the token of a user. */
 function newIssuer() {
@@ -51,7 +55,7 @@ function newIssuer() {
  */
 async function startStore({ store, variant, load }) {
   const core = load === "alone" ? MEASURED_CORE : SHARED_CORE
-  if (store === "redis") return { stores: [await startRedis(core)] }
+  if (usesRedis(store)) return { stores: [await startRedis(core)] }
   if (variant === "cluster") {
     const { nodes, nats } = await startCluster(3, core)
     return { stores: [...nodes, ...nats] }
@@ -64,10 +68,13 @@ async function startStore({ store, variant, load }) {
   return { stores: [await startServer(issuer?.flags, core)], login: issuer?.login }
 }
 
-/** @param {Program} target */
-async function startDistance(target) {
+/**
+ * @param {Program} target
+ * @param {number} roundTripMs
+ */
+async function startDistance(target, roundTripMs) {
   const port = await freePort()
-  return new Program([process.execPath, "distance.js", port, target.port], {
+  return new Program([process.execPath, "distance.js", port, target.port, roundTripMs], {
     port,
     cwd,
     core: SHARED_CORE,
@@ -97,12 +104,13 @@ async function startWorker({ language, store }, env) {
 /** @param {Case} measured */
 export async function deploy(measured) {
   const { stores, env, login } = await startStore(measured)
-  const { port } = measured.variant === "distant" ? await startDistance(stores[0]) : stores[0]
+  const roundTripMs = measured.load === "first" ? measured.count : DISTANT_MS
+  const { port } =
+    measured.variant === "distant" ? await startDistance(stores[0], roundTripMs) : stores[0]
   const scheme = measured.variant === "tls" ? "https" : "http"
-  const url =
-    measured.store === "redis"
-      ? `redis://127.0.0.1:${port}`
-      : `${scheme}://127.0.0.1:${port}/v1/stream`
+  const url = usesRedis(measured.store)
+    ? `redis://127.0.0.1:${port}`
+    : `${scheme}://127.0.0.1:${port}/v1/stream`
   const own = { ...env, STREAM_URL: url, VARIANT: measured.variant }
   const worker = measured.load === "alone" ? undefined : await startWorker(measured, own)
   return { ...measured, url, stores, worker, login }

@@ -1,9 +1,9 @@
-// A TCP relay that adds 10 ms in each direction: node distance.js PORT TARGET_PORT.
+// A TCP relay that delays both directions: node distance.js PORT TARGET_PORT ROUND_TRIP_MS.
 
 import { connect, createServer } from "node:net"
 
-const DELAY_MS = 10
-const [port, target] = process.argv.slice(2).map(Number)
+const [port, target, roundTripMs] = process.argv.slice(2).map(Number)
+const DELAY_MS = roundTripMs / 2
 
 createServer({ noDelay: true }, (client) => {
   const server = connect({ host: "127.0.0.1", port: target, noDelay: true })

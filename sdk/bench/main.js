@@ -7,6 +7,7 @@ import { parseArgs } from "node:util"
 import { Program } from "../js/test/kit/index.mjs"
 import { idleTabs, longChat } from "./chats.js"
 import { SHARED_CORE, deploy } from "./deployment.js"
+import { firstToken } from "./first-token.js"
 import { LANGUAGES, chart, medians, tables } from "./report.js"
 import { round } from "./round.js"
 import { SCENARIOS, comparisons } from "./scenarios.js"
@@ -14,7 +15,15 @@ import { starts } from "./starts.js"
 
 /** @import { Case, Comparison } from "./scenarios.js" */
 
-const LOADS = { write: round, resume: round, alone: round, starts, turns: longChat, tabs: idleTabs }
+const LOADS = {
+  write: round,
+  resume: round,
+  alone: round,
+  starts,
+  turns: longChat,
+  tabs: idleTabs,
+  first: firstToken,
+}
 const USAGE = `Usage: sdk/bench/run [OPTION]... [SCENARIO]...
 
   --rounds N       rounds of each case; the table has their medians (3)

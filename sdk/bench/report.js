@@ -19,6 +19,7 @@ const COLUMNS = {
   memoryMiB: "memory, MiB",
   p99Ms: "delay p99, ms",
   firstMs: "first token, ms",
+  followUpMs: "follow-up, ms",
   connectMs: "connection, ms",
   openMs: "open, ms",
   turnMs: "turn, ms",

@@ -2,11 +2,12 @@
 
 /**
  * @typedef {object} Case
- * @property {"write" | "resume" | "alone" | "starts" | "turns" | "tabs"} load the work of the
- *   worker; `alone` has none
+ * @property {"write" | "resume" | "alone" | "starts" | "turns" | "tabs" | "first"} load the work
+ *   of the worker; `alone` has none
  * @property {string} language
- * @property {number} count answers at the same time, or starts in a second, or turns, or tabs
- * @property {"streamkeeper" | "chats" | "redis"} store
+ * @property {number} count answers at the same time, or starts in a second, or turns, or tabs, or
+ *   the milliseconds of a round trip
+ * @property {"streamkeeper" | "chats" | "redis" | "resumable"} store
  * @property {"" | "ahead" | "tls" | "distant" | "tokens" | "cluster"} variant
  *
  * @typedef {{ scenario: string, ours: Case, baseline?: Case }} Comparison
@@ -14,6 +15,7 @@
 
 const USUAL = { node: [30, 300], python: [30, 200] }
 const MEDIUM = { node: [100], python: [100] }
+const ROUND_TRIPS_MS = [2, 20, 70]
 
 /**
  * @type {Record<string, { about: string, counts: Record<string, number[]>, both?: Partial<Case>,
@@ -69,6 +71,21 @@ export const SCENARIOS = {
     about: "idle tabs of chats",
     counts: { node: [1000], python: [1000] },
     ours: { store: "chats", load: "tabs" },
+  },
+  "first-chat": {
+    about: "the first token of a chat, with the server 2, 20 or 70 ms away",
+    counts: { node: ROUND_TRIPS_MS, python: ROUND_TRIPS_MS },
+    ours: { store: "chats", load: "first", variant: "distant" },
+  },
+  "first-keep": {
+    about: "the same with keep",
+    counts: { node: ROUND_TRIPS_MS, python: ROUND_TRIPS_MS },
+    ours: { load: "first", variant: "distant" },
+  },
+  "first-redis": {
+    about: "the same with Redis and the package resumable-stream",
+    counts: { node: ROUND_TRIPS_MS },
+    ours: { store: "resumable", load: "first", variant: "distant" },
   },
 }
 

@@ -38,6 +38,23 @@ const stores = {
     }
   },
 
+  async resumable() {
+    const { createClient } = await import("redis")
+    const { createResumableStreamContext } = await import("resumable-stream")
+    const connect = () => createClient({ url: process.env.STREAM_URL }).connect()
+    const context = createResumableStreamContext({
+      waitUntil: null,
+      publisher: await connect(),
+      subscriber: await connect(),
+    })
+    return {
+      POST: (name, tokens) =>
+        context.createNewResumableStream(name, () =>
+          ReadableStream.from(model(tokens)).pipeThrough(new TextDecoderStream()),
+        ),
+    }
+  },
+
   async redis() {
     const { createClient } = await import("redis")
     const redis = await createClient({ url: process.env.STREAM_URL }).connect()
