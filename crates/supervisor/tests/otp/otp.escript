@@ -342,8 +342,16 @@ proceed(W, Sup, Continue) ->
 cancel_starts(W, Above) ->
     ets:insert(W, {{cancelled, all}, true}),
     IsStarting = with_supervisor(W, Above, fun(_) -> up end) == none,
-    [end_and_wait(Pid, fun() -> exit(Pid, kill) end)
-     || IsStarting, [Path, Pid] <- ets:match(W, {{up, '$1'}, '$2'}), lists:prefix(Above, Path)].
+    Below = fun(Kind) ->
+        [Pid || IsStarting, [Path, Pid] <- ets:match(W, {{Kind, '$1'}, '$2'}),
+                lists:prefix(Above, Path), is_process_alive(Pid)]
+    end,
+    %% The supervisors further down must not react to the first kills.
+    Suspended = Below(supervisor),
+    [sys:suspend(Sup, infinity) || Sup <- Suspended],
+    [end_and_wait(Pid, fun() -> exit(Pid, kill) end) || Pid <- Below(up)],
+    %% One that gives up ends those below it.
+    [try sys:resume(Sup, infinity) catch exit:_ -> ended end || Sup <- Suspended].
 
 is_cancelled(W, Sup) -> ets:member(W, {cancelled, Sup}) orelse ets:member(W, {cancelled, all}).
 
