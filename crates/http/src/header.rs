@@ -55,6 +55,7 @@ headers! {
         STREAM_FOLD = name::STREAM_FOLD,
         STREAM_INCARNATION = name::STREAM_INCARNATION,
         STREAM_BATCH_NAME = name::STREAM_BATCH_NAME,
+        STREAM_ROUTE = "stream-route",
         STREAM_LIVE = name::STREAM_LIVE,
         STREAM_APPEND = name::STREAM_APPEND,
         // The fields of draft-ietf-httpapi-ratelimit-headers.

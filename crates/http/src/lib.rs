@@ -109,6 +109,8 @@ pub(crate) struct Api {
     /// An authorizer that was added while the service ran without one.
     late_authorizer: Arc<OnceLock<Arc<dyn Authorizer>>>,
     pub(crate) names: Option<NamePrefix>,
+    /// Distinguishes this service from others in `Stream-Route`.
+    id: Arc<OnceLock<u64>>,
 }
 
 impl Api {

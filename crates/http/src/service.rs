@@ -12,6 +12,7 @@
 //! ```text
 //! dispatch    the path of every request, from its head to its handler
 //! mount       finds where the stream's name begins in the URL
+//! probe       tells a client that looks for the base path how its URL was read
 //! route       determines the operation and its destination: a stream, a listing, a subscription
 //! authorize   checks the permissions that the operation needs
 //! locate      finds the stream of a request for a cluster, before any handler runs
@@ -50,6 +51,7 @@ mod batch;
 mod dispatch;
 mod locate;
 mod mount;
+mod probe;
 mod response_future;
 mod route;
 
@@ -122,6 +124,7 @@ impl StreamService {
             authorizer: None,
             late_authorizer: Arc::default(),
             names: None,
+            id: Arc::default(),
             keeper,
             options,
         };

@@ -21,7 +21,7 @@ use crate::request::body::ReadBody;
 use crate::request::control_route::{ControlAction, ControlRoute};
 use crate::request::query::Query;
 use crate::response::json;
-use crate::{Action, Api, Operation, Problem, Resource, response};
+use crate::{Action, Api, Operation, Problem, Resource, header, response};
 
 /// Maximum size of a control request's body in bytes.
 const MAX_CONTROL_BODY_BYTES: usize = 1 << 20;
@@ -176,7 +176,12 @@ impl Call<'_> {
             // The description is also available while storage fails, but the backlog is not.
             Status::Failed => self.subscriptions.backlog(&description.id).await.unwrap_or_default(),
         };
-        json(status, description.to_json_with_backlog(signing.as_ref(), backlog))
+        let mut response =
+            json(status, description.to_json_with_backlog(signing.as_ref(), backlog));
+        // Workers begin with this request, and recognize Streamkeeper by the header.
+        let extensions = header::extensions(&self.api.options);
+        response.headers_mut().insert(header::STREAM_EXTENSIONS, extensions);
+        response
     }
 
     fn keys(&self) -> Response {

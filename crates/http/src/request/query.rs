@@ -200,6 +200,8 @@ impl Query {
             ("all" | "progress", _) => Err(invalid("is true or false"))?,
             ("after", _) => self.after = (!value.is_empty()).then(|| value.into()),
             ("limit", _) => {
+                // Clients find the base path by this code, so `limit=0` must fail before any grant
+                // is checked, and also without listings.
                 let limit = within(1, MAX_LIMIT, "is a number from 1 to 1000");
                 self.limit =
                     Some(limit.map_err(|error| Problem { code: "invalid_limit", ..error })?);

@@ -126,6 +126,7 @@ impl Tour {
         self.ask("GET none?offset=-1&live=raw&missing=204&keep-alive=15", &[], "", 204).await;
 
         self.ask("GET ?prefix=&after=a&limit=1", &[], "", 200).await;
+        self.ask("GET ?limit=0", &[], "", 400).await;
         let deleted = [("Stream-Erase", "deleted")];
         self.ask("PATCH ?prefix=none/", &deleted, "", 200).await;
         self.ask("PATCH ?all=true&progress=true", &deleted, "", 202).await;
