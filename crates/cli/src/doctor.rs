@@ -108,16 +108,19 @@ impl Doctor {
             let (status, body) = asked.map_err(|failure| failure.after(url.escape_debug()))?;
             // Some proxies answer like this for paths that they do not know.
             let is_empty = body.is_empty();
+            let is_of_portal = path == "/readyz" && !body.contains("\"reasons\"");
             let summary = without_warnings(&body);
             let shown = summary.trim().chars().filter(|c| !c.is_control());
             let shown = match status {
-                200 if !is_empty => shown.collect(),
-                200 => format!("200 without a body. {NOT_PASSED_ON}"),
+                200 if is_empty => format!("200 without a body. {NOT_PASSED_ON}"),
+                200 if is_of_portal => format!("200 without a health report. {NOT_PASSED_ON}"),
+                200 => shown.collect(),
                 404 => format!("404. {NOT_PASSED_ON}"),
                 _ if body.trim().starts_with('<') => format!("{status} with a web page"),
                 _ => format!("{status} {}", shown.take(MAX_SHOWN_CHARS).collect::<String>()),
             };
-            let severity = if status == 200 && !is_empty { Severity::Ok } else { Severity::Error };
+            let is_healthy = status == 200 && !is_empty && !is_of_portal;
+            let severity = if is_healthy { Severity::Ok } else { Severity::Error };
             findings.report(severity, &format!("{path}: {shown}"));
             // Both routes have the same warnings.
             if path == "/readyz" {

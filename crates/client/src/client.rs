@@ -11,6 +11,7 @@ use http::HeaderName;
 pub use builder::ClientBuilder;
 
 use crate::random::Random;
+use crate::transport::Recognition;
 use crate::{InvalidOption, RetryPolicy, Transport, Value};
 
 /// A client for one server, with options for all requests. Cloning is cheap and shares connections.
@@ -33,6 +34,7 @@ pub struct Client(pub(crate) Arc<Shared>);
 pub(crate) struct Shared {
     pub(crate) base: String,
     pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) recognition: Recognition,
     pub(crate) headers: Vec<(HeaderName, Value)>,
     pub(crate) parameters: Vec<(String, Value)>,
     pub(crate) retry: RetryPolicy,
@@ -110,23 +112,24 @@ impl Client {
     /// The options of the policy are inconsistent.
     pub fn with_retry(&self, policy: RetryPolicy) -> Result<Self, InvalidOption> {
         policy.validate()?;
-        Ok(self.derive(self.url(), policy))
+        Ok(Self(Arc::new(Shared { retry: policy, ..self.shared_at(self.url()) })))
     }
 
-    /// A client with the same connections and credentials.
-    pub(crate) fn derive(&self, url: &str, retry: RetryPolicy) -> Self {
+    /// The state of a client for `url`, with the same connections and credentials.
+    pub(crate) fn shared_at(&self, url: &str) -> Shared {
         let shared = &self.0;
-        Self(Arc::new(Shared {
+        Shared {
             base: url.into(),
             transport: shared.transport.clone(),
+            recognition: shared.recognition.clone(),
             headers: shared.headers.clone(),
             parameters: shared.parameters.clone(),
-            retry,
+            retry: shared.retry.clone(),
             timeout: shared.timeout,
             live_timeout: shared.live_timeout,
             max_answer_bytes: shared.max_answer_bytes,
             random: Random::seeded(shared.random.next()),
-        }))
+        }
     }
 
     /// The base URL, without a slash at its end.

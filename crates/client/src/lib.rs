@@ -20,6 +20,10 @@
 //! been executed, and a producer's append also after an unknown outcome. By default, it gives up
 //! after two minutes.
 //!
+//! Once a response has shown that the server is Streamkeeper, a proxy's response in its place, such
+//! as a 404 or a portal's page, is a [network error](RequestError::Network) with an unknown outcome.
+//! Refusals of the credential, the size or the rate keep their meaning.
+//!
 //! # Features
 //!
 //! | feature | adds |
@@ -85,6 +89,7 @@ mod listing;
 mod offset;
 mod option;
 mod pipe;
+mod probe;
 mod random;
 mod request;
 mod retry;
@@ -116,6 +121,8 @@ pub use listing::{List, ListError, ListedPage, ListedStream, Pages};
 pub use offset::StreamOffset;
 pub use option::InvalidOption;
 pub use pipe::{LiveAppendError, LiveAppended, PipeWriter, RawReader};
+#[doc(hidden)]
+pub use probe::UrlKind;
 pub use retry::RetryPolicy;
 #[doc(hidden)]
 pub use sse::Events as SseEvents;

@@ -148,27 +148,6 @@ impl Client {
     pub fn list(&self, prefix: impl Into<String>) -> List {
         List { client: self.clone(), prefix: prefix.into(), after: None, page_size: None }
     }
-
-    /// Returns a client for `url` if a server has its base path there. `url` must have the origin
-    /// of this client, because it receives the same credentials.
-    #[doc(hidden)]
-    pub async fn at_base_url(&self, url: &str) -> Result<Option<Self>, RequestError> {
-        if url.contains(['?', '#']) {
-            return Ok(None);
-        }
-        let client = self.derive(url.trim_end_matches('/'), self.0.retry.clone());
-        // Only a base path refuses this limit, and it does so before it checks any grant. Without
-        // the slash, the request could read a stream.
-        match client.list("").page_size(0).request::<ListedPage>("/").await {
-            Err(ListError::Request(RequestError::Server { code: Some(code), .. }))
-                if code == "invalid_limit" =>
-            {
-                Ok(Some(client))
-            }
-            Err(ListError::Request(error)) if error.is_retryable() => Err(error),
-            _ => Ok(None),
-        }
-    }
 }
 
 impl List {

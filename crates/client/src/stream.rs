@@ -262,7 +262,7 @@ impl Stream {
     }
 
     /// The path of the URL, in the form that `Stream-Forked-From` requires.
-    fn url_path(&self) -> &str {
+    pub(crate) fn url_path(&self) -> &str {
         let after_scheme = self.url.find("://").map_or(0, |at| at + 3);
         self.url[after_scheme..].find('/').map_or("/", |at| &self.url[after_scheme + at..])
     }

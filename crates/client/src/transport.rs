@@ -4,6 +4,7 @@ mod http_transport;
 #[cfg(feature = "tls-rustls")]
 mod pem;
 mod proxy;
+mod recognition;
 #[cfg(feature = "tower")]
 mod service;
 #[cfg(feature = "tls-rustls")]
@@ -21,6 +22,7 @@ use futures::stream::BoxStream;
 pub(crate) use http_transport::{HttpOptions, HttpTransport};
 pub use proxy::environment_proxy;
 pub(crate) use proxy::is_local;
+pub(crate) use recognition::{RESOURCE_POLICY, Recognition};
 #[cfg(feature = "tower")]
 pub use service::ServiceTransport;
 

@@ -48,6 +48,7 @@ impl Du {
         let route = format!("disk-usage?prefix={}&limit={limit}", escape(prefix));
         let server = admin.connect()?;
         let usage = progress::with_time("measuring", server.get_slow(&route, TIMEOUT)).await?;
+        let usage = server.having("entries", usage)?;
         print(&usage, admin.output, text::disk_usage)?;
         if admin.output == Format::Text {
             hint(prefix, &usage).into_iter().for_each(note);

@@ -1,7 +1,6 @@
 //! `ps`: lists the actors of streams, or prints the supervision tree.
 
 use clap::Args;
-use serde_json::Value;
 
 use super::{Rows, print, text};
 use crate::remote::admin::{Admin, AdminFlags, escape};
@@ -52,12 +51,11 @@ impl Ps {
         let admin = self.admin.connect()?;
         let format = self.admin.output;
         if self.tree {
-            let tree: Value = admin.get("tree").await?;
+            let tree = admin.having("root", admin.get("tree").await?)?;
             print(&tree["root"], format, text::tree)
-        } else if self.delayed {
-            print(&admin.get("quarantine").await?, format, text::delayed)
-        } else if self.quarantined {
-            print(&admin.get("quarantine").await?, format, text::quarantined)
+        } else if self.delayed || self.quarantined {
+            let list = admin.having("streams", admin.get("quarantine").await?)?;
+            print(&list, format, if self.delayed { text::delayed } else { text::quarantined })
         } else {
             self.list(&admin).await
         }
@@ -69,7 +67,7 @@ impl Ps {
         let descending = sort != "name";
         let query =
             format!("contains={contains}&sort={sort}&descending={descending}&limit={limit}");
-        let page: Value = admin.get(&format!("processes?{query}")).await?;
+        let page = admin.having("streams", admin.get(&format!("processes?{query}")).await?)?;
         print(&page, self.admin.output, text::processes)?;
         let total = &page["total"];
         if total.as_u64() > Some(u64::from(*limit)) {

@@ -115,7 +115,8 @@ async fn rules(admin: &AdminFlags) -> Result<(), Failure> {
 }
 
 async fn show(stream: &str, admin: &AdminFlags) -> Result<(), Failure> {
-    let found: Value = admin.connect()?.get_of("retention", stream).await?;
+    let server = admin.connect()?;
+    let found = server.having("limits", server.get_of("retention", stream).await?)?;
     print(&found, admin.output, limit_lines)
 }
 

@@ -146,6 +146,10 @@ async fn download(url: &str, mut body: TransportBody, target: &Path) -> Result<(
     drop(chunks);
     let unpacked = unpacking.await.map_err(Failure::general)?;
     arrived?;
+    if received == 0 {
+        // No bytes at all are a valid archive.
+        return Err(Failure::general("the response is empty, so no backup was made").after(url));
+    }
     unpacked.and_then(|()| draft.finish()).map_err(on_disk)
 }
 

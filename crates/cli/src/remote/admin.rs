@@ -8,7 +8,7 @@ use bytes::Bytes;
 use clap::Args;
 use futures::{FutureExt, TryStreamExt};
 use http::header::AUTHORIZATION;
-use http::{Method, Request, StatusCode};
+use http::{Method, Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -124,7 +124,7 @@ impl Admin {
 
     /// Ends the protections of lost retention rules, and returns the JSON of the response.
     pub(crate) async fn release_protections<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        let body = self.send(Method::DELETE, "retention-protections").await?;
+        let body = self.send(Method::DELETE, "retention-protections").await?.into_body();
         self.parse(&self.collect(body).await?)
     }
 
@@ -136,16 +136,27 @@ impl Admin {
 
     /// Returns the body of a route, which may have no end.
     pub(crate) async fn open(&self, route: &str) -> Result<TransportBody, Failure> {
-        self.send(Method::GET, route).await
+        Ok(self.send(Method::GET, route).await?.into_body())
     }
 
     /// Parses JSON that the server has sent.
     pub(crate) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, Failure> {
-        serde_json::from_slice(json).map_err(|error| {
-            let base = &self.base;
-            Failure::general(format!("{base}: this is no response of the admin API: {error}"))
-                .then(WRONG_ADDRESS)
-        })
+        serde_json::from_slice(json).map_err(|error| self.foreign(error))
+    }
+
+    /// Returns untyped JSON if it has a member that every such response has. A gateway's JSON would
+    /// otherwise be printed as an empty result.
+    pub(crate) fn having(&self, member: &str, json: Value) -> Result<Value, Failure> {
+        match json.get(member) {
+            Some(_) => Ok(json),
+            None => Err(self.foreign(format_args!("it has no `{member}`"))),
+        }
+    }
+
+    fn foreign(&self, reason: impl std::fmt::Display) -> Failure {
+        let base = &self.base;
+        Failure::general(format!("{base}: this is no response of the admin API: {reason}"))
+            .then(WRONG_ADDRESS)
     }
 
     /// Returns the JSON of a route that ends with the name of a stream.
@@ -160,21 +171,23 @@ impl Admin {
 
     async fn delete(&self, route: &str, name: &str) -> Result<(), Failure> {
         let done = self.send(Method::DELETE, &named_route(route, name)?).await;
-        done.map(drop).map_err(|failure| failure.after(name.escape_debug()))
+        let status = done.map_err(|failure| failure.after(name.escape_debug()))?.status();
+        // A portal responds with 200 to everything.
+        if status == StatusCode::NO_CONTENT { Ok(()) } else { Err(self.foreign(status)) }
     }
 
-    async fn send(&self, method: Method, route: &str) -> Result<TransportBody, Failure> {
+    async fn send(&self, method: Method, route: &str) -> Result<Response<TransportBody>, Failure> {
         let url = format!("{}/v1/admin/{route}", self.base);
         let mut request = Request::builder().method(method).uri(url);
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request.body(Bytes::new()).map_err(Failure::usage)?;
-        let (head, body) = self.in_time(self.transport.send(request)).await?.into_parts();
-        if head.status.is_success() {
-            return Ok(body);
+        let response = self.in_time(self.transport.send(request)).await?;
+        if response.status().is_success() {
+            return Ok(response);
         }
-        Err(self.refusal(head.status, &self.collect(body).await?))
+        Err(self.refusal(response.status(), &self.collect(response.into_body()).await?))
     }
 
     async fn collect(&self, body: TransportBody) -> Result<Vec<u8>, Failure> {

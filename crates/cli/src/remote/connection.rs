@@ -1,18 +1,21 @@
 //! The connection of a verb: a client of the server that was chosen, with its credentials.
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use streamkeeper_client::{Client, RetryPolicy, Stream};
 
 use super::address::{base, is_like_page};
+use super::base_path::Search;
+use super::credential;
 use super::name::{self, Named};
 use super::server::{FlagValue, ServerChoice, Target};
 use super::trust::Trust;
 use super::waiting::{OutageReporter, REQUEST_TIMEOUT, UNLIMITED};
-use super::{base_path, credential};
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
@@ -66,11 +69,15 @@ pub(crate) struct Access {
 
     #[arg(skip)]
     outage_reporter: OutageReporter,
+
+    /// One client for each base URL, because a client learns whether its server is Streamkeeper.
+    #[arg(skip)]
+    clients: Mutex<HashMap<String, Client>>,
 }
 
 impl Connection {
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
-        self.access.connect(&self.server.target()?).await
+        self.access.connect(&self.server.target()?, self.access.limit_or(SHORT)).await
     }
 
     /// The stream of a path or a URL. A URL names the server, too.
@@ -85,7 +92,7 @@ impl Connection {
             Some(_) => Ok(client.clone()),
             None => {
                 self.access.outage_reporter.set_limit(Some(LASTING));
-                Ok(client.with_retry(retry(LASTING))?)
+                Ok(client.with_retry(retry(Some(LASTING)))?)
             }
         }
     }
@@ -97,9 +104,7 @@ impl Connection {
 
     /// The client of a worker, which connects again for as long as an outage lasts.
     pub(crate) async fn worker_client(&self) -> Result<Client, Failure> {
-        let client = self.client().await?;
-        self.access.outage_reporter.set_limit(None);
-        Ok(client)
+        self.access.connect(&self.server.target()?, None).await
     }
 
     /// The path of a further stream of the same client, which a URL may name.
@@ -116,11 +121,12 @@ impl Connection {
 
     /// The server and the path of a stream.
     pub(crate) async fn locate(&self, name: &str) -> Result<(Client, String), Failure> {
-        let (client, path) = self.locate_by(name, name::read).await?;
+        let limit = self.access.limit_or(SHORT);
+        let (client, path) = self.locate_by(name, name::read, limit).await?;
         match name::url_of(name, client.url()) {
             // The URL was taken for that of a page.
             Some(url) if !url.starts_with(client.url()) => {
-                base_path::within(client, path, &url).await
+                search(client, limit)?.within(path, &url).await
             }
             // The stream has the same URL with any base path.
             _ => Ok((client, path)),
@@ -129,25 +135,37 @@ impl Connection {
 
     /// The server and the beginning of names, which may be empty.
     pub(crate) async fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
-        let (client, path) = self.locate_by(prefix, name::read_prefix).await?;
+        self.locate_prefix_for(prefix, false).await
+    }
+
+    /// The same for a command that may run until it is stopped, and then also waits for its server.
+    pub(crate) async fn locate_prefix_for(
+        &self,
+        prefix: &str,
+        is_lasting: bool,
+    ) -> Result<(Client, String), Failure> {
+        let limit = self.access.limit_or(if is_lasting { LASTING } else { SHORT });
+        let (client, path) = self.locate_by(prefix, name::read_prefix, limit).await?;
         let Some(url) = name::url_of(prefix, client.url()) else { return Ok((client, path)) };
-        let may_be_server = !path.is_empty() && !url.ends_with('/');
-        if may_be_server && let Some(found) = client.at_base_url(&url).await? {
+        let search = search(client, limit)?;
+        let may_be_server = !path.is_empty() && !url.ends_with('/') && !name::has_dots(&path);
+        if may_be_server && let Some(found) = search.at(&url).await? {
             return Ok((found, String::new()));
         }
-        base_path::within(client, path, &url).await
+        search.within(path, &url).await
     }
 
     async fn locate_by(
         &self,
         name: &str,
         read: fn(&str, &str) -> Result<Named, Failure>,
+        limit: Option<Duration>,
     ) -> Result<(Client, String), Failure> {
         let target = self.server.target()?;
         let own = base(&target.url)?;
         let named = read(name, &own)?;
         if name::url_of(name, &own).is_none() {
-            return Ok((self.access.connect(&target).await?, named.path));
+            return Ok((self.access.connect(&target, limit).await?, named.path));
         }
         let target = match named.base {
             None => target,
@@ -161,37 +179,50 @@ impl Connection {
                 ServerChoice { url, ..self.server.clone() }.target()?
             }
         };
-        Ok((self.access.client_of(&target)?, named.path))
+        Ok((self.access.client_of(&target, limit)?, named.path))
     }
 }
 
 impl Access {
     /// A client of the server at a URL that was typed. It gets no token of another server.
     pub(crate) async fn client(&self, url: &str) -> Result<Client, Failure> {
-        self.connect(&ServerChoice::of_url(url).target()?).await
+        self.connect(&ServerChoice::of_url(url).target()?, self.limit_or(SHORT)).await
     }
 
     /// The URL of a page stands for its server, unless it is a base path itself.
-    async fn connect(&self, target: &Target) -> Result<Client, Failure> {
-        let client = self.client_of(target)?;
+    async fn connect(&self, target: &Target, limit: Option<Duration>) -> Result<Client, Failure> {
+        let client = self.client_of(target, limit)?;
         if !is_like_page(&target.url) {
             return Ok(client);
         }
-        Ok(client.at_base_url(&target.url).await?.unwrap_or(client))
+        let search = search(client, limit)?;
+        Ok(search.at(&target.url).await?.unwrap_or(search.client))
     }
 
-    fn client_of(&self, target: &Target) -> Result<Client, Failure> {
-        let limit = self.retry_for.map_or(SHORT, Duration::from);
-        self.outage_reporter.set_limit(Some(limit));
+    /// The time for which requests are retried.
+    fn limit_or(&self, default: Duration) -> Option<Duration> {
+        Some(self.retry_for.map_or(default, Duration::from))
+    }
+
+    /// `limit` is the time for which the command waits for its server; `None` if it never gives up.
+    fn client_of(&self, target: &Target, limit: Option<Duration>) -> Result<Client, Failure> {
+        self.outage_reporter.set_limit(limit);
+        let url = base(&target.url)?;
+        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(client) = clients.get(&url) {
+            return Ok(client.clone());
+        }
         let waiting = self.outage_reporter.clone();
-        let mut builder = Client::builder(base(&target.url)?)
-            .retry(retry(limit))
+        let mut builder = Client::builder(&url)
+            .retry(retry(self.limit_or(SHORT)))
             .transport_layer(move |inner| waiting.layer(inner))
             .user_agent(concat!("streamkeeper-cli/", env!("CARGO_PKG_VERSION")));
         if let Some(authorization) = self.authorization(target)? {
             builder = builder.header("authorization", authorization);
         }
-        self.trust.client(builder)
+        let client = self.trust.client(builder)?;
+        clients.insert(url, client.clone());
+        Ok(client)
     }
 
     fn authorization(&self, target: &Target) -> Result<Option<String>, Failure> {
@@ -209,8 +240,12 @@ impl Access {
     }
 }
 
-fn retry(time: Duration) -> RetryPolicy {
-    RetryPolicy::default().max_elapsed(Some(time)).max_delay(Duration::from_secs(5))
+fn search(client: Client, limit: Option<Duration>) -> Result<Search, Failure> {
+    Ok(Search { prober: client.with_retry(retry(limit))?, client })
+}
+
+fn retry(limit: Option<Duration>) -> RetryPolicy {
+    RetryPolicy::default().max_elapsed(limit).max_delay(Duration::from_secs(5))
 }
 
 /// The value of `Authorization`: from a file, from STREAM_AUTH, or from the file of a context.

@@ -12,10 +12,25 @@ use streamkeeper_client::{
 use crate::terminal::exit::{Code, Failure, MOUNT, sentences};
 
 /// The accepted forms of a position.
-pub(crate) const POSITIONS: &str = "expected an offset as `read` and `head` show it, -1 (the beginning), now (the end), now-5, message:5, or a time such as @2026-01-31T12:00:00Z";
+pub(crate) const POSITIONS: &str = "expected an offset as `read` and `head` show it, \
+    -1 (the beginning), now (the end), now-5, message:5, or a time such as @2026-01-31T12:00:00Z";
 
 /// Codes of requests that are refused until data is deleted.
 const FULL: [&str; 2] = ["stream_limit_reached", "quota_exceeded"];
+
+const FULL_STREAM_HINT: &str = "Write to another stream, or create it with a higher --max-bytes";
+const FULL_QUOTA_HINT: &str = "Delete streams that are no longer needed, or ask for a higher quota";
+const FORBIDDEN_HINT: &str = "Set another token with STREAM_AUTH or --token-file; \
+    `streamkeeper key --help` explains the grants";
+const NO_SERVER_HINT: &str = "Is the server running? `streamkeeper serve` starts one; \
+    --url or STREAM_URL names another";
+const NO_LISTING_HINT: &str =
+    "Check the URL. Listing may be disabled, and other servers of the protocol lack it.";
+const REPLACED: &str = "the stream was deleted and created again (stream_replaced), and this \
+    command belongs to the earlier one. `streamkeeper head` shows the new one.";
+const OFFSET_LOST: &str = "the stream was deleted, or the offset belongs to an earlier stream with \
+    this name, or to data that was lost when the server was restored from a backup or an archive. \
+    Without an offset, an existing stream is read from its beginning.";
 
 impl From<InvalidOption> for Failure {
     fn from(error: InvalidOption) -> Self {
@@ -53,6 +68,24 @@ fn grant(context: &RequestContext, detail: &str) -> &'static str {
     }
 }
 
+/// The reason for a 403, with the missing grant.
+fn forbidden(context: &RequestContext, detail: &str) -> String {
+    // The response to HEAD has no explanation.
+    if context.method == Method::HEAD {
+        return "forbidden (403): the token may not read the stream".to_owned();
+    }
+    // Other servers and proxies have no grants.
+    if !detail.starts_with("the credential") {
+        return format!("forbidden (403): {detail}");
+    }
+    format!("forbidden (403): {detail}. The request needs {}", grant(context, detail))
+}
+
+/// Whether a request has failed without a response from the server, whose errors have a code.
+pub(crate) fn is_outage(error: &RequestError) -> bool {
+    error.is_retryable() && !matches!(error, RequestError::Server { code: Some(_), .. })
+}
+
 /// The cause of a network error, without the layers of libraries that report it.
 pub(crate) fn cause(source: &TransportError) -> String {
     let text = source.to_string();
@@ -70,9 +103,7 @@ pub(crate) const CERTIFICATE_HINT: &str =
 /// The hint for a request that failed in the network.
 fn network_hint(source: &TransportError) -> &'static str {
     match (source.is_misunderstanding(), source.to_string().contains("certificate")) {
-        (false, _) => {
-            "Is the server running? `streamkeeper serve` starts one; --url or STREAM_URL names another"
-        }
+        (false, _) => NO_SERVER_HINT,
         (true, true) => CERTIFICATE_HINT,
         (true, false) => "Check --url or STREAM_URL",
     }
@@ -82,7 +113,8 @@ fn network_hint(source: &TransportError) -> &'static str {
 fn proxy_hint(context: &RequestContext) -> String {
     let proxy = environment_proxy(&context.url);
     proxy.map_or_else(String::new, |proxy| {
-        format!("The request used the proxy {proxy} from the environment; add the host to NO_PROXY to bypass it")
+        let next = "add the host to NO_PROXY to bypass it";
+        format!("The request used the proxy {proxy} from the environment; {next}")
     })
 }
 
@@ -97,13 +129,8 @@ impl From<RequestError> for Failure {
                 "Set STREAM_AUTH or --token-file to a valid token",
             ),
             RequestError::Forbidden { context, detail } => {
-                // The response to HEAD has no explanation.
-                let why = if context.method == Method::HEAD { "the token may not read the stream" } else { detail.as_str() };
-                // Other servers and proxies have no grants.
-                let needs = if why.starts_with("the credential") { format!(". The request needs {}", grant(&context, why)) } else { String::new() };
-                let what = format!("forbidden (403): {why}{needs}");
-                let next = "Set another token with STREAM_AUTH or --token-file; `streamkeeper key --help` explains the grants";
-                (Code::Unauthorized, context, what, next)
+                let what = forbidden(&context, &detail);
+                (Code::Unauthorized, context, what, FORBIDDEN_HINT)
             }
             RequestError::Network { context, source, .. } => {
                 (Code::Unavailable, context, cause(&source), network_hint(&source))
@@ -122,11 +149,11 @@ impl From<RequestError> for Failure {
             RequestError::Server { context, code: Some(code), detail, .. }
                 if FULL.contains(&code.as_str()) =>
             {
-                let next = if code == FULL[0] { "Write to another stream, or create it with a higher --max-bytes" } else { "Delete streams that are no longer needed, or ask for a higher quota" };
+                let next = if code == FULL[0] { FULL_STREAM_HINT } else { FULL_QUOTA_HINT };
                 (Code::Unavailable, context, format!("full: {detail}"), next)
             }
+            // Data that is not JSON is no error of the command line.
             RequestError::Server { context, code: Some(code), detail, .. }
-                // Data that is not JSON is no error of the command line.
                 if code.starts_with("invalid_") && code != "invalid_json" =>
             {
                 (Code::Usage, context, detail, "")
@@ -178,9 +205,7 @@ fn deleted(context: &RequestContext) -> Failure {
 }
 
 fn replaced(context: &RequestContext) -> Failure {
-    let what = "the stream was deleted and created again (stream_replaced), and this command belongs to the earlier one. \
-                `streamkeeper head` shows the new one.";
-    Failure::new(Code::Conflict, format!("{}: {what}", context.url))
+    Failure::new(Code::Conflict, format!("{}: {REPLACED}", context.url))
 }
 
 impl From<StreamError> for Failure {
@@ -200,7 +225,7 @@ impl From<ListError> for Failure {
         match error {
             ListError::Request(error) => error.into(),
             ListError::NotOffered { context, detail } => Self::general(format!(
-                "{}: the server does not list its streams: {detail}. Check the URL. Listing may be disabled, and other servers of the protocol lack it.",
+                "{}: the server does not list its streams: {detail}. {NO_LISTING_HINT}",
                 context.url
             )),
             error => Self::general(error),
@@ -277,22 +302,14 @@ impl From<ReadError> for Failure {
         match error {
             ReadError::Request(error) => error.into(),
             ReadError::NotFound { context } => missing(&context),
-            ReadError::Deleted { context } => Self::new(
-                Code::NotFound,
-                format!(
-                    "{}: the stream was deleted, or the offset belongs to an earlier stream with this name, \
-                     or to data that was lost when the server was restored from a backup or an archive. \
-                     Without an offset, an existing stream is read from its beginning.",
-                    context.url
-                ),
-            ),
-            ReadError::Gone { context, offset, earliest } => Self::new(
-                Code::NotFound,
-                format!(
-                    "{}: the data at {offset} was deleted, by `trim` or by retention. Read from {earliest}, or with --skip-ahead.",
-                    context.url
-                ),
-            ),
+            ReadError::Deleted { context } => {
+                Self::new(Code::NotFound, format!("{}: {OFFSET_LOST}", context.url))
+            }
+            ReadError::Gone { context, offset, earliest } => {
+                let what = format!("the data at {offset} was deleted, by `trim` or by retention");
+                let next = format!("Read from {earliest}, or with --skip-ahead");
+                Self::new(Code::NotFound, format!("{}: {what}", context.url)).then(next)
+            }
             ReadError::InvalidOffset { offset, .. } => {
                 Self::usage(format!("--from {offset}: {POSITIONS}"))
             }

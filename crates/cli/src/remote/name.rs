@@ -24,7 +24,7 @@ pub(crate) fn read(name: &str, base: &str) -> Result<Named, Failure> {
     let refused = match is_empty(&named.path) {
         true if is_empty(name) => "STREAM must not be empty".to_owned(),
         true => format!("{name} is a server; add the name of a stream to the URL"),
-        false if named.path.split('/').any(|segment| [".", ".."].contains(&segment)) => {
+        false if has_dots(&named.path) => {
             format!("{name} is not a valid stream name: its segments cannot be `.` or `..`")
         }
         false if named.path.split('/').next() == Some(RESERVED) => {
@@ -35,6 +35,11 @@ pub(crate) fn read(name: &str, base: &str) -> Result<Named, Failure> {
         false => return Ok(named),
     };
     Err(Failure::usage(refused))
+}
+
+/// Whether a path has a segment that no name contains, because a URL would resolve it.
+pub(super) fn has_dots(path: &str) -> bool {
+    path.split('/').any(|segment| [".", ".."].contains(&segment))
 }
 
 /// Parses the beginning of names, which may be empty.

@@ -116,6 +116,14 @@ impl Failure {
         self
     }
 
+    /// The same failure of one request, after others of the command have changed something.
+    pub(crate) fn after_changes(mut self) -> Self {
+        for words in ["Nothing was changed", "nothing was written"] {
+            self.message = self.message.replace(words, &words.replace(" was", " more was"));
+        }
+        self
+    }
+
     /// Prints the message now. What remains is the exit code.
     pub(crate) fn reported(self) -> Self {
         let code = self.code;

@@ -53,10 +53,12 @@ impl Delete {
             found.push(self.connection.locate(name).await?);
         }
         let mut done = Ok(());
+        let mut has_deleted = false;
         for (client, path) in &found {
             match or_nearest(client, path, self.delete(client, path).await).await {
-                Ok(()) => {}
+                Ok(()) => has_deleted = true,
                 Err(failure) if failure.code == Code::NotFound => done = Err(failure.reported()),
+                Err(failure) if has_deleted => return Err(failure.after_changes()),
                 Err(failure) => return Err(failure),
             }
         }
@@ -81,8 +83,12 @@ impl Delete {
         if !self.yes && !confirm(&what)? {
             return Err(Failure::general("nothing was deleted"));
         }
+        let mut has_deleted = false;
         for group in names.chunks(IN_FLIGHT) {
-            delete_together(&client, group).await?;
+            match delete_together(&client, group, &mut has_deleted).await {
+                Err(failure) if has_deleted => return Err(failure.after_changes()),
+                deleted => deleted?,
+            }
         }
         Ok(())
     }
@@ -110,7 +116,11 @@ async fn report_none(client: Client, prefix: &str) -> Result<(), Failure> {
 }
 
 /// Deletes streams concurrently, and reports them in order. Returns the first failure.
-async fn delete_together(client: &Client, names: &[String]) -> Result<(), Failure> {
+async fn delete_together(
+    client: &Client,
+    names: &[String],
+    has_deleted: &mut bool,
+) -> Result<(), Failure> {
     let streams: Vec<Stream> = names.iter().map(|name| client.stream(name)).collect();
     let results = join_all(streams.iter().map(Stream::delete)).await;
     let mut outcome = Ok(());
@@ -122,7 +132,10 @@ async fn delete_together(client: &Client, names: &[String]) -> Result<(), Failur
             result = stream.delete().await;
         }
         match result.map_err(Failure::from) {
-            Ok(()) => report(stream),
+            Ok(()) => {
+                *has_deleted = true;
+                report(stream);
+            }
             // Another client has deleted it, or it has expired.
             Err(failure) if failure.code == Code::NotFound => {}
             Err(failure) => outcome = outcome.and(Err(failure)),

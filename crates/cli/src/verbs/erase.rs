@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use streamkeeper_client::{EraseProgress, Erased, RequestError, Stream, StreamError};
+use streamkeeper_client::{EraseProgress, Erased, ReadError, RequestError, Stream, StreamError};
 use tokio::time::timeout;
 
 use super::manage::print_object;
@@ -15,6 +15,7 @@ use crate::progress;
 use crate::remote::base_path;
 use crate::remote::binding::Binding;
 use crate::remote::connection::{Connection, Format};
+use crate::remote::explain::is_outage;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::note;
@@ -189,9 +190,15 @@ async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Fail
         None => (stream.clone().with_parameter(PAGE_SIZE, "1"), 1),
     };
     // The erasure reports a wrong position, and needs no permission to read.
-    let Ok(found) = stream.head().await else { return Ok(()) };
-    let Ok(page) = reader.read(from.strip_suffix("+1").unwrap_or(from)).await else {
-        return Ok(());
+    let found = match stream.head().await {
+        Err(StreamError::Request(error)) if is_outage(&error) => return Err(error.into()),
+        Err(_) => return Ok(()),
+        Ok(found) => found,
+    };
+    let page = match reader.read(from.strip_suffix("+1").unwrap_or(from)).await {
+        Err(ReadError::Request(error)) if is_outage(&error) => return Err(error.into()),
+        Err(_) => return Ok(()),
+        Ok(page) => page,
     };
     let lines = page.data.split_inclusive(|byte| *byte == b'\n').count();
     if !(has_lines(&found.content_type) && lines > count) {

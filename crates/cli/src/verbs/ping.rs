@@ -2,7 +2,6 @@
 
 use clap::Args;
 use serde_json::json;
-use streamkeeper_client::StreamError;
 use tokio::time::Instant;
 
 use super::manage::print_object;
@@ -41,10 +40,7 @@ impl Ping {
         let mut times = Vec::new();
         for _ in 0..self.count.max(1) {
             let began = Instant::now();
-            match stream.head().await {
-                Ok(_) | Err(StreamError::NotFound { .. } | StreamError::Deleted { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
+            stream.ping().await?;
             times.push(began.elapsed());
         }
         let millis = |time: Option<&std::time::Duration>| {

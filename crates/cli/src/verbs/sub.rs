@@ -7,7 +7,9 @@ use clap::{ArgGroup, Args, Subcommand};
 use futures::TryStreamExt;
 use serde_json::json;
 use streamkeeper_client::subscriptions::{ListedSubscription, SubscriptionInfo};
-use streamkeeper_client::{Client, CreateError, ListError, SubscriptionError, SubscriptionSpec};
+use streamkeeper_client::{
+    Client, CreateError, ListError, RequestError, SubscriptionError, SubscriptionSpec,
+};
 
 use super::manage::print_object;
 use crate::remote::connection::{Connection, Format};
@@ -174,7 +176,11 @@ async fn create_wakes(client: &Client, path: &str) -> Result<(), Failure> {
 async fn delete(client: &Client, id: &str) -> Result<(), Failure> {
     let subscription = client.subscription(id);
     // The server confirms the deletion of a subscription that does not exist, too.
-    let found = subscription.get().await;
+    let found = match subscription.get().await {
+        // A portal's page. It would also seem to confirm the deletion.
+        Err(SubscriptionError::Request(error @ RequestError::Protocol { .. })) => Err(error)?,
+        found => found,
+    };
     subscription.delete().await?;
     match found {
         Err(SubscriptionError::NotFound { .. }) => note(format_args!(

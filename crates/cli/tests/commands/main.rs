@@ -1,6 +1,7 @@
 //! Tests of the command line through the real binary.
 
 mod accidents;
+mod base_paths;
 mod config;
 mod doctor;
 mod extensions;
@@ -17,6 +18,7 @@ mod newcomer;
 mod operators;
 mod ordinary;
 mod producers;
+mod proxies;
 mod reloads;
 mod replaced;
 mod servers;

@@ -9,7 +9,7 @@ use url::Url;
 
 use super::{Client, Shared};
 use crate::random::Random;
-use crate::transport::{BoxError, HttpOptions, HttpTransport, is_local};
+use crate::transport::{BoxError, HttpOptions, HttpTransport, Recognition, is_local};
 use crate::{InvalidOption, RetryPolicy, Transport, Value};
 
 /// A function that wraps a transport.
@@ -231,6 +231,8 @@ impl ClientBuilder {
             Some(transport) => transport,
             None => Arc::new(HttpTransport::new(&self.http)?),
         };
+        let recognition = Recognition::default();
+        let transport = recognition.layer(transport);
         let transport = match self.layer {
             Some(layer) => layer(transport),
             None => transport,
@@ -238,6 +240,7 @@ impl ClientBuilder {
         Ok(Client(Arc::new(Shared {
             base,
             transport,
+            recognition,
             headers,
             parameters: self.parameters,
             retry: self.retry,

@@ -243,6 +243,10 @@ impl Create {
             let forks = self.headers.contains_key(header_name::STREAM_FORKED_FROM);
             return Err(CreateError::from_response(call.context(), &response, forks));
         }
+        if response.status != StatusCode::CREATED {
+            // Otherwise a portal's page would count as an existing stream.
+            response.required_offset(call.context())?;
+        }
         let sent = self.headers.get(CONTENT_TYPE).map_or(BYTES, String::as_str);
         let content_type = response.header(CONTENT_TYPE).unwrap_or(sent).to_owned();
         self.stream.learn_content_type(Some(&content_type));

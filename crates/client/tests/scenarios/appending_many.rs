@@ -61,6 +61,6 @@ async fn a_request_is_repeated_only_if_all_appends_allow_it() {
     assert!(lost.unwrap_err().outcome_unknown());
     bench.proxy.script("POST", &[Fault::Answer(200, "")]);
     let foreign = client.append_many([a.append("4")]).await;
-    assert!(matches!(foreign, Err(RequestError::Protocol { .. })), "{foreign:?}");
+    assert!(matches!(foreign, Err(RequestError::Network { .. })), "{foreign:?}");
     assert_eq!(a.read_all("-1").await.unwrap().text().unwrap(), "123");
 }

@@ -15,6 +15,7 @@ mod handles;
 mod kit;
 mod listing;
 mod piping;
+mod proxies;
 mod reading;
 mod redirecting;
 mod replacing;

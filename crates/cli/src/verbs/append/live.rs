@@ -50,7 +50,8 @@ pub(super) async fn append(stream: &Stream, input: Input, closes: bool) -> Resul
         }
         End::Whole => {
             if closes {
-                stream.close().if_ends_at(next_offset).await?;
+                let closed = stream.close().if_ends_at(next_offset).await;
+                closed.map_err(|error| Failure::from(error).after_changes())?;
             }
             let closed = if closes { ", and closed" } else { "" };
             note(format_args!("acknowledged: {written}{closed}"));
@@ -101,6 +102,8 @@ fn explained(failed: LiveAppendError) -> Failure {
     };
     match stored.bytes {
         0 => failure,
-        bytes => failure.then(format!("At least {} of the input were written", ByteSize::b(bytes))),
+        bytes => failure
+            .after_changes()
+            .then(format!("At least {} of the input were written", ByteSize::b(bytes))),
     }
 }

@@ -2,7 +2,8 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_client::{
-    Client, DataBatch, FollowMany, RequestError, StreamOffset, StreamStatus, StreamUpdate,
+    Client, DataBatch, FollowMany, ReadError, RequestError, StreamOffset, StreamStatus,
+    StreamUpdate,
 };
 
 use super::Tail;
@@ -10,6 +11,7 @@ use crate::messages::incoming::Incoming;
 use crate::messages::items::{Item, Items, Split};
 use crate::messages::position::{self, Unit};
 use crate::messages::printer::{Form, Printer};
+use crate::remote::explain::is_outage;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::note;
 use crate::terminal::output::Output;
@@ -132,9 +134,11 @@ impl Tail {
                 bytes += page.data.len();
                 update.is_json || bytes <= self.messages.saturating_mul(MAX_LINE_BYTES)
             });
-            // The stream may have been deleted meanwhile. Then the update is all that is left.
-            if searched.await.is_ok() && bytes > 0 {
-                items = self.items(update, &pages)?;
+            match searched.await {
+                Ok(_) if bytes > 0 => items = self.items(update, &pages)?,
+                Err(ReadError::Request(error)) if is_outage(&error) => return Err(error.into()),
+                // The stream may have been deleted meanwhile. Then the update is all that is left.
+                _ => {}
             }
         }
         Ok(items.split_off(items.len().saturating_sub(self.messages)))
@@ -174,11 +178,12 @@ impl Tail {
     /// The server and the updates. The prefix and the names of the streams may come from URLs.
     async fn updates(&self) -> Result<(Client, FollowMany), Failure> {
         let connection = &self.reader.connection;
+        let follows = self.reader.follow;
         let (client, prefix) = match (&self.prefix, self.streams.first()) {
-            (None, Some(first)) => (connection.locate_prefix(first).await?.0, None),
+            (None, Some(first)) => (connection.locate_prefix_for(first, follows).await?.0, None),
             (prefix, _) => {
-                let (client, prefix) =
-                    connection.locate_prefix(prefix.as_deref().unwrap_or_default()).await?;
+                let prefix = prefix.as_deref().unwrap_or_default();
+                let (client, prefix) = connection.locate_prefix_for(prefix, follows).await?;
                 (client, Some(prefix))
             }
         };
@@ -187,7 +192,8 @@ impl Tail {
             (None, 0) => StreamOffset::now(),
             (None, _) => self.last(),
         };
-        let mut updates = self.reader.client(&client)?.follow_many(from);
+        let client = self.reader.client(&client)?;
+        let mut updates = client.follow_many(from);
         updates = prefix.into_iter().fold(updates, FollowMany::prefix);
         for name in &self.streams {
             updates = updates.stream(connection.path(&client, name)?);

@@ -1,6 +1,7 @@
 //! A server of the real binary, for the tests of the command line.
 
 pub(crate) mod client;
+pub(crate) mod proxy;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Command, Stdio};

@@ -89,6 +89,7 @@ impl Reader {
             return Err(self.broken(NOT_OFFERED));
         }
         let shared = &self.client.0;
+        shared.recognition.confirm(response.headers());
         let body = response.into_body();
         Ok(Some(Events::new(body, shared.max_answer_bytes, shared.live_timeout)))
     }

@@ -1,0 +1,308 @@
+//! Each command behind a proxy that responds in the server's place from the Nth request on, for
+//! every N. The command either does the same as without the proxy, or fails.
+//!
+//! Each N gets two kinds of response. With `STREAMKEEPER_LONG=1`, it gets all.
+#![allow(clippy::unwrap_used, reason = "a failed test panics with the reason")]
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Output;
+
+use serde_json::Value;
+use streamkeeper_testkit::rig;
+use tempfile::TempDir;
+
+use crate::kit::Server;
+use crate::kit::client::{Recorder, command, text};
+use crate::kit::proxy::{Answer, Proxy};
+
+const NO_ROUTE: Answer = ("404 Not Found", "text/plain", "404 page not found");
+
+/// A proxy without a route, a gateway, a portal, and two other applications.
+const ANSWERS: [Answer; 5] = [
+    NO_ROUTE,
+    ("404 Not Found", "application/problem+json", r#"{"code":"no_route","status":404}"#),
+    ("200 OK", "text/html", "<h1>Sign in</h1>"),
+    ("200 OK", "application/json", r#"{"status":"ok"}"#),
+    ("200 OK", "text/plain", ""),
+];
+
+/// A server, and a proxy at each of its addresses. Each run has its own folder of streams.
+struct Site {
+    server: Server,
+    streams: Proxy,
+    admin: Proxy,
+    dir: TempDir,
+    runs: usize,
+}
+
+/// What a run has printed, and what the server stores after it.
+#[derive(Debug, PartialEq)]
+struct Work {
+    printed: String,
+    stored: String,
+}
+
+impl Site {
+    fn start(storage: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        let mut flags = vec!["--admin-listen=127.0.0.1:0", "--admin-actions", "--storage", storage];
+        if storage == "log" {
+            flags.extend(["--data-dir", data.to_str().unwrap()]);
+        }
+        let mut server = Server::start(&flags);
+        let admin = Proxy::start(&server.admin());
+        Self { streams: Proxy::start(&server.url), admin, server, dir, runs: 0 }
+    }
+
+    /// Sends a request past the proxy, and returns the whole response.
+    fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> String {
+        let address = self.server.url.split('/').nth(2).unwrap();
+        let mut connection = TcpStream::connect(address).unwrap();
+        let request = format!(
+            "{method} /v1/stream/{path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\
+             content-length: {}\r\n{headers}\r\n{body}",
+            body.len()
+        );
+        connection.write_all(request.as_bytes()).unwrap();
+        let mut response = String::new();
+        connection.read_to_string(&mut response).unwrap();
+        response
+    }
+
+    /// Creates the streams, the subscription and the files of the next run. Returns its folder.
+    fn prepare(&mut self) -> String {
+        const TEXT: &str = "content-type: text/plain\r\n";
+        const JSON: &str = "content-type: application/json\r\n";
+        self.runs += 1;
+        let folder = format!("r{:04}", self.runs);
+        let closed = format!("{TEXT}stream-closed: true\r\n");
+        let subscription = format!(
+            r#"{{"type":"pull-wake","pattern":"{folder}/jobs/*","wake_stream":"{folder}/json"}}"#
+        );
+        for (method, path, headers, body) in [
+            ("PUT", format!("{folder}/open"), TEXT, "wx\n"),
+            ("POST", format!("{folder}/open"), TEXT, "yz\n"),
+            ("PUT", format!("{folder}/shut"), &closed, "gh\n"),
+            ("PUT", format!("{folder}/shut-too"), &closed, "ij\n"),
+            ("PUT", format!("{folder}/json"), JSON, r#"["k","l"]"#),
+            ("PUT", format!("__ds/subscriptions/{folder}"), JSON, &subscription),
+        ] {
+            let response = self.send(method, &path, headers, body);
+            assert!(response.starts_with("HTTP/1.1 20"), "{response}");
+        }
+        std::fs::write(self.dir.path().join("input"), "mn\nop\n").unwrap();
+        folder
+    }
+
+    /// The names, states and data of a folder's streams, and its subscriptions.
+    fn stored(&self, folder: &str) -> String {
+        let body = |response: &str| response.split_once("\r\n\r\n").unwrap().1.to_owned();
+        let listing = body(&self.send("GET", &format!("?prefix={folder}/"), "", ""));
+        let mut stored = listing.clone();
+        let listing: Value = serde_json::from_str(&listing).unwrap();
+        for stream in listing["streams"].as_array().unwrap() {
+            let page = self.send("GET", stream["name"].as_str().unwrap(), "", "");
+            stored += &format!("{} {}", body(&page), page.contains("stream-closed"));
+        }
+        stored + &body(&self.send("GET", &format!("__ds/subscriptions?prefix={folder}"), "", ""))
+    }
+
+    /// Runs a command, in which `@` stands for the folder. The proxy sends `answer` for `requests`,
+    /// which count from 0.
+    fn run(
+        &mut self,
+        line: &str,
+        answer: Answer,
+        requests: std::ops::Range<usize>,
+    ) -> (Output, Work) {
+        let folder = self.prepare();
+        if line.contains("@.export") {
+            // One stream exists, and the other does not.
+            let export = self.server.does(&[
+                "log",
+                "export",
+                &self.server.url,
+                "--prefix",
+                &format!("{folder}/shut"),
+            ]);
+            std::fs::write(self.dir.path().join(format!("{folder}.export")), export).unwrap();
+            self.send("DELETE", &format!("{folder}/shut"), "", "");
+        }
+        let retry_for = if requests.len() > 1 { "0s" } else { "60s" };
+        for proxy in [&self.streams, &self.admin] {
+            let requests = requests.clone();
+            let mut numbers = 0..;
+            proxy.set(move |_| requests.contains(&numbers.next()?).then_some(answer));
+        }
+        let line = line.replace('@', &folder).replace("URL", &self.streams.origin);
+        let line = line.replace("ADMIN", &self.admin.origin).replace("RETRY", retry_for);
+        let mut command = command(&self.streams.origin, &line.split(' ').collect::<Vec<_>>());
+        command.env("STREAM_ADMIN_URL", &self.admin.origin).env("HOME", self.dir.path());
+        let output = command.current_dir(self.dir.path()).output().unwrap();
+        let printed = without_numbers(&text(&output.stdout));
+        (output, Work { printed, stored: without_numbers(&self.stored(&folder)) })
+    }
+
+    fn requests(&self) -> usize {
+        self.streams.heads().len() + self.admin.heads().len()
+    }
+
+    /// An outage without an end must not be reported as a success. Returns the command's work
+    /// without an outage, and the number of its requests.
+    fn check_lasting_outages(&mut self, line: &str) -> (Work, usize) {
+        let (output, expected) = self.run(line, NO_ROUTE, 0..0);
+        assert!(output.status.success(), "{line}: {output:?}");
+        let count = self.requests();
+        assert!(count > 0, "{line}");
+        for first in 0..count {
+            let other = ANSWERS[1 + (first + line.len() + rig::seed() as usize) % 4];
+            for answer in if rig::is_long() { ANSWERS.to_vec() } else { vec![NO_ROUTE, other] } {
+                let (output, work) = self.run(line, answer, first..usize::MAX);
+                let case = format!("{line}, {answer:?} from request {first}: {output:?}");
+                if output.status.success() {
+                    // The number of batches can differ between runs.
+                    assert!(self.requests() <= first && work == expected, "{case}");
+                }
+            }
+        }
+        (expected, count)
+    }
+
+    /// Also checks outages of one request. Once the server has responded to `known_after` requests,
+    /// the command must outlast them.
+    fn check(&mut self, line: &str, known_after: usize) {
+        let line = format!("{line} --retry-for RETRY");
+        let (expected, count) = self.check_lasting_outages(&line);
+        for number in 0..count {
+            let (output, work) = self.run(&line, NO_ROUTE, number..number + 1);
+            if output.status.success() || number >= known_after {
+                assert!(output.status.success(), "{line}, request {number}: {output:?}");
+                assert_eq!(work, expected, "{line}, request {number}");
+            }
+        }
+    }
+}
+
+/// Removes what differs between runs: folders, offsets, ids and times. No data has these letters.
+fn without_numbers(text: &str) -> String {
+    text.replace(|letter: char| letter.is_ascii_hexdigit() || letter == '.', "")
+}
+
+/// For a command whose responses do not identify Streamkeeper, or that may not repeat a request.
+const NEVER: usize = usize::MAX;
+
+#[test]
+fn commands_that_read_print_everything_or_fail() {
+    let mut site = Site::start("memory");
+    for line in [
+        "read @/open",
+        "read -f @/shut",
+        "tail @/open",
+        "tail -f @/shut @/shut-too",
+        "tail -n 1 --prefix @/open",
+        "head @/open",
+        "list @/ --page-size 3",
+        "list @/shut --long",
+        "log export URL --prefix @/shut",
+    ] {
+        site.check(line, 1);
+    }
+    site.check("ping -c 2", NEVER);
+}
+
+#[test]
+fn commands_that_write_store_everything_or_fail() {
+    let mut site = Site::start("memory");
+    for line in [
+        "create @/new",
+        "fork @/open @/new",
+        "append @/open mn",
+        "append @/new --json 1",
+        "append @/open --input input --close",
+        "append @/open --input input --live --close",
+        "close @/open",
+    ] {
+        site.check(line, 1);
+    }
+    site.check("log import @.export URL --replace", NEVER);
+}
+
+#[test]
+fn commands_that_remove_data_remove_all_of_it_or_fail() {
+    let mut site = Site::start("memory");
+    site.check("delete @/open", 1);
+    site.check("delete --prefix @/shut --yes", 1);
+    site.check("delete @/open @/shut", 1);
+    site.check("erase @/open message:0", 1);
+    for line in ["trim @/open --before now-1", "erase --deleted --prefix @/"] {
+        site.check(line, NEVER);
+    }
+}
+
+#[test]
+fn commands_for_subscriptions_do_their_work_or_fail() {
+    let mut site = Site::start("memory");
+    site.check("sub create @-new --pattern @/x/* --wake-stream @/wakes", 1);
+    for line in ["sub show @", "sub list @", "sub delete @"] {
+        site.check(line, 1);
+    }
+}
+
+#[test]
+fn commands_for_operators_fail() {
+    let mut site = Site::start("log");
+    for line in [
+        "ps",
+        "ps --tree",
+        "ps --quarantined",
+        "du",
+        "events",
+        "kill @/open",
+        "retention rules",
+        "retention show @/open",
+        "doctor ADMIN",
+        "backup ADMIN @.backup",
+        "probe ready ADMIN",
+    ] {
+        site.check_lasting_outages(line);
+    }
+}
+
+#[test]
+fn a_worker_outlasts_an_outage_at_each_request() {
+    let site = &mut Site::start("memory");
+    // The first request identifies the server. The handler ends the worker, its parent.
+    for first in 1..6 {
+        let folder = site.prepare();
+        site.send("PUT", &format!("{folder}/jobs/one"), "content-type: text/plain\r\n", "job");
+        let mut numbers = 0..;
+        site.streams
+            .set(move |_| (first..first + 2).contains(&numbers.next()?).then_some(NO_ROUTE));
+        let line = ["sub", "work", &folder, "--", "sh", "-c", "cat; kill $PPID"];
+        let output = command(&site.streams.origin, &line).output().unwrap();
+        assert_eq!((output.status.code(), &*text(&output.stdout)), (Some(0), "job"), "{output:?}");
+    }
+}
+
+#[test]
+fn a_command_that_has_changed_something_does_not_deny_it() {
+    const REFUSAL: Answer = ("403 Forbidden", "text/html", "<h1>403</h1>");
+    let mut site = Site::start("memory");
+    for (line, first) in [
+        ("delete @/open @/shut", 2),
+        ("append @/open --input input --live --close", 4),
+        ("log import @.export URL --replace", 2),
+    ] {
+        let said = text(&site.run(line, REFUSAL, first..usize::MAX).0.stderr);
+        assert!(said.contains("Nothing more was changed"), "{line}: {said}");
+    }
+}
+
+#[test]
+fn another_server_of_the_protocol_answers_a_ping() {
+    let server = Recorder::start("404 Not Found", "Stream not found");
+    let output = command(&server.url, &["ping"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}

@@ -1,0 +1,81 @@
+//! Requests that find out what is at a URL, for the command line.
+
+use http::{Method, StatusCode};
+
+use crate::transport::RESOURCE_POLICY;
+use crate::{Client, RequestError, Stream, StreamError};
+
+/// The result of [`Client::probe`].
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UrlKind {
+    /// A base path of Streamkeeper.
+    BasePath,
+    /// The credential is refused, so it could be anything.
+    Protected,
+    /// A stream, a page, or another application.
+    Other,
+}
+
+impl Client {
+    /// Returns a client for another base URL, which receives the same credentials.
+    #[doc(hidden)]
+    pub fn at_url(&self, url: &str) -> Self {
+        Self(self.shared_at(url.trim_end_matches('/')).into())
+    }
+
+    /// Returns a client that sends none of the configured headers and parameters.
+    #[doc(hidden)]
+    pub fn anonymous(&self) -> Self {
+        let mut shared = self.shared_at(self.url());
+        shared.headers.clear();
+        shared.parameters.clear();
+        Self(shared.into())
+    }
+
+    /// Finds out whether the client's URL is a base path.
+    #[doc(hidden)]
+    pub async fn probe(&self) -> Result<UrlKind, RequestError> {
+        // Only a base path refuses this limit, and it does so before it checks any grant. Without
+        // the slash, the request could read a stream.
+        let mut call = self.call(Method::GET, format!("{}/", self.url()));
+        call.parameters.push(("limit", "0".to_owned()));
+        match self.execute(&call).await {
+            Ok(response) if response.code().as_deref() == Some("invalid_limit") => {
+                Ok(UrlKind::BasePath)
+            }
+            Ok(response) if response.status == StatusCode::FORBIDDEN => Ok(UrlKind::Protected),
+            Err(RequestError::Unauthorized { .. }) => Ok(UrlKind::Protected),
+            Err(error) if error.is_retryable() => Err(error),
+            _ => Ok(UrlKind::Other),
+        }
+    }
+}
+
+impl Stream {
+    /// Succeeds if a server of the protocol responds, whether or not the stream exists.
+    #[doc(hidden)]
+    pub async fn ping(&self) -> Result<(), StreamError> {
+        let call = self.call(Method::HEAD);
+        let response = self.client.execute(&call).await?;
+        if response.status.is_success() {
+            return Ok(response.required_offset(call.context()).map(drop)?);
+        }
+        let error = StreamError::from_response(call.context(), &response);
+        if !matches!(error, StreamError::NotFound { .. } | StreamError::Deleted { .. }) {
+            return Err(error);
+        }
+        if response.header(RESOURCE_POLICY).is_some() || self.has_error_about_streams().await? {
+            return Ok(());
+        }
+        let reason = format!("the {} is not from a server of streams", response.status.as_u16());
+        Err(RequestError::Protocol { context: call.context(), reason }.into())
+    }
+
+    /// Whether a read fails with words such as "Stream not found". A proxy may quote the URL.
+    async fn has_error_about_streams(&self) -> Result<bool, RequestError> {
+        let response = self.client.execute(&self.call(Method::GET)).await?;
+        let body = String::from_utf8_lossy(&response.body).replace(self.url_path(), "");
+        Ok(body.to_lowercase().contains("stream"))
+    }
+}
