@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
+use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions};
 
 pub use object_store::RetryConfig;
 
@@ -136,10 +136,18 @@ impl Bucket {
 
     /// The size of an object in bytes. `None` if it does not exist.
     pub async fn size(&self, name: Name) -> Result<Option<u64>, StoreError> {
-        match self.store.head(&self.path(name)).await {
-            Ok(found) => Ok(Some(found.size)),
+        let path = self.path(name);
+        let size = |found| match found {
+            Ok(ObjectMeta { size, .. }) => Ok(Some(size)),
             Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed(name, error)),
+        };
+        match size(self.store.head(&path).await) {
+            // Some stores differ from a proxy only by the code in the body, which HEAD omits.
+            Err(error) if error.has_no_route() => {
+                size(self.store.get(&path).await.map(|it| it.meta))
+            }
+            size => size,
         }
     }
 

@@ -156,7 +156,7 @@ impl Archiver {
             }
         };
         match timeout(START_TIMEOUT, claim).await {
-            Ok(Err(error)) if error.is_lasting() && !had_archive => return Err(error),
+            Ok(Err(error)) if error.suggests_wrong_settings() && !had_archive => return Err(error),
             Ok(Err(
                 error @ (ArchiverError::Refused { .. }
                 | ArchiverError::Archive(ArchiveError::Unconditional(_))),

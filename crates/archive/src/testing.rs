@@ -206,6 +206,7 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> io::Res
             work();
             Ok(reply::error(status, code))
         }
+        Some(Effect::NoRoute) => Ok(reply::reply(404, &[], "404 page not found")),
         Some(Effect::Cut) => Err(io::ErrorKind::ConnectionReset.into()),
         Some(Effect::CutAfterwards) => {
             work();

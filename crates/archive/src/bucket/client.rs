@@ -5,13 +5,14 @@ use std::error::Error;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::{StatusCode, Uri};
+use http::{HeaderMap, StatusCode, Uri};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use tokio::time::{Instant, sleep};
 
+use super::error::NoRoute;
 use super::refusal::Refusal;
 
 /// Time to connect.
@@ -66,7 +67,11 @@ impl Connector {
             }
             let (parts, body) = answer.into_parts();
             let body = body.bytes().await?;
-            match Refusal::of(&parts, &String::from_utf8_lossy(&body)) {
+            let text = String::from_utf8_lossy(&body);
+            if parts.status == StatusCode::NOT_FOUND && !is_of_store(&parts.headers, &text) {
+                return Err(HttpError::new(HttpErrorKind::Unknown, NoRoute));
+            }
+            match Refusal::of(&parts, &text) {
                 Some(refusal) if may_have_reason(parts.status) => Err(refused(refusal)),
                 _ => Ok(HttpResponse::from_parts(parts, body.into())),
             }
@@ -140,6 +145,14 @@ fn asks_for_credentials(uri: &Uri) -> bool {
         || path.starts_with("/latest/meta-data/iam/")
         || path.starts_with("/computeMetadata/")
         || path == "/metadata/identity/oauth2/token"
+}
+
+/// Whether an error has the code of a store, or one of its headers: a response to HEAD has no body.
+fn is_of_store(headers: &HeaderMap, body: &str) -> bool {
+    let is_own = |name: &str| {
+        ["x-amz-", "x-goog-", "x-guploader-", "x-ms-"].iter().any(|start| name.starts_with(start))
+    };
+    body.contains("<Code>") || headers.keys().any(|name| is_own(name.as_str()))
 }
 
 fn may_have_reason(status: StatusCode) -> bool {

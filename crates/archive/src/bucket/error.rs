@@ -42,10 +42,22 @@ pub enum Cause {
     Passing(String),
 }
 
+/// A 404 that is not the store's. It says nothing about the object.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "404 without a store's error code. A proxy has no route to the store, or the endpoint is wrong"
+)]
+pub(super) struct NoRoute;
+
 impl StoreError {
     /// Whether the same request may succeed later without any change.
     pub fn is_passing(&self) -> bool {
         matches!(self.cause, Cause::Passing(_))
+    }
+
+    /// Whether a proxy, or another program, has responded with 404 in the store's place.
+    pub(crate) fn has_no_route(&self) -> bool {
+        matches!(&self.cause, Cause::Passing(reason) if *reason == NoRoute.to_string())
     }
 
     pub(super) fn is_taken(&self) -> bool {

@@ -71,6 +71,39 @@ async fn a_store_that_does_not_answer_is_a_passing_error() {
 }
 
 #[tokio::test]
+async fn the_404_of_a_proxy_is_a_passing_error() {
+    let server = S3Server::start();
+    let bucket = server.bucket("a");
+    bucket.put(STEP, "step".into()).await.unwrap();
+    server.inject(Fault::new("", 1_000, Effect::NoRoute));
+    for result in [
+        bucket.get(STEP).await.map(drop),
+        bucket.get_range(STEP, 0..1).await.map(drop),
+        bucket.size(STEP).await.map(drop),
+        bucket.list(STEP).await.map(drop),
+        bucket.put(STEP, "step".into()).await,
+        bucket.create(Name::Step(2), "step".into()).await.map(drop),
+        bucket.delete(&[STEP]).await,
+    ] {
+        let error = result.unwrap_err();
+        assert!(error.is_passing() && error.has_no_route(), "{error:?}");
+    }
+    server.heal();
+    let error = bucket.get_range(Name::Step(2), 0..1).await.unwrap_err();
+    assert!(matches!(error.cause, Cause::Missing), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_store_need_not_mark_its_404_to_head() {
+    let server = S3Server::start();
+    let bucket = server.bucket("a");
+    bucket.put(STEP, "step".into()).await.unwrap();
+    server.inject(Fault::new("HEAD", 2, Effect::NoRoute));
+    assert_eq!(bucket.size(STEP).await.unwrap(), Some(4));
+    assert_eq!(bucket.size(Name::Step(2)).await.unwrap(), None);
+}
+
+#[tokio::test]
 async fn refusals_say_what_to_change() {
     let server = S3Server::start();
     let bucket = server.bucket("a");

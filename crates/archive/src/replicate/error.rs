@@ -42,6 +42,12 @@ impl ArchiverError {
         }
     }
 
+    /// Whether the settings are the likely cause, if they have never worked.
+    pub(super) fn suggests_wrong_settings(&self) -> bool {
+        self.is_lasting()
+            || matches!(self, Self::Archive(ArchiveError::Store(error)) if error.has_no_route())
+    }
+
     pub(super) fn refused(bucket: &Bucket) -> impl Fn(ArchiveRefusal) -> Self + '_ {
         move |reason| Self::Refused { url: bucket.url().to_owned(), reason }
     }

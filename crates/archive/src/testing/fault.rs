@@ -22,6 +22,8 @@ pub enum Effect {
     Refuse(u16, &'static str),
     /// The request is carried out, but the response is an error.
     RefuseAfterwards(u16, &'static str),
+    /// The 404 of a proxy that has no route to the store.
+    NoRoute,
     /// The connection is cut before the request is carried out.
     Cut,
     /// The request is carried out, but the connection is cut before a response.
