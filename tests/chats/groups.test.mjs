@@ -2,9 +2,10 @@
 
 import assert from "node:assert/strict"
 import { spawnSync } from "node:child_process"
+import http from "node:http"
 import { join } from "node:path"
 import { test } from "node:test"
-import { IS_LONG, Program, eventually, newFolder } from "../../sdk/js/test/kit/index.mjs"
+import { IS_LONG, Program, eventually, newFolder, serveHttp } from "../../sdk/js/test/kit/index.mjs"
 import { WORKER, ask, becomes, lines, put, question, withVariables } from "./kit/app.mjs"
 import { Relay } from "./kit/relay.mjs"
 import { app } from "./kit/shared.mjs"
@@ -143,6 +144,56 @@ test("an erasure fails if the listing comes from another server", async (t) => {
     const listing = await fetch(`${server.url}/v1/stream/?limit=1000`)
     assert.doesNotMatch(await listing.text(), /probe/)
   }
+})
+
+/** A gateway. `route` returns the server's path for a request, or a status for its own response. */
+async function startGateway(server, route) {
+  const seen = []
+  const url = await serveHttp((request, response) => {
+    const { method, headers } = request
+    const path = route(request)
+    seen.push({ method, url: request.url, hasKey: "authorization" in headers })
+    if (typeof path === "number") return response.writeHead(path).end("page not found")
+    const forward = (reply) => reply.pipe(response.writeHead(reply.statusCode, reply.headers))
+    const sent = http.request(new URL(server.url).origin + path, { method, headers }, forward)
+    request.pipe(sent.on("error", () => response.destroy()))
+  })
+  return { url, seen }
+}
+
+test("the application beside a gateway's folder receives no key", async (t) => {
+  let status
+  const gateway = await startGateway(app.server, ({ url }) =>
+    url.startsWith("/api/streams/") ? url.replace("/api/streams", "/v1/stream/app1") : status,
+  )
+  const { call } = await startClient(t, `${gateway.url}/api/streams`, { STREAM_AUTH: "key" })
+  for (status of [200, 401, 404, 502]) {
+    await call("add", ["beside", "chat"], [question("q", "one")])
+    await call("delete", ["beside", "chat"])
+    assert.deepEqual(await call("load", ["beside", "chat"]), [])
+    await assert.rejects(call("erase", ["beside"]))
+  }
+  assert.ok(gateway.seen.every(({ url, hasKey }) => url.startsWith("/api/streams/") || !hasKey))
+})
+
+for (const [gatewayThat, route] of [
+  ["checks the key itself", ({ url, headers }) => (headers.authorization ? url : 401)],
+  ["changes the base path", ({ url }) => url.replace("/api/streams", "/v1/stream")],
+]) {
+  test(`a folder below a base path is erased through a gateway that ${gatewayThat}`, async (t) => {
+    const server = await startServer(t, "--base-path", "/api/streams,/v1/stream")
+    const gateway = await startGateway(server, route)
+    const { call } = await startClient(t, `${gateway.url}/api/streams/app`, { STREAM_AUTH: "key" })
+    await call("add", ["ada", "chat"], [question("q", "one")])
+    assert.deepEqual(await call("erase", ["ada"]), ERASED)
+  })
+}
+
+test("an erasure creates no stream if the listing comes from the owner's server", async (t) => {
+  const gateway = await startGateway(app.server, ({ url }) => url)
+  const { call } = await startClient(t, `${gateway.url}/v1/stream`)
+  assert.deepEqual(await call("erase", ["users", "without-chats"]), { chats: 0, notErased: [] })
+  assert.ok(gateway.seen.every(({ method }) => method !== "PUT"))
 })
 
 test("a key that may not create streams can erase an account without chats", async (t) => {

@@ -94,13 +94,17 @@ function batchRoute(url, name) {
 /**
  * The current incarnation of a stream, if it exists.
  * @param {Stream} stream
+ * @param {{ isKnown?: boolean }} [options] `isKnown` means that the server is Streamkeeper, so that
+ *   a proxy's 404 can be told from its own
  */
-async function find(stream) {
+async function find(stream, { isKnown = false } = {}) {
   const { ok, headers } = await request(stream, {
     method: "HEAD",
     headers: ASK_FOR_BATCH,
     accept: GONE,
-    isGenuine: isFromServer,
+    // The response has no body, and thus no code.
+    isGenuine: (reply) =>
+      isFromServer(reply, isKnown && !reply.headers.get("content-type")?.includes("problem+json")),
   })
   return ok ? new Incarnation(stream, headers) : undefined
 }

@@ -45,6 +45,8 @@ class Eraser {
   #parent
   #canErasePrefix = true
   #hasDeleted = false
+  /** Whether the listing has shown a stream of the owner. */
+  #hasSeenStream = false
   /** The URLs of the deleted logs. */
   #chats = new Set()
   /** The names that the newest pass has left in doubt. */
@@ -65,14 +67,14 @@ class Eraser {
   async erase() {
     const prefix = await prefixOf(this.#settings.answers.url, this.#parent, this.#parent.url)
     // A cluster answers 501, and a server before 0.1.4 answers 404.
-    this.#canErasePrefix = ![404, 501].includes(await erasePrefix(prefix))
+    this.#canErasePrefix = ![404, 501].includes(await erasePrefix(prefix, [404, 409, 501]))
     // A turn in progress may create a stream again, so this repeats until none is left.
     await untilDecided(this.#parent, () => this.#pass(prefix))
-    if (this.#chats.size === 0) await this.#checkListing(prefix)
+    if (!this.#hasSeenStream && !prefix.isSameServer) await this.#checkListing(prefix)
 
     const notErased = []
     if (!this.#canErasePrefix) notErased.push("deleted_earlier")
-    else if ((await erasePrefix(prefix)) === 409) notErased.push("kept_for_forks")
+    else if ((await erasePrefix(prefix, [409])) === 409) notErased.push("kept_for_forks")
     if (this.#hasLeftListedChat) notErased.push("unrecognized")
     const doubtful = [...this.#doubtful].sort()
     return { chats: this.#chats.size, notErased, ...(doubtful.length > 0 && { doubtful }) }
@@ -125,6 +127,7 @@ class Eraser {
   async #pass(prefix) {
     const parent = this.#parent
     const names = await this.#names(prefix)
+    this.#hasSeenStream ||= names.length > 0
     this.#hasDeleted = false
     this.#doubtful.clear()
     const chats = candidatesOf(names)

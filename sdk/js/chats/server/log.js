@@ -4,7 +4,7 @@
 
 const { isMissing } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
-const { GONE, Incarnation, create } = require("../../client/lives.js")
+const { GONE, Incarnation, create, find: findAny } = require("../../client/lives.js")
 const { readPage, storedPages } = require("../../client/pages.js")
 const { request } = require("../../client/request.js")
 const { byteLength, toJson } = require("../../client/text.js")
@@ -36,6 +36,13 @@ class ForeignLog extends AnswerError {
     super("refused", `${url} is not the history of a chat. It was not changed`)
   }
 }
+
+/**
+ * The current incarnation of a stream, if it exists. Chats need Streamkeeper, so any other 404 is
+ * a proxy's.
+ * @param {Stream} stream
+ */
+const find = (stream) => findAny(stream, { isKnown: true })
 
 /** @param {string} range */
 const erasure = (range) => ({
@@ -82,9 +89,10 @@ const eraseAll = (stream) => request(stream, { ...erasure("-1..now"), accept: GO
 /**
  * Erases the deleted streams below a prefix. Returns the server's status.
  * @param {{ root: Stream, prefix: string }} names
+ * @param {number[]} accept
  */
-async function erasePrefix({ root, prefix }) {
-  const init = { ...erasure("deleted"), query: { prefix }, accept: [404, 409, 501], isGenuine }
+async function erasePrefix({ root, prefix }, accept) {
+  const init = { ...erasure("deleted"), query: { prefix }, accept, isGenuine }
   return (await request(root, init)).status
 }
 
@@ -250,6 +258,7 @@ module.exports = {
   eraseBefore,
   eraseDeleted,
   erasePrefix,
+  find,
   isJson,
   readAll,
   readLast,

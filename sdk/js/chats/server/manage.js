@@ -3,7 +3,6 @@
 "use strict"
 
 const { AnswerError, hasStatus } = require("../../client/error.js")
-const { find } = require("../../client/lives.js")
 const { withOverlap } = require("../deltas.js")
 const { withAnswers } = require("../pending.js")
 const { draftOf, isTurn, replay, runOf } = require("../records.js")
@@ -18,6 +17,7 @@ const {
   eraseAll,
   eraseBefore,
   eraseDeleted,
+  find,
   readLog,
   trim,
   untilDecided,

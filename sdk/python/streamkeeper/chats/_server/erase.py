@@ -36,6 +36,8 @@ class _Eraser:
         self._owner = [str(part) for part in parts_of(owner)]
         self._can_erase_prefix = True
         self._has_deleted = False
+        self._has_seen_stream = False
+        """Whether the listing has shown a stream of the owner."""
         self._chats: set[str] = set()
         """The URLs of the deleted logs."""
         self._doubtful: set[str] = set()
@@ -43,12 +45,12 @@ class _Eraser:
         self._has_left_listed_chat = False
 
     async def erase(self) -> Erasure:
-        root, prefix = await prefix_of(self._parent, self._parent.url)
+        root, prefix, is_same_server = await prefix_of(self._parent, self._parent.url)
         # A cluster answers 501, and a server before 0.1.4 answers 404.
         self._can_erase_prefix = await erase_prefix(root, prefix) not in (404, 501)
         # A turn in progress may create a stream again, so this repeats until none is left.
         await until_decided(self._parent, lambda: self._pass(root, prefix))
-        if not self._chats:
+        if not self._has_seen_stream and not is_same_server:
             await self._check_listing(root, prefix)
 
         not_erased = []
@@ -96,6 +98,7 @@ class _Eraser:
     async def _pass(self, root: Stream, prefix: str) -> bool | None:
         """Returns true if it has found nothing to delete."""
         names = await self._names(root, prefix)
+        self._has_seen_stream |= bool(names)
         self._has_deleted = False
         self._doubtful.clear()
         chats = _candidates_of(names)

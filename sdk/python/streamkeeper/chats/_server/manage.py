@@ -181,7 +181,7 @@ async def _append_removal(
 
 async def _listed_runs(chat: Address) -> list[str]:
     """The runs that exist. A worker that dies during a claim leaves one that no record names."""
-    root, prefix = await prefix_of(chat.kept.below("runs"), chat.options.url)
+    root, prefix, _ = await prefix_of(chat.kept.below("runs"), chat.options.url)
     return list(filter(is_run_name, await names_below(root, prefix) or []))
 
 

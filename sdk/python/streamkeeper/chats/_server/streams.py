@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Mapping
-from urllib.parse import unquote, urlencode
+from dataclasses import replace
+from typing import Mapping, NamedTuple
+from urllib.parse import unquote, urlencode, urlsplit
 
 from ..._client.connections import NETWORK_ERRORS, Reply, send
 from ..._client.errors import AnswerError
@@ -15,9 +16,29 @@ from ..._client.stream import Stream
 _DEFAULT_BASE_PATH = "/v1/stream"
 _NOT_OFFERED = (400, 401, 403, 404, 405)
 """Responses to a key without the grant, or of a gateway without the route."""
-_OF_A_STREAM = ("stream_not_found", "insufficient_scope")
+_OF_A_STREAM = ("stream_not_found", "insufficient_scope", "unauthenticated")
 """Error codes of a server that takes a URL for that of a stream."""
+_PROBE = {"limit": "0"}
+"""A listing of no streams. Only a base path refuses the limit, even without a key."""
 _PAUSE_SECONDS = 0.1
+
+
+class Prefix(NamedTuple):
+    """All names below a stream."""
+
+    root: Stream
+    """The base path, which is the route that takes a prefix."""
+    text: str
+    is_same_server: bool
+    """Whether the base path is known to lead to the server that stores these names."""
+
+
+class _Route(NamedTuple):
+    """How the server has read the URL of a probe. Servers before 0.1.12 do not say."""
+
+    server: str
+    base_path: str
+    name: str
 
 
 async def names_below(root: Stream, prefix: str) -> list[str] | None:
@@ -38,14 +59,18 @@ async def names_below(root: Stream, prefix: str) -> list[str] | None:
         query["after"] = after
 
 
-async def prefix_of(parent: Stream, longest: str) -> tuple[Stream, str]:
-    """The server's base path, which takes a prefix, and the prefix of all names below a stream.
+async def prefix_of(parent: Stream, longest: str) -> Prefix:
+    """Finds the server's base path in the URL of a stream.
 
     The configured URL does not show the base path: it may end with a folder, and a proxy may send
     a folder to another server. `longest` is the longest URL that may be the base path.
     """
-    url = await _find_base_path(parent.options, longest)
-    return Stream(parent.options, f"{url}/"), unquote(f"{parent.url}/"[len(url) + 1 :])
+    guess = _guess_base_path(parent.options.url)
+    is_default = longest == guess and guess.endswith(_DEFAULT_BASE_PATH)
+    found = None if is_default else await _find_base_path(parent.options, longest, guess)
+    url, is_same_server = found or (guess, False)
+    text = unquote(f"{parent.url}/"[len(url) + 1 :])
+    return Prefix(Stream(parent.options, f"{url}/"), text, is_same_server)
 
 
 def _guess_base_path(base: str) -> str:
@@ -53,25 +78,47 @@ def _guess_base_path(base: str) -> str:
     return base if start < 0 else base[: start + len(_DEFAULT_BASE_PATH)]
 
 
-async def _find_base_path(options: Options, longest: str) -> str:
-    """Tries the longest URL first, as servers and proxies do. If none is a base path, the guess
-    applies.
+async def _find_base_path(options: Options, longest: str, guess: str) -> tuple[str, bool] | None:
+    """The base path, and whether it leads to the same server as `longest`.
+
+    Tries the longest URL first, as servers and proxies do. A URL that is shorter than the guess may
+    belong to another application, so it receives the key only if the server has named it.
     """
-    guess = _guess_base_path(options.url)
-    if longest == guess and guess.endswith(_DEFAULT_BASE_PATH):
-        return guess
     url = longest
-    # An origin contains two slashes.
-    while url.count("/") >= 2:
-        # Only a base path refuses this limit, and it does so before it checks any grant.
-        code = (await _get(Stream(options, f"{url}/"), {"limit": "0"})).member("code")
-        if code == "invalid_limit":
-            return url
-        if len(url) <= len(guess) and code not in _OF_A_STREAM:
-            # Shorter URLs may belong to another application, which must not receive the key.
-            break
-        url = url.rpartition("/")[0]
-    return guess
+    reply = await _get(Stream(options, f"{url}/"), _PROBE)
+    first = _route_of(reply)
+    while (code := reply.member("code")) != "invalid_limit":
+        if (len(url) <= len(guess) and code not in _OF_A_STREAM) or not urlsplit(url).path:
+            return None
+        named = _named_base_path(url, reply)
+        url = named or url.rpartition("/")[0]
+        if len(url) >= len(guess):
+            reply = await _get(Stream(options, f"{url}/"), _PROBE)
+            continue
+        sender = options if named else replace(options, headers={})
+        try:
+            # Only once, because the other application may be down.
+            reply = await send(sender, "GET", f"{url}/?{urlencode(_PROBE)}", {}, b"", 0)
+        except NETWORK_ERRORS:
+            return None
+    last = _route_of(reply)
+    if not first or not last:
+        return url, False
+    return url, first.server == last.server and first.name == f"{longest}/"[len(url) :]
+
+
+def _route_of(reply: Reply) -> _Route | None:
+    words = reply.headers.get("stream-route", "").split(" ")
+    return _Route(*words) if len(words) == 3 else None
+
+
+def _named_base_path(folder: str, reply: Reply) -> str | None:
+    """The base path that the server names, unless a gateway has changed the path."""
+    route = _route_of(reply)
+    if not route or route.name == "/":
+        return None
+    is_unchanged = urlsplit(f"{folder}/").path == route.base_path + route.name[1:]
+    return f"{folder}/".removesuffix(route.name) if is_unchanged else None
 
 
 async def _get(root: Stream, query: Mapping[str, str]) -> Reply:
