@@ -2,6 +2,9 @@
 entryPoints:
   websecure:
     address: ":443"
+    http:
+      # Otherwise a request for the stream `a//b` reaches `a/b`. This applies to all routes of the entry point.
+      sanitizePath: false
     transport:
       respondingTimeouts:
         # The default of 60 s would limit the whole time of a live append. Streamkeeper ends bodies that stall.

@@ -106,6 +106,14 @@ async fn traefik() {
     let files = [("traefik.yaml", &*main), ("streamkeeper.yaml", &changed(route, &changes))];
     let proxy = Proxy::start("traefik --configFile=traefik.yaml", &files, address).await;
     everything_passes(proxy.address).await;
+
+    let get =
+        async |path: &str| Connection::open(address).await.send(&Request::new("GET", path)).await;
+    let single = Stream::create(address, "text/plain").await;
+    let double = Stream::at(address, format!("{}//x", single.path), "text/plain");
+    double.send(&double.put()).await.expect(201);
+    get(&format!("{}/x", single.path)).await.expect(404);
+    get("/v1/stream/../../readyz").await.expect(400);
 }
 
 async fn everything_passes(proxy: SocketAddr) {
