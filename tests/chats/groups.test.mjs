@@ -196,6 +196,24 @@ test("an erasure creates no stream if the listing comes from the owner's server"
   assert.ok(gateway.seen.every(({ method }) => method !== "PUT"))
 })
 
+test("a deletion or an erasure is complete or fails, whichever requests get a proxy's 404", async (t) => {
+  let isLost = () => false
+  const gateway = await startGateway(app.server, ({ url }) => (isLost() ? 404 : url))
+  const { call } = await startClient(t, `${gateway.url}/v1/stream`)
+  for (const verb of ["delete", "erase"]) {
+    for (let first = 0, count = Infinity; first < count; first++) {
+      const name = [`outage-${verb}-${first}`, "chat"]
+      await app.call("add", [name, [question("q", "one")]])
+      count = 0
+      isLost = () => [first, first + 1].includes(count++)
+      const failure = await call(verb, verb === "erase" ? [name[0]] : name).then(() => {}, String)
+      if (!failure) assert.deepEqual(await app.call("load", [name]), [], `${verb}, ${first}`)
+      else count = Infinity
+      assert.ok(first < 50, failure)
+    }
+  }
+})
+
 test("a key that may not create streams can erase an account without chats", async (t) => {
   const keys = ["--keys", join(newFolder(), "keys.json")]
   const key = Program.run("key", "create", ...keys, "--grant", "read,delete,list:*").trim()

@@ -148,11 +148,21 @@ class Stream:
         # A server that ignores the condition answers 200.
         return self._incarnation(reply, content_type) if reply.status == 201 else None
 
-    async def find(self, retry_for: float) -> Incarnation | None:
-        """The stream that has the name now. Unlike a read, this does not delay its expiry."""
+    async def find(self, retry_for: float, *, confirms: bool = False) -> Incarnation | None:
+        """The stream that has the name now. Unlike a read, this does not delay its expiry.
+
+        With `confirms`, a 404 that may be a proxy's is checked by a read, whose error has a body.
+        """
         reply = await self.request(
             "HEAD", retry_for, headers={"stream-batch": "true"}, accept=MISSING
         )
+        is_problem = "problem+json" in reply.headers.get("content-type", "")
+        if confirms and not reply.is_success and not is_problem:
+            if not await self.read("now", retry_for):
+                return None
+            if found := await self.find(retry_for):
+                return found
+            raise self.refusal("HEAD", reply)
         return (
             self._incarnation(reply, reply.headers.get("content-type", ""))
             if reply.is_success

@@ -58,7 +58,7 @@ async def request(stream: Stream, method: str, **arguments: Any) -> Reply:
 
 async def find(stream: Stream) -> Incarnation | None:
     """The end of a stream, if it exists."""
-    return await stream.find(stream.options.start_timeout)
+    return await stream.find(stream.options.start_timeout, confirms=True)
 
 
 async def read_all(stream: Stream, offset: str = START, wait: float = 0) -> list[Page]:
