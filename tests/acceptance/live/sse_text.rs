@@ -1,9 +1,11 @@
 //! Text that is split at any byte arrives complete by server-sent events, even if the connection is
 //! interrupted.
 
-use streamkeeper_testkit::Stream;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use streamkeeper_testkit::shared::{BRISK, LONG_TIMEOUTS, SMALL_PAGES, Shared};
 use streamkeeper_testkit::stream::offset;
+use streamkeeper_testkit::{Connection, EventReader, Stream};
 
 #[tokio::test]
 async fn a_character_that_is_split_over_appends_arrives_whole() {
@@ -135,4 +137,33 @@ async fn a_recycled_connection_does_not_break_a_character() {
     stream.append(b"\xa9!").await;
     text.push_str(&second.catch_up().await.0.concat());
     assert_eq!(text, "whole café!");
+}
+
+/// Readers share the encoding of a message, so both kinds wait for the same small and large ones.
+#[tokio::test]
+async fn only_a_reader_that_asks_for_base64_receives_the_exact_bytes_of_text() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    let request = stream.get("offset=-1&live=sse");
+    let request = request.header("accept", "text/html, Text/Event-Stream; q=1; encoding=base64");
+    let mut readers = Vec::new();
+    for _ in 0..2 {
+        let mut connection = Connection::open(server.address()).await;
+        connection.write(&request.encode()).await;
+        readers.push((EventReader::begin(connection).await, stream.sse("-1").await));
+    }
+    let messages = ["1%\r2%\r\n".to_owned(), "a\r".repeat(2000), "b\r".repeat(200_000)];
+    for message in &messages {
+        stream.append(message.as_str()).await;
+    }
+    stream.close().await;
+    let written = messages.concat();
+    for (mut exact, mut usual) in readers {
+        assert_eq!(exact.head.header("stream-sse-data-encoding"), Some("base64"));
+        let (events, _) = exact.to_end().await;
+        let bytes: Vec<_> = events.iter().flat_map(|data| STANDARD.decode(data).unwrap()).collect();
+        assert!(bytes == written.as_bytes());
+        let (events, _) = usual.to_end().await;
+        assert!(events.concat() == written.replace("\r\n", "\n").replace('\r', "\n"));
+    }
 }

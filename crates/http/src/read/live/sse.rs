@@ -17,7 +17,7 @@ use streamkeeper_protocol::sse::{
 use streamkeeper_storage::Chunk;
 use tokio::time::Instant;
 
-use self::charset::DataEncoding;
+use self::charset::{DataEncoding, accepts_base64};
 use super::connection::{Connection, End, LivePage, RECONNECTED, Source, last_event_id};
 use crate::fairness::budget::{Form, SMALL_BYTES};
 use crate::request::query::Query;
@@ -42,6 +42,7 @@ pub(in crate::read) async fn handle(
 ) -> Result<Response, Problem> {
     let from = query.from();
     let is_resumed = last_event_id(target.headers()).is_some();
+    let wants_base64 = accepts_base64(target.headers());
     let mut connection = Connection::open(api, &target, Some(name), query.projection)?;
     drop(target);
     // History is sent in small pages, each of which is encoded in one turn.
@@ -50,7 +51,9 @@ pub(in crate::read) async fn handle(
     connection.renderer.check(follower.content_type())?;
     let first = connection.read(&mut follower).await?;
     let began = first.page.start;
-    let encoding = DataEncoding::of(&first.page.content_type);
+    let usual = DataEncoding::of(&first.page.content_type);
+    let encoding = if wants_base64 { usual.exact() } else { usual };
+    let is_usual = encoding == usual;
     let is_empty = first.page.next_offset == began;
     if is_resumed && first.page.closed && is_empty {
         // Only 204 stops an `EventSource` from reconnecting.
@@ -63,7 +66,8 @@ pub(in crate::read) async fn handle(
     }
     let cursor =
         (Cursor::next(api.keeper.now(), query.cursor, api.keeper.random()), Instant::now());
-    let mut events = Events { follower, encoding, cursor, began, text: Utf8Buffer::new(began) };
+    let text = Utf8Buffer::new(began);
+    let mut events = Events { follower, encoding, is_usual, cursor, began, text };
     let waits_for_memory = is_empty && !first.page.up_to_date;
     let begun = if waits_for_memory { Ok(()) } else { events.send(first, &mut connection) };
     let mut response = connection.events(events, begun);
@@ -72,6 +76,9 @@ pub(in crate::read) async fn handle(
     if encoding == DataEncoding::Protocol(SseEncoding::Base64) {
         headers.insert(header::STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
     }
+    if !is_usual {
+        header::add_vary(headers, "Accept");
+    }
     Ok(response)
 }
 
@@ -79,6 +86,8 @@ pub(in crate::read) async fn handle(
 struct Events {
     follower: Follower,
     encoding: DataEncoding,
+    /// Whether `encoding` is that of the content type, and not the reader's choice.
+    is_usual: bool,
     /// The cursor, and the time of its last check.
     cursor: (Cursor, Instant),
     /// The offset at which the connection began.
@@ -127,8 +136,10 @@ impl Events {
         let next_offset = text.position();
         let is_up_to_date = page.up_to_date && next_offset == page.next_offset;
         let control = self.control(to, next_offset, is_up_to_date, page.closed);
-        // All readers at the tail get the same chunk, and share its encoding.
-        let shared = page.chunks.first().filter(|_| is_clean && page.chunks.len() == 1);
+        // All readers at the tail get the same chunk, and share its usual encoding.
+        let is_usual = self.is_usual;
+        let shared = page.chunks.first().filter(|_| is_usual && is_clean && page.chunks.len() == 1);
+        let variant = if is_usual { start } else { u64::MAX };
         let encode = |chunk: &Chunk| encoding.event(&[chunk.batch.payload().clone()]);
         if let Some(shared) = shared.filter(|_| page.size() <= MAX_JOINED_BYTES) {
             let joined = |chunk: &Chunk| control_event_after(&encode(chunk), &control);
@@ -139,7 +150,7 @@ impl Events {
             }
         } else {
             let data =
-                memory.encoded(start, || match (shared, cut.unwrap_or_else(|| page.stored())) {
+                memory.encoded(variant, || match (shared, cut.unwrap_or_else(|| page.stored())) {
                     (Some(shared), _) => shared.encoded(None, encode),
                     (None, pieces) if pieces.is_empty() => Bytes::new(),
                     (None, pieces) => encoding.event(&pieces),

@@ -1,7 +1,8 @@
-//! Encodes text that is not UTF-8 for server-sent events, which are always UTF-8: converts it, or
-//! uses base64.
+//! Encodes text for server-sent events, which are always UTF-8 and have only one line ending:
+//! converts it, or uses base64.
 
 use bytes::Bytes;
+use http::header::{ACCEPT, HeaderMap};
 use streamkeeper::ContentType;
 use streamkeeper_protocol::Charset;
 use streamkeeper_protocol::sse::{SseEncoding, data_event};
@@ -13,6 +14,17 @@ pub(in crate::read) enum DataEncoding {
     Protocol(SseEncoding),
     /// Text in ISO 8859-1 or windows-1252, converted to UTF-8.
     Latin1,
+}
+
+/// Whether a request has `Accept: text/event-stream; encoding=base64`. A query parameter would
+/// invalidate a signed URL, and a header of our own would cost a CORS preflight.
+pub(super) fn accepts_base64(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).any(|range| {
+        let mut parts = range.split(';').map(str::trim);
+        parts.next().is_some_and(|kind| kind.eq_ignore_ascii_case("text/event-stream"))
+            && parts.any(|parameter| parameter.eq_ignore_ascii_case("encoding=base64"))
+    })
 }
 
 /// The characters of windows-1252 from 0x80 to 0x9f. On the web, `charset=iso-8859-1` means
@@ -37,6 +49,14 @@ impl DataEncoding {
             // The server does not know this charset, but the reader may. So send the raw bytes in
             // base64.
             Some(Charset::Other(_)) => Self::Protocol(SseEncoding::Base64),
+        }
+    }
+
+    /// The encoding that preserves every byte. JSON needs no other than its own.
+    pub(super) fn exact(self) -> Self {
+        match self {
+            Self::Protocol(SseEncoding::Json) => self,
+            _ => Self::Protocol(SseEncoding::Base64),
         }
     }
 
