@@ -11,7 +11,7 @@ from pdoc.doc import Class, Module, Variable
 
 SOURCE = Path(__file__).resolve().parents[2] / "sdk/python"
 # Only the package creates these, from arguments of private types.
-NOT_CONSTRUCTED = {"End", "Run", "SyncRun", "SyncWriter", "Writer"}
+NOT_CONSTRUCTED = {"End", "Follower", "Run", "SyncRun", "SyncWriter", "Writer"}
 
 
 def public_modules() -> list[str]:

@@ -17,14 +17,21 @@ module.exports = [
   },
   { files: ["**/*.mjs"], languageOptions: { sourceType: "module" } },
   {
-    ignores: ["answers/", "chats/", "client/", "prompt/", "resumable-stream/"].map(
+    ignores: ["answers/", "chats/", "client/", "prompt/", "resumable-stream/", "streams/"].map(
       (folder) => `${folder}**`,
     ),
     languageOptions: { globals: globals.node },
   },
   {
     // This code also runs where there are only web APIs.
-    files: ["answers/**", "chats/**", "client/**", "prompt/**", "resumable-stream/**"],
+    files: [
+      "answers/**",
+      "chats/**",
+      "client/**",
+      "prompt/**",
+      "resumable-stream/**",
+      "streams/**",
+    ],
     languageOptions: { globals: globals["shared-node-browser"] },
   },
 ]

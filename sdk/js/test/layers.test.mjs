@@ -13,6 +13,7 @@ const ALLOWED = {
   "resumable-stream": ["client", "resumable-stream"],
   chats: ["client", "answers", "chats"],
   prompt: ["client", "chats", "prompt"],
+  streams: ["client", "streams"],
 }
 
 const sources = (folder) =>

@@ -6,6 +6,7 @@ import { AnswerError, createAnswers, pipe, sign } from "streamkeeper/answers"
 import { resumableFetch } from "streamkeeper/answers/client"
 import { answerTransport, useAnswers, type UseChatResult } from "streamkeeper/answers/react"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
+import { StreamError, follow, followMany, type Status } from "streamkeeper/streams"
 
 const { keep, load, resume, stop } = createAnswers({ format: "ai-sdk", ttl: 60 })
 
@@ -41,3 +42,14 @@ keep("chats/1", () => "text")
 createAnswers({ format: "xml" })
 // @ts-expect-error: there is no such code
 new AnswerError("other", "message")
+
+export async function read(signal: AbortSignal): Promise<string[]> {
+  const said: string[] = []
+  const headers = async () => ({ Authorization: "Bearer token" })
+  const onStatus = ({ error }: Status) => error instanceof StreamError && said.push(error.code)
+  for await (const batch of follow<{ say: string }>(() => "/news", { headers, signal, onStatus }))
+    said.push(batch.text, batch.offset, ...batch.messages.map(({ say }) => say))
+  for await (const { updates } of followMany<string>(new URL("/"), { prefix: "chat/" }))
+    for (const { stream, messages } of updates) said.push(stream, ...messages)
+  return said
+}

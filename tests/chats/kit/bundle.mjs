@@ -12,6 +12,10 @@ export const ANSWERS_BUNDLES = [
   join(sdk, "python/streamkeeper/static/streamkeeper.js"),
 ]
 export const TRANSPORT_BUNDLE = join(sdk, "python/streamkeeper/static/answer-transport.js")
+export const STREAMS_BUNDLES = [
+  join(sdk, "js/streams/client.mjs"),
+  join(sdk, "python/streamkeeper/static/streams.js"),
+]
 
 export async function bundle(layer = "chats", entry = "client.js") {
   const folder = join(sdk, "js", layer)
@@ -31,4 +35,5 @@ if (process.argv[1] === import.meta.filename) {
   writeFileSync(BUNDLE, await bundle())
   for (const file of ANSWERS_BUNDLES) writeFileSync(file, await bundle("answers"))
   writeFileSync(TRANSPORT_BUNDLE, await bundle("answers", "transport.js"))
+  for (const file of STREAMS_BUNDLES) writeFileSync(file, await bundle("streams", "index.js"))
 }

@@ -1,0 +1,112 @@
+// @ts-check
+// Turns the data of a stream into messages, text or bytes.
+"use strict"
+
+/** @typedef {import("./index").Content<any>} Data */
+
+const NO_BYTES = new Uint8Array()
+const utf8 = new TextDecoder()
+
+/**
+ * @param {Partial<Data>} [data]
+ * @returns {Data}
+ */
+const dataOf = ({ messages = [], text = "", bytes = NO_BYTES } = {}) => ({ messages, text, bytes })
+
+/** @param {Data} data */
+const isEmpty = ({ messages, text, bytes }) => !messages.length && !text && !bytes.length
+
+/**
+ * Returns a decoder that keeps a byte order mark, or nothing for an unknown charset.
+ * @param {string} [charset]
+ */
+function textDecoder(charset = "utf-8") {
+  try {
+    return new TextDecoder(charset, { ignoreBOM: true })
+  } catch {
+    return undefined
+  }
+}
+
+/** @param {string} text */
+function fromBase64(text) {
+  const binary = atob(text)
+  const bytes = new Uint8Array(binary.length)
+  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at)
+  return bytes
+}
+
+/** @param {Uint8Array[]} pieces */
+function join(pieces) {
+  const bytes = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.length, 0))
+  let at = 0
+  for (const piece of pieces) {
+    bytes.set(piece, at)
+    at += piece.length
+  }
+  return bytes
+}
+
+/** @param {unknown} message */
+const mayBeBlank = (message) => message === null || message === 0
+
+/**
+ * Changes the value of each blank in a JSON text. A blank is `null` or `0` followed by spaces, and
+ * stored JSON has no other spaces outside of strings. Strings change too, but remain valid.
+ * @param {string} json
+ */
+const markBlanks = (json) => json.replaceAll("null ", "true ").replaceAll("0 ", "1 ")
+
+/**
+ * Omits erased messages.
+ * @param {unknown[]} messages
+ * @param {() => unknown[]} parseMarked returns the same messages from the text of `markBlanks`
+ */
+function withoutBlanks(messages, parseMarked) {
+  if (!messages.some(mayBeBlank)) return messages
+  const marked = parseMarked()
+  return messages.filter((message, at) => !mayBeBlank(message) || message === marked[at])
+}
+
+/** @param {string} json an array */
+const parseMessages = (json) => withoutBlanks(JSON.parse(json), () => JSON.parse(markBlanks(json)))
+
+/** Decodes the data of one stream, in order. */
+class Content {
+  /** @type {TextDecoder | undefined} */
+  #decoder
+
+  /** @param {string} type */
+  constructor(type) {
+    this.isJson = /^application\/json\s*(;|$)/i.test(type)
+    if (/^text\//i.test(type)) this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
+  }
+
+  /** @param {Uint8Array} bytes */
+  beginsInsideCharacter(bytes) {
+    return this.#decoder?.encoding === "utf-8" && bytes[0] >> 6 === 0b10
+  }
+
+  /**
+   * An incomplete character waits for the next call, unless this is the last one.
+   * @param {Uint8Array} bytes
+   * @param {boolean} isLast
+   */
+  decode(bytes, isLast) {
+    if (this.#decoder) return dataOf({ text: this.#decoder.decode(bytes, { stream: !isLast }) })
+    if (!this.isJson) return dataOf({ bytes })
+    return dataOf({ messages: bytes.length ? parseMessages(utf8.decode(bytes)) : [] })
+  }
+}
+
+module.exports = {
+  Content,
+  dataOf,
+  fromBase64,
+  isEmpty,
+  join,
+  markBlanks,
+  parseMessages,
+  textDecoder,
+  withoutBlanks,
+}

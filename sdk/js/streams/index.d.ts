@@ -1,0 +1,209 @@
+/**
+ * Reads streams in browsers, Node.js, Bun and Deno, and continues after any interruption. A page
+ * without a bundler loads the file `streams/client.mjs`.
+ *
+ * ```js
+ * import { follow } from "streamkeeper/streams"
+ *
+ * for await (const batch of follow("http://localhost:4437/v1/stream/news")) show(batch.messages)
+ * ```
+ *
+ * @module
+ */
+
+/**
+ * A value, or a function that is called before each request. If the function throws, or takes
+ * longer than `idleTimeout`, the reader reports that and tries again.
+ */
+export type Renewable<Value> = Value | (() => Value | Promise<Value>)
+
+/** The options of both {@link follow} and {@link followMany}. */
+export interface ReadOptions {
+  /**
+   * Where to begin: the `offset` of a batch, `"-1"` for the beginning, `"now"`, `"now-50"` for the
+   * last 50 messages, or a time such as `"@2026-11-27T12:00:00Z"`. The default is the URL's
+   * `offset`, or else `"-1"`.
+   */
+  offset?: string | null
+  /** The headers of each request, such as `Authorization`. */
+  headers?: Renewable<Record<string, string> | Headers | undefined>
+  /** As for `fetch`. To send cookies to another origin, pass `"include"`. */
+  credentials?: "omit" | "same-origin" | "include"
+  /** Closes the connection, and makes the loop throw the signal's `reason`, as `fetch` does. */
+  signal?: AbortSignal
+  /**
+   * Called when the reader has connected, and whenever it fails for a new reason. A routine change
+   * of connections is not reported. By default, failures go to `console.warn`.
+   */
+  onStatus?: (status: Status) => unknown
+  /**
+   * Milliseconds without a byte after which a connection is replaced. The default is 45,000. It
+   * should exceed the server's `--sse-keep-alive`.
+   */
+  idleTimeout?: number
+}
+
+/** The options of {@link follow}. */
+export interface FollowOptions extends ReadOptions {
+  /**
+   * Waits for a stream that does not exist yet, and meanwhile reports `not_found` to `onStatus`.
+   * The offsets `"now"` and `"now-N"` then mean its beginning. A deletion still ends the loop.
+   */
+  waitForStream?: boolean
+}
+
+/** The options of {@link followMany}. Without `prefix` and `streams`, it follows all streams. */
+export interface FollowManyOptions extends ReadOptions {
+  /** Follows the streams whose names begin with this text, including later ones. */
+  prefix?: string
+  /** Follows the streams with these names. They need not exist yet. */
+  streams?: readonly string[]
+}
+
+/** Whether a reader is connected. If it is not, it keeps trying, and `error` is the reason. */
+export type Status =
+  | { connected: true; error?: undefined }
+  | { connected: false; error: StreamError }
+
+/** Data of a stream. The stream's type decides which member contains it; the others are empty. */
+export interface Content<Message = unknown> {
+  /**
+   * The messages of an `application/json` stream, without erased ones. The exceptions are erased
+   * messages of one or four bytes, which cannot be told from the values `0` and `null`.
+   */
+  messages: Message[]
+  /**
+   * The text of a `text/*` stream, with its line endings. A character that two appends split
+   * arrives with the second one. Erased text arrives as spaces.
+   */
+  text: string
+  /** The data of any other stream, including text in a charset that the runtime does not know. */
+  bytes: Uint8Array
+}
+
+/** The next data of one stream. It is empty if it only reports that the reader is up to date. */
+export interface Batch<Message = unknown> extends Content<Message> {
+  /** The offset after this batch. Pass it to {@link follow} to continue there. */
+  offset: string
+  /** Whether the reader has received everything that was stored so far. */
+  upToDate: boolean
+}
+
+/**
+ * A change of a stream that is not data. Later servers may send other values.
+ *
+ * * `closed`: the stream is closed, and all its data was delivered.
+ * * `deleted`: it was deleted or has expired. If it is created again, it is followed again.
+ * * `missing`: it does not exist. It is followed once it is created.
+ * * `forbidden`: the credential may not read it.
+ * * `trimmed`: unread data was removed. The stream continues at the update's `offset`.
+ * * `unavailable`: the server cannot read it now, and keeps trying.
+ * * `too_many_streams`: it is new, and exceeds the server's limit for one connection.
+ */
+export type UpdateStatus =
+  | "closed"
+  | "deleted"
+  | "missing"
+  | "forbidden"
+  | "trimmed"
+  | "unavailable"
+  | "too_many_streams"
+  | (string & {})
+
+/**
+ * New data of one of many streams, a change of its status, or both.
+ *
+ * The server sends text that begins or ends inside a character like binary data. An update with
+ * `bytes` therefore also contains them as `text`. Read the member that fits the stream's type.
+ */
+export interface Update<Message = unknown> extends Content<Message> {
+  /** The name of the stream. */
+  stream: string
+  /** The stream's own offset after the data, for {@link follow}. */
+  offset?: string
+  /** The change of the status, if there is one. */
+  status?: UpdateStatus
+}
+
+/** The next updates of many streams. */
+export interface Updates<Message = unknown> {
+  /** The updates, in order. Empty if they only report that the reader is up to date. */
+  updates: Update<Message>[]
+  /** The position in all streams after these updates. Pass it to {@link followMany}. */
+  offset: string
+  /** Whether the reader has received everything that was stored so far. */
+  upToDate: boolean
+  /**
+   * If streams were deleted between two connections: the names of those that remain. Deleted
+   * streams that this loop has delivered receive the status `deleted`. If you began at a stored
+   * offset, discard your copies of the other streams that are not in this list.
+   */
+  deletedExcept?: string[]
+}
+
+/**
+ * The reason for a {@link StreamError}. Later versions may add codes.
+ *
+ * * `not_found`: the stream does not exist.
+ * * `deleted`: the stream of the offset was deleted or has expired.
+ * * `replaced`: another stream now has its name, or a restore has lost the data at the offset.
+ * * `trimmed`: the data at the offset was removed. You can continue at `earliestOffset`.
+ * * `unauthorized`: the server has refused two credentials in a row with 401.
+ * * `forbidden`: the credential does not allow this read.
+ * * `refused`: the request is invalid, for example its offset or filter.
+ * * `unavailable`: any other failure. It is only reported to `onStatus`, and never thrown.
+ */
+export type StreamErrorCode =
+  | "not_found"
+  | "deleted"
+  | "replaced"
+  | "trimmed"
+  | "unauthorized"
+  | "forbidden"
+  | "refused"
+  | "unavailable"
+
+/** A stream cannot be read. The message names the URL without its query, and the cause. */
+export class StreamError extends Error {
+  private constructor()
+  /** The kind of failure. It is stable, unlike the message. */
+  readonly code: StreamErrorCode
+  /** The HTTP status of the response, if there was one. */
+  readonly status?: number
+  /** With the code `trimmed`: the oldest offset that remains. */
+  readonly earliestOffset?: string
+}
+
+/**
+ * Delivers the data of a stream once and in order: first what is stored, then each new append. The
+ * URL may contain `where` and `fold`, and may be signed.
+ *
+ * The loop ends when the stream is closed. It throws a {@link StreamError} if the server itself
+ * refuses the read. It retries every other failure without a limit, after a pause of up to 4 s plus
+ * the response's `Retry-After`, or at once when the browser comes online.
+ *
+ * A slow loop slows the download, and leaving the loop closes the connection. If a proxy buffers
+ * server-sent events, the reader long-polls. It does the same for text from servers other than
+ * Streamkeeper, whose events change line endings.
+ *
+ * @throws TypeError at once, if `url` or an option is invalid.
+ */
+export function follow<Message = unknown>(
+  url: Renewable<string | URL>,
+  options?: FollowOptions,
+): AsyncGenerator<Batch<Message>, void, undefined>
+
+/**
+ * Like {@link follow}, for many streams on one connection. `url` is the base URL of a Streamkeeper
+ * server, such as `http://localhost:4437/v1/stream`.
+ *
+ * The loop ends when all `streams` are closed, and never with a `prefix`. The deletion of a stream
+ * is an update, not an error. Behind a proxy that buffers, updates arrive only when the server ends
+ * a connection, by default once a minute.
+ *
+ * @throws TypeError at once, if `url` or an option is invalid.
+ */
+export function followMany<Message = unknown>(
+  url: Renewable<string | URL>,
+  options?: FollowManyOptions,
+): AsyncGenerator<Updates<Message>, void, undefined>

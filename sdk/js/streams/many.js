@@ -1,0 +1,123 @@
+// @ts-check
+// The reader of many streams on one connection.
+"use strict"
+
+const content = require("./content.js")
+const { hasEvents } = require("./events.js")
+
+const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = content
+
+/** @typedef {import("./index").Updates<any>} Updates */
+/** @typedef {import("./index").Update<any>} Update */
+/**
+ * @typedef {Pick<Update, "stream" | "offset" | "status"> &
+ *   { messages?: unknown[], text?: string, base64?: string }} SentUpdate
+ */
+
+class ManyStreams {
+  #prefix
+  #streams
+  #hasToldUpToDate = false
+  #hasEvent = false
+  #mayBeBuffered = false
+  /** The time after which a first event suggests a proxy that buffers. */
+  #lateAt = 0
+  /**
+   * The streams that were delivered, each with its decoder while it may be inside a character.
+   * @type {Map<string, TextDecoder | undefined>}
+   */
+  #known = new Map()
+
+  /** @param {import("./index").FollowManyOptions} options */
+  constructor({ offset, prefix, streams }) {
+    if (typeof streams === "string") throw new TypeError("`streams` must be an array of names")
+    this.offset = offset ?? ""
+    this.#prefix = prefix
+    this.#streams = [...(streams ?? [])]
+    // The server would take an empty list for all streams.
+    this.isFinished = streams?.length === 0 && prefix === undefined
+  }
+
+  /** @type {import("./read.js").Reader<Updates>["prepare"]} */
+  prepare(query, idleMs) {
+    this.offset ||= query.get("offset") ?? "-1"
+    query.set("offset", this.offset)
+    query.set("live", "sse")
+    if (this.#prefix !== undefined) query.set("prefix", this.#prefix)
+    const named = query.getAll("stream")
+    for (const name of this.#streams) if (!named.includes(name)) query.append("stream", name)
+    this.#hasEvent = false
+    this.#lateAt = performance.now() + idleMs / 2
+    // There are no long-polls. A proxy that buffers passes the events on when the server ends the
+    // connection, by default after a minute.
+    return { firstByteMs: this.#mayBeBuffered ? 2 * idleMs : idleMs, isLive: true }
+  }
+
+  /** @type {import("./read.js").Reader<Updates>["formOf"]} */
+  formOf({ status, headers }) {
+    if (status === 204) return "page"
+    return hasEvents(headers) ? "events" : undefined
+  }
+
+  /** The only page is the empty one which says that all streams are closed. */
+  takePage() {
+    this.isFinished = true
+    return undefined
+  }
+
+  /** @type {import("./read.js").Reader<Updates>["takeEvent"]} */
+  takeEvent({ name, data, id }) {
+    if (!this.#hasEvent) this.#mayBeBuffered = performance.now() > this.#lateAt
+    this.#hasEvent = true
+    if (name !== "message") return undefined
+    /** @type {{ updates: SentUpdate[], upToDate?: boolean, deleted?: { except: string[] } }} */
+    const { updates: sent, upToDate = false, deleted } = JSON.parse(data)
+    if (!id || !Array.isArray(sent)) throw new Error("an event has no id or no updates")
+    const updates = deleted ? this.#deleteAllExcept(deleted.except) : []
+    /** @type {{ messages: unknown[] }[] | undefined} */
+    let marked
+    for (const [at, update] of sent.entries()) {
+      const parseMarked = () => (marked ??= JSON.parse(markBlanks(data)).updates)[at].messages
+      updates.push(this.#take(update, withoutBlanks(update.messages ?? [], parseMarked)))
+    }
+    this.offset = id
+    if (!updates.length && !deleted && (!upToDate || this.#hasToldUpToDate)) return undefined
+    this.#hasToldUpToDate = upToDate
+    return { updates, offset: id, upToDate, deletedExcept: deleted?.except }
+  }
+
+  /** @type {import("./read.js").Reader<Updates>["end"]} */
+  end(failure) {
+    this.#mayBeBuffered ||= !this.#hasEvent && performance.now() > this.#lateAt
+    return { failure }
+  }
+
+  /**
+   * The server cannot name the streams that were deleted between two connections.
+   * @param {string[]} names
+   */
+  #deleteAllExcept(names) {
+    const remaining = new Set(names)
+    const gone = [...this.#known.keys()].filter((stream) => !remaining.has(stream))
+    return gone.map((stream) => this.#take({ stream, status: "deleted" }, []))
+  }
+
+  /**
+   * @param {SentUpdate} update
+   * @param {unknown[]} messages
+   * @returns {Update}
+   */
+  #take({ stream, offset, status, text = "", base64 }, messages) {
+    const bytes = base64 ? fromBase64(base64) : undefined
+    // Text that begins or ends inside a character arrives as base64, like binary data.
+    let decoder = status === "trimmed" ? undefined : this.#known.get(stream)
+    if (bytes) decoder ??= textDecoder()
+    const isWhole = Boolean(text) || status === "closed"
+    if (decoder) text = decoder.decode(bytes, { stream: !isWhole }) + text
+    if (status === "deleted") this.#known.delete(stream)
+    else if (offset) this.#known.set(stream, isWhole ? undefined : decoder)
+    return { stream, ...dataOf({ messages, text, bytes }), offset, status }
+  }
+}
+
+module.exports = { ManyStreams }

@@ -1,0 +1,207 @@
+// @ts-check
+// The reader of one stream. It catches up with pages, and then listens to server-sent events. Where
+// events do not arrive, it long-polls.
+"use strict"
+
+const { Content, dataOf, fromBase64, isEmpty, join, parseMessages } = require("./content.js")
+const { Detour, StreamError } = require("./error.js")
+const { hasEvents } = require("./events.js")
+
+/** @typedef {import("./index").Batch<any>} Batch */
+/** @typedef {{ offset: string, cursor?: string | null, isUpToDate: boolean, isClosed: boolean }} Position */
+
+/** The server sends a first event at once. Without it in this time, a proxy holds events back. */
+const FIRST_EVENT_MS = 3000
+
+/** Times with long-polls, after connections in a row that have brought no event. */
+const POLLING_MS = [5000, 20_000, 80_000, 300_000]
+
+/** A page counts only when it is complete, so pages shrink on a network that breaks them. */
+const PAGE_BYTES = { least: 1 << 14, first: 1 << 20, most: 1 << 22 }
+
+/** The offsets that name no place in a particular stream. */
+const RELATIVE_OFFSET = /^(-1$|now|@|message:)/
+
+/** Events change the line endings of text, unless they carry it as base64. */
+const EXACT_EVENTS = "text/event-stream; encoding=base64"
+
+class OneStream {
+  isFinished = false
+  /** @type {"page" | "long-poll" | "sse" | "look-back"} */
+  #mode = "page"
+  /** @type {Content | undefined} */
+  #content
+  /** @type {string | null | undefined} */
+  #cursor
+  /** The last offset from the server. */
+  #received = ""
+  #waitsForStream
+  #isBehind = true
+  #hasToldUpToDate = false
+  #pageBytes = PAGE_BYTES.first
+  #pollsUntil = 0
+  #misses = 0
+  #hasEvent = false
+  /**
+   * The data events since the last control event.
+   * @type {string[]}
+   */
+  #pending = []
+  /**
+   * A stored offset may lie inside a character. If the first text shows that, the reader looks back
+   * for the beginning of that character.
+   * @type {"possible" | "due" | "past"}
+   */
+  #lookBack = "possible"
+
+  /** @param {import("./index").FollowOptions} options */
+  constructor({ offset, waitForStream }) {
+    this.offset = offset ?? ""
+    this.#waitsForStream = waitForStream
+  }
+
+  /** @type {import("./read.js").Reader<Batch>["prepare"]} */
+  prepare(query, idleMs) {
+    this.offset ||= query.get("offset") ?? "-1"
+    query.set("offset", this.offset)
+    query.delete("live")
+    if (this.#lookBack === "due") {
+      this.#mode = "look-back"
+      // At most three bytes are missing, and each may be a message.
+      query.set("offset", `${this.offset}-3`)
+      return { firstByteMs: idleMs }
+    }
+    // Small pages would fold less.
+    if (!query.has("page-size") && !query.has("fold")) query.set("page-size", `${this.#pageBytes}`)
+    if (this.#isBehind) {
+      this.#mode = "page"
+      return { firstByteMs: idleMs }
+    }
+    this.#mode = performance.now() < this.#pollsUntil ? "long-poll" : "sse"
+    query.set("live", this.#mode)
+    if (this.#cursor) query.set("cursor", this.#cursor)
+    if (this.#mode === "long-poll") {
+      query.set("timeout", `${Math.ceil(idleMs / 2) / 1000}`)
+      return { firstByteMs: idleMs, isLive: true }
+    }
+    this.#hasEvent = false
+    this.#pending = []
+    return { firstByteMs: Math.min(FIRST_EVENT_MS, idleMs), isLive: true, accept: EXACT_EVENTS }
+  }
+
+  /** @type {import("./read.js").Reader<Batch>["formOf"]} */
+  formOf({ headers }) {
+    if (this.#mode !== "sse") return headers.has("stream-next-offset") ? "page" : undefined
+    if (!hasEvents(headers)) return undefined
+    if (this.#content?.isJson || headers.has("stream-sse-data-encoding")) return "events"
+    throw new Detour()
+  }
+
+  /** @type {import("./read.js").Reader<Batch>["takePage"]} */
+  takePage(headers, bytes) {
+    const content = (this.#content ??= new Content(headers.get("content-type") ?? ""))
+    if (this.#mode === "look-back") {
+      content.decode(bytes, false)
+      this.#lookBack = "past"
+      return undefined
+    }
+    const position = {
+      offset: headers.get("stream-next-offset") ?? "",
+      cursor: headers.get("stream-cursor"),
+      isUpToDate: headers.get("stream-up-to-date") === "true",
+      isClosed: headers.get("stream-closed") === "true",
+    }
+    const batch = this.#advance(this.#decode(bytes, position), position)
+    if (!position.isUpToDate) this.#pageBytes = Math.min(2 * this.#pageBytes, PAGE_BYTES.most)
+    return batch
+  }
+
+  /** @type {import("./read.js").Reader<Batch>["takeEvent"]} */
+  takeEvent({ name, data }) {
+    this.#hasEvent = true
+    if (name === "data") this.#pending.push(data)
+    if (name !== "control") return undefined
+    const control = JSON.parse(data)
+    if (typeof control.streamNextOffset !== "string") throw new Error("an event has no offset")
+    const position = {
+      offset: control.streamNextOffset,
+      cursor: control.streamCursor,
+      isUpToDate: control.upToDate === true,
+      isClosed: control.streamClosed === true,
+    }
+    const pending = this.#pending.splice(0)
+    const decoded = this.#content?.isJson
+      ? dataOf({ messages: pending.flatMap(parseMessages) })
+      : this.#decode(join(pending.map(fromBase64)), position)
+    return this.#advance(decoded, position)
+  }
+
+  /** @type {import("./read.js").Reader<Batch>["end"]} */
+  end(failure, hasResponse) {
+    const error = failure instanceof StreamError ? failure : undefined
+    if (this.#mode === "look-back" && [400, 410].includes(error?.status ?? 0)) {
+      this.#lookBack = "past"
+      return { failure: new Detour() }
+    }
+    if (this.#mode === "sse") {
+      this.#misses = this.#hasEvent ? 0 : Math.min(this.#misses + 1, POLLING_MS.length)
+      if (this.#misses) this.#pollsUntil = performance.now() + POLLING_MS[this.#misses - 1]
+    } else if (hasResponse && error?.code === "unavailable" && !error.status) {
+      this.#pageBytes = Math.max(this.#pageBytes >> 3, PAGE_BYTES.least)
+    }
+    // A page is answered at once, so it shows soonest that the server is back.
+    if (failure) this.#isBehind = true
+    // If more than the events has failed, that page fails too.
+    const isMiss = this.#mode === "sse" && !this.#hasEvent
+    if (error && isMiss && (!error.status || error.code === "refused"))
+      return { failure: new Detour() }
+    return error?.code === "not_found" ? this.#missing(error) : { failure }
+  }
+
+  /** @param {StreamError} error */
+  #missing(error) {
+    if (!RELATIVE_OFFSET.test(this.offset)) error.code = "deleted"
+    else if (this.#waitsForStream) {
+      // All messages of the future stream are new.
+      if (this.offset.startsWith("now")) this.offset = "-1"
+      return { failure: error, mayRetry: true }
+    }
+    return { failure: error }
+  }
+
+  /**
+   * @param {Uint8Array} bytes
+   * @param {Position} position
+   */
+  #decode(bytes, { isClosed }) {
+    const content = /** @type {Content} */ (this.#content)
+    if (this.#lookBack === "possible" && bytes.length) {
+      const isDue = content.beginsInsideCharacter(bytes) && !RELATIVE_OFFSET.test(this.offset)
+      this.#lookBack = isDue ? "due" : "past"
+      if (isDue) throw new Detour()
+    }
+    return content.decode(bytes, isClosed)
+  }
+
+  /**
+   * Moves to the position after some data. Returns a batch if there is news.
+   * @param {import("./content.js").Data} data
+   * @param {Position} position
+   */
+  #advance(data, { offset, cursor, isUpToDate, isClosed }) {
+    // Other servers do not refuse the offsets of an earlier stream, but report an earlier end.
+    if (offset < this.#received)
+      throw new StreamError("replaced", `the stream now ends before offset ${this.offset}`)
+    const upToDate = isUpToDate || isClosed
+    // A page without progress must not be requested again at once.
+    this.#isBehind = !upToDate && offset !== this.offset
+    this.offset = this.#received = offset
+    this.#cursor = cursor ?? this.#cursor
+    this.isFinished = isClosed
+    if (isEmpty(data) && (!upToDate || this.#hasToldUpToDate)) return undefined
+    this.#hasToldUpToDate = upToDate
+    return { ...data, offset, upToDate }
+  }
+}
+
+module.exports = { OneStream }

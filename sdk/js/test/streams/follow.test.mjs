@@ -1,0 +1,250 @@
+// `streamkeeper/streams`: the shared trials, and what only this package has.
+
+import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
+import { randomUUID } from "node:crypto"
+import { getEventListeners } from "node:events"
+import { writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { after, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { promisify } from "node:util"
+import { StreamError, follow, followMany } from "streamkeeper/streams"
+import { Program, ROOT, eventually, newFolder, proxy, serveHttp } from "../kit/index.mjs"
+
+const server = await Program.server("--sse-lifetime", "1s").start()
+after(() => Program.endAll())
+
+async function newStream(type = "application/json", body = undefined, name = randomUUID()) {
+  const path = `/v1/stream/${name}`
+  const url = server.url + path
+  async function send(method, body, more) {
+    const response = await fetch(url, { method, body, headers: { "content-type": type, ...more } })
+    assert.ok(response.ok, await response.text())
+    return response.headers.get("stream-next-offset")
+  }
+  await send("PUT", body)
+  const close = () => send("POST", undefined, { "stream-closed": "true" })
+  return { path, url, send, close, append: (body) => send("POST", body) }
+}
+
+async function all(batches) {
+  const found = []
+  for await (const batch of batches) found.push(batch)
+  return found
+}
+
+const next = async (batches) => (await batches.next()).value
+const textOf = async (batches) => (await all(batches)).map(({ text }) => text).join("")
+
+test("the shared trials pass, with the package installed outside the checkout", async () => {
+  const cwd = newFolder()
+  const run = (program, ...words) => promisify(execFile)(program, words, { cwd })
+  writeFileSync(join(cwd, "package.json"), "{}")
+  writeFileSync(join(cwd, "streams.mjs"), 'export * from "streamkeeper/streams"')
+  await run("npm", "pack", "--silent", join(ROOT, "sdk/js"))
+  await run("npm", "install", "--offline", "--no-audit", "./streamkeeper-0.0.0.tgz")
+  const reader = join(import.meta.dirname, "reader.mjs")
+  const { stderr } = await run(process.execPath, reader, join(cwd, "streams.mjs"))
+  assert.match(stderr, /^(\d+) of \1 trials pass$/m)
+})
+
+test("an idle reader is told once that it is connected and up to date", async (context) => {
+  const stream = await newStream("application/json", "1")
+  const front = await proxy(context, server)
+  const statuses = []
+  const onStatus = (status) => statuses.push(status)
+  const reading = all(follow(front.url + stream.path, { offset: "now", onStatus }))
+  await eventually("new connections", () => front.requests.length >= 4)
+  const offset = await stream.close()
+  const empty = { messages: [], text: "", bytes: new Uint8Array() }
+  assert.deepEqual(await reading, [{ ...empty, offset, upToDate: true }])
+  assert.deepEqual(statuses, [{ connected: true }])
+})
+
+test("leaving the loop and the signal close the connection", async (context) => {
+  for (const leaves of [true, false]) {
+    const stream = await newStream()
+    let open = 0
+    const front = await proxy(context, server, ({ url }, response) => {
+      if (!url.includes("sse")) return false
+      open++
+      response.on("close", () => open--).writeHead(200, { "content-type": "text/event-stream" })
+      const control = 'event: control\r\ndata: {"streamNextOffset":"a"}\r\n\r\n'
+      return response.write(`event: data\r\ndata: [1]\r\n\r\n${control}`.repeat(2)) || true
+    })
+    const aborter = new AbortController()
+    const batches = follow(front.url + stream.path, { signal: aborter.signal })
+    await next(batches)
+    assert.deepEqual((await next(batches)).messages, [1])
+    if (leaves) await batches.return()
+    else aborter.abort(new Error("enough"))
+    await eventually("the close", () => open === 0)
+    if (!leaves) await assert.rejects(batches.next(), /enough/)
+    assert.deepEqual(getEventListeners(aborter.signal, "abort"), [])
+  }
+})
+
+test("the signal ends a pause, and a function that hangs", async (context) => {
+  const busy = (_, response) => response.writeHead(503, { "retry-after": "9999999999" }).end()
+  const url = await serveHttp(busy, context)
+  const aborter = new AbortController()
+  const options = { signal: aborter.signal, onStatus: () => setTimeout(() => aborter.abort(), 50) }
+  const readers = [follow(url, options), follow(() => new Promise(() => {}), options)]
+  await Promise.all(readers.map((reader) => assert.rejects(all(reader), { name: "AbortError" })))
+})
+
+test("a browser that comes online ends a pause, and replaces a silent connection", async (context) => {
+  const window = new EventTarget()
+  for (const name of ["addEventListener", "removeEventListener"]) {
+    globalThis[name] = window[name].bind(window)
+    context.after(() => delete globalThis[name])
+  }
+  const stream = await newStream("text/plain", "back")
+  await stream.close()
+  const front = await proxy(context, server, (_, response) => {
+    if (front.requests.length === 1) response.writeHead(503, { "retry-after": "3000" }).end()
+    return front.requests.length <= 2
+  })
+  const comeOnline = () => window.dispatchEvent(new Event("online"))
+  const onStatus = ({ error }) => error && setTimeout(comeOnline, 50)
+  const reading = textOf(follow(front.url + stream.path, { onStatus, idleTimeout: Infinity }))
+  await eventually("the second request", () => front.requests.length === 2)
+  comeOnline()
+  assert.equal(await reading, "back")
+  assert.deepEqual(getEventListeners(window, "online"), [])
+})
+
+test("a slow loop stops the download, and is not taken for silence", async (context) => {
+  const stream = await newStream("application/octet-stream")
+  for (let count = 0; count < 8; count++) await stream.append(Buffer.alloc(1 << 20))
+  const front = await proxy(context, server)
+  const batches = follow(front.url + stream.path, { idleTimeout: 2000 })
+  const first = await next(batches)
+  await sleep(2200)
+  assert.deepEqual([front.requests.length, first.upToDate], [1, false])
+  await stream.close()
+  const sizes = [first, ...(await all(batches))].map(({ bytes }) => bytes.length >> 20)
+  assert.deepEqual(sizes, [1, 2, 4, 1])
+})
+
+test("a wrong URL is reported without its query, even if `onStatus` throws", async (context) => {
+  const logged = context.mock.method(console, "error", () => {})
+  const aborter = new AbortController()
+  function onStatus({ error }) {
+    aborter.abort(error)
+    throw new Error("a bug in the page")
+  }
+  const batches = follow(`${server.url}/wrong/news?secret`, { onStatus, signal: aborter.signal })
+  await assert.rejects(all(batches), (error) => {
+    assert.ok(error instanceof StreamError)
+    assert.deepEqual([error.code, error.status], ["unavailable", 404])
+    return error.message.startsWith(`Cannot read ${server.url}/wrong/news: 404 not_found`)
+  })
+  assert.equal(logged.mock.callCount(), 1)
+})
+
+test("invalid arguments fail at once", () => {
+  const { url } = server
+  for (const wrong of [undefined, "news", "localhost:4437/news", "http://ada:secret@localhost/"])
+    assert.throws(() => follow(wrong), TypeError)
+  for (const options of [{ offset: -1 }, { idleTimeout: 0 }, { headers: { "a b": "c" } }])
+    assert.throws(() => follow(url, options), TypeError)
+  assert.throws(() => followMany(url, { streams: "news" }), TypeError)
+})
+
+test("a trimmed reader can continue at the error's offset", async () => {
+  const stream = await newStream()
+  const offset = await stream.append("1")
+  await stream.send("PATCH", undefined, { "stream-earliest-offset": await stream.append("2") })
+  await stream.append("3")
+  const error = await all(follow(`${stream.url}?offset=${offset}`)).catch((error) => error)
+  const batch = await next(follow(stream.url, { offset: error.earliestOffset }))
+  assert.deepEqual([error.code, batch.messages], ["trimmed", [3]])
+})
+
+test("a table arrives folded, and then with each change", async () => {
+  const change = (value) =>
+    JSON.stringify({ type: "t", key: "k", value, headers: { operation: "upsert" } })
+  const stream = await newStream("application/json", `[${change({ n: 1 })},${change({ n: 2 })}]`)
+  const batches = follow(`${stream.url}?fold=key`)
+  const first = await next(batches)
+  await stream.append(change({ n: 3 }))
+  await stream.close()
+  const messages = [first, ...(await all(batches))].flatMap(({ messages }) => messages)
+  assert.deepEqual(
+    messages.map(({ value }) => value.n),
+    [2, 3],
+  )
+})
+
+test("text has its charset, and an incomplete last character is not dropped", async () => {
+  for (const [type, bytes, text] of [
+    ["text/plain; charset=ISO-8859-1", [0x63, 0xe9], "cé"],
+    ['text/plain; charset="utf-16le"', [0x63, 0, 0xe9, 0], "cé"],
+    ["text/plain", [0x63, 0xc3], "c\ufffd"],
+  ]) {
+    const stream = await newStream(type)
+    const reading = textOf(follow(stream.url))
+    for (const byte of bytes) await stream.append(Buffer.of(byte))
+    await stream.close()
+    assert.equal(await reading, text, type)
+  }
+})
+
+test("signed URLs work for pages, events and long-polls", async (context) => {
+  const keys = join(newFolder(), "keys.json")
+  const key = Program.run("key", "create", "--keys", keys, "--grant", "*:*", "--sign").trim()
+  const locked = await Program.server(
+    "--keys",
+    keys,
+    "--anonymous",
+    "create,append,close:*",
+  ).start()
+  const front = await proxy(context, locked, ({ url }, response) => {
+    const isFirstLive = url.includes("sse") && front.requests.length === 2
+    return isFirstLive && response.writeHead(400).end()
+  })
+  const url = `${front.url}/v1/stream/a%20b`
+  const direct = url.replace(front.url, locked.url)
+  const headers = { "content-type": "application/json" }
+  await fetch(direct, { method: "PUT", headers })
+  const signed = (url) => Program.run("sign", "--key", key, url).trim()
+  const readers = [
+    follow(() => signed(`${url}?where=say=a+b`)),
+    follow(signed(`${direct}?live=sse`)),
+    followMany(signed(`${locked.url}/v1/stream/?live=sse&stream=a%20b`), { streams: ["a b"] }),
+  ].map(all)
+  await eventually("a long-poll", () => front.requests.some(({ url }) => url.includes("long-poll")))
+  const body = '{"say":"a b"}'
+  await fetch(direct, { method: "POST", body, headers: { ...headers, "stream-closed": "true" } })
+  for (const batches of await Promise.all(readers)) {
+    const parts = batches.flatMap((batch) => batch.updates ?? batch)
+    assert.deepEqual(
+      parts.flatMap(({ messages }) => messages),
+      [{ say: "a b" }],
+    )
+  }
+})
+
+test("many streams report a deletion between two connections", async (context) => {
+  const prefix = `${randomUUID()}/`
+  const gone = await newStream("text/plain", "a", `${prefix}gone`)
+  await newStream("text/plain", "b", `${prefix}kept`)
+  let connections = 0
+  const front = await proxy(context, server, async () => {
+    if (++connections === 2) await gone.send("DELETE")
+  })
+  for await (const batch of followMany(`${front.url}/v1/stream`, { prefix })) {
+    if (!batch.deletedExcept) continue
+    const updates = batch.updates.map(({ stream, status }) => [stream, status])
+    assert.deepEqual(updates, [[`${prefix}gone`, "deleted"]])
+    assert.deepEqual(batch.deletedExcept, [`${prefix}kept`])
+    break
+  }
+})
+
+test("an empty list of streams is not taken for all streams", async () => {
+  await newStream("text/plain", "a")
+  assert.deepEqual(await all(followMany(`${server.url}/v1/stream`, { streams: [] })), [])
+})

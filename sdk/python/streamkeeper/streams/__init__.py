@@ -1,0 +1,30 @@
+"""Reads streams, and continues after any interruption.
+
+    from streamkeeper.streams import follow
+
+    for batch in follow("http://localhost:4437/v1/stream/news"):  # or `async for`
+        print(batch.messages)
+
+For pages, the file `static/streams.js` of this package has the same functions.
+"""
+
+# `_one` and `_many` decide what to request, and turn responses into batches. `_session` adds the
+# rules that they share, and `_follower` does the I/O, for both kinds of loop. A reader moves its
+# offset only together with the data before it, so a connection may break at any byte.
+
+from ._errors import StreamError, StreamErrorCode
+from ._follower import Follower
+from ._functions import follow, follow_many
+from ._types import Batch, Status, Update, Updates
+
+__all__ = [
+    "Batch",
+    "Follower",
+    "Status",
+    "StreamError",
+    "StreamErrorCode",
+    "Update",
+    "Updates",
+    "follow",
+    "follow_many",
+]

@@ -1,0 +1,71 @@
+"""Turns the data of a stream into messages, text or bytes."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import re
+from contextlib import suppress
+from encodings import utf_8
+from typing import Any, NamedTuple
+
+_CHARSET = re.compile(r'charset="?([^";\s]+)')
+
+
+class Data(NamedTuple):
+    messages: list[Any]
+    text: str = ""
+    binary: bytes = b""
+
+
+def text_decoder(charset: str = "utf-8") -> codecs.IncrementalDecoder:
+    """Raises `LookupError` for an unknown charset."""
+    # This refuses codecs that are no charsets, such as `zlib`.
+    b" ".decode(charset, "replace")
+    # On the web, and so for the server, these names mean windows-1252.
+    is_latin1 = codecs.lookup(charset).name == "iso8859-1"
+    return codecs.getincrementaldecoder("cp1252" if is_latin1 else charset)("replace")
+
+
+def parse_marked(text: bytes) -> Any:
+    """Parses JSON with another value for each blank. A blank is `null` or `0` followed by spaces,
+    and stored JSON has no other spaces outside of strings. Strings change too, but remain valid.
+    """
+    return json.loads(text.replace(b"null ", b"true ").replace(b"0 ", b"1 "))
+
+
+def without_blanks(messages: list[Any], marked: list[Any]) -> list[Any]:
+    """Omits erased messages. `marked` are the same messages from `parse_marked`."""
+    return [message for message, other in zip(messages, marked) if message or message == other]
+
+
+def parse_messages(text: bytes) -> list[Any]:
+    messages = json.loads(text.decode())
+    if not isinstance(messages, list):
+        raise ValueError("the data of a JSON stream is no array")
+    return messages if all(messages) else without_blanks(messages, parse_marked(text))
+
+
+class Content:
+    """Decodes the data of one stream, in order."""
+
+    def __init__(self, content_type: str) -> None:
+        self.type = content_type
+        essence, _, parameters = content_type.lower().partition(";")
+        self.is_json = essence.strip() == "application/json"
+        self._decoder = None
+        if essence.startswith("text/"):
+            charset = _CHARSET.search(parameters)
+            with suppress(LookupError, ValueError):
+                self._decoder = text_decoder(charset[1] if charset else "utf-8")
+
+    def begins_inside_character(self, data: bytes) -> bool:
+        return isinstance(self._decoder, utf_8.IncrementalDecoder) and data[0] >> 6 == 0b10
+
+    def decode(self, data: bytes, is_last: bool) -> Data:
+        """An incomplete character waits for the next call, unless this is the last one."""
+        if self._decoder:
+            return Data([], text=self._decoder.decode(data, is_last))
+        if not self.is_json:
+            return Data([], binary=data)
+        return Data(parse_messages(data) if data else [])

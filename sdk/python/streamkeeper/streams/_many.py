@@ -1,0 +1,114 @@
+"""The reader of many streams on one connection."""
+
+from __future__ import annotations
+
+import json
+import time
+from base64 import b64decode
+from codecs import IncrementalDecoder
+from typing import Any, Sequence
+
+import httpx
+
+from ._content import parse_marked, text_decoder, without_blanks
+from ._errors import Detour, StreamError
+from ._events import Event, has_events
+from ._reader import Form, Plan, Verdict
+from ._types import Update, Updates
+
+
+class ManyStreams:
+    def __init__(self, offset: str, prefix: str | None, streams: Sequence[str] | None) -> None:
+        self.offset = offset
+        # The server would take an empty list for all streams.
+        self.is_finished = streams is not None and not streams and prefix is None
+        self._prefix = prefix
+        self._streams = streams or ()
+        self._has_told_up_to_date = False
+        self._has_event = False
+        self._may_be_buffered = False
+        self._late_at = 0.0
+        """The time after which a first event suggests a proxy that buffers."""
+        self._known: dict[str, IncrementalDecoder | None] = {}
+        """The streams that were delivered, each with its decoder while it may be inside a
+        character.
+        """
+
+    def prepare(self, query: httpx.QueryParams, idle_seconds: float) -> Plan:
+        self.offset = self.offset or query.get("offset") or "-1"
+        query = query.set("offset", self.offset).set("live", "sse")
+        if self._prefix is not None:
+            query = query.set("prefix", self._prefix)
+        if self._streams:
+            names = dict.fromkeys([*query.get_list("stream"), *self._streams])
+            query = query.merge({"stream": list(names)})
+        self._has_event = False
+        self._late_at = time.monotonic() + idle_seconds / 2
+        # There are no long-polls. A proxy that buffers passes the events on when the server ends
+        # the connection, by default after a minute.
+        return Plan(query, (2 if self._may_be_buffered else 1) * idle_seconds, is_live=True)
+
+    def form_of(self, status: int, headers: httpx.Headers) -> Form | None:
+        if status == 204:
+            return "page"
+        return "events" if has_events(headers) else None
+
+    def take_page(self, headers: httpx.Headers, body: bytes) -> None:
+        """The only page is the empty one which says that all streams are closed."""
+        self.is_finished = True
+
+    def take_event(self, event: Event) -> Updates | None:
+        if not self._has_event:
+            self._may_be_buffered = time.monotonic() > self._late_at
+        self._has_event = True
+        if event.name != b"message":
+            return None
+        if not event.id:
+            raise ValueError("an event has no id")
+        sent = json.loads(event.data.decode())
+        remaining = sent["deleted"]["except"] if "deleted" in sent else None
+        updates = [] if remaining is None else self._delete_all_except(set(remaining))
+        updates += map(self._take, sent["updates"], _messages_of(sent["updates"], event.data))
+        self.offset = event.id.decode()
+        is_up_to_date = sent.get("upToDate") is True
+        if not updates and remaining is None and (not is_up_to_date or self._has_told_up_to_date):
+            return None
+        self._has_told_up_to_date = is_up_to_date
+        return Updates(self.offset, is_up_to_date, updates, remaining)
+
+    def end(self, failure: StreamError | Detour | None, has_response: bool) -> Verdict:
+        if not self._has_event and time.monotonic() > self._late_at:
+            self._may_be_buffered = True
+        return Verdict(failure)
+
+    def _delete_all_except(self, remaining: set[str]) -> list[Update]:
+        """The server cannot name the streams that were deleted between two connections."""
+        gone = [stream for stream in self._known if stream not in remaining]
+        return [self._take({"stream": stream, "status": "deleted"}, []) for stream in gone]
+
+    def _take(self, sent: dict[str, Any], messages: list[Any]) -> Update:
+        stream = sent["stream"]
+        status = sent.get("status")
+        text = sent.get("text", "")
+        data = b64decode(sent.get("base64", ""))
+        # Text that begins or ends inside a character arrives as base64, like binary data.
+        decoder = None if status == "trimmed" else self._known.get(stream)
+        if data and not decoder:
+            decoder = text_decoder()
+        is_whole = bool(text) or status == "closed"
+        if decoder:
+            text = decoder.decode(data, is_whole) + text
+        if status == "deleted":
+            self._known.pop(stream, None)
+        elif "offset" in sent:
+            self._known[stream] = None if is_whole else decoder
+        return Update(stream, sent.get("offset"), status, messages, text, data)
+
+
+def _messages_of(updates: list[Any], text: bytes) -> list[list[Any]]:
+    """The messages of each update of an event, without erased ones."""
+    messages = [update.get("messages", []) for update in updates]
+    if all(map(all, messages)):
+        return messages
+    marked = [update.get("messages", []) for update in parse_marked(text)["updates"]]
+    return list(map(without_blanks, messages, marked))

@@ -1,0 +1,51 @@
+"""What a session needs from the reader of one stream, or of many."""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple, Protocol, TypeVar
+
+import httpx
+
+from ._errors import Detour, StreamError
+from ._events import Event
+
+Item = TypeVar("Item", covariant=True)
+
+Form = Literal["page", "events"]
+
+
+class Plan(NamedTuple):
+    """The next request."""
+
+    query: httpx.QueryParams
+    first_byte_seconds: float
+    is_live: bool = False
+    accept: str | None = None
+
+
+class Verdict(NamedTuple):
+    """The end of a request, as its reader interprets it."""
+
+    failure: StreamError | Detour | None
+    may_retry: bool = False
+    """Whether to retry even a refusal of the server."""
+
+
+class Reader(Protocol[Item]):
+    offset: str
+    is_finished: bool
+
+    def prepare(self, query: httpx.QueryParams, idle_seconds: float) -> Plan:
+        """Completes the query of the user's URL."""
+
+    def form_of(self, status: int, headers: httpx.Headers) -> Form | None:
+        """`None` if a successful response is not the server's."""
+
+    def take_page(self, headers: httpx.Headers, body: bytes) -> Item | None:
+        """Returns the news in a whole response."""
+
+    def take_event(self, event: Event) -> Item | None:
+        """Returns the news that this event completes."""
+
+    def end(self, failure: StreamError | Detour | None, has_response: bool) -> Verdict:
+        """Learns how a request has ended."""
