@@ -51,6 +51,9 @@ async function withWebDriver({ command, capabilities = {}, env }) {
       const [element] = Object.values(await session("/element", { using: "css selector", value: selector }))
       await session(`/element/${element}/value`, { text: text.replaceAll("\n", "\uE007") })
     },
+    // WebDriver cannot take a browser offline, so the test's proxy must. This only tells the page.
+    setOffline: (isOffline) =>
+      session("/execute/sync", { script: `dispatchEvent(new Event("${isOffline ? "offline" : "online"}"))`, args: [] }),
     end: () => driver.kill(),
   }
 }
@@ -62,6 +65,7 @@ async function withPlaywright() {
     reload: () => page.reload(),
     run: (code, argument) => page.evaluate(code, argument),
     type: (selector, text) => page.locator(selector).pressSequentially(text),
+    setOffline: (isOffline) => page.context().setOffline(isOffline),
     end: endBrowser,
   }
 }

@@ -26,6 +26,7 @@ const PAGES: &[(&str, &[&str])] = &[
     ("docs/operations/accidents.md", &[]),
     ("docs/operations/operations.md", &[]),
     ("docs/guides/pipes.md", &[]),
+    ("docs/guides/reading.md", &[]),
     ("docs/operations/security.md", &[]),
     ("docs/guides/retention.md", &["--retention-interval", "100ms"]),
     ("docs/guides/subscriptions.md", &["--webhook-allow-localhost"]),

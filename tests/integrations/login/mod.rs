@@ -23,6 +23,15 @@ fn a_browser_caches_pages_for_each_credential() {
 }
 
 #[test]
+fn the_page_outlasts_its_token_while_it_is_offline() {
+    if rig::require(Tool::Npm(FOLDER))
+        && let Some(node) = browser::node_with_chromium()
+    {
+        run(node, "offline.test.mjs");
+    }
+}
+
+#[test]
 fn mistakes_are_explained() {
     if rig::require(Tool::Npm(FOLDER)) {
         run(Command::new("node"), "mistakes.test.mjs");

@@ -1,69 +1,12 @@
 // The recipe of docs/operations/login.md as it is written, with Better Auth and with oidc-provider.
 
 import assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
-import { generateKeyPairSync, randomUUID } from "node:crypto"
-import { readFileSync, symlinkSync, writeFileSync } from "node:fs"
-import { join } from "node:path"
+import { generateKeyPairSync } from "node:crypto"
 import { after, test } from "node:test"
-import { memoryAdapter } from "better-auth/adapters/memory"
-import { toNodeHandler } from "better-auth/node"
 import Provider from "oidc-provider"
-import { BINARY, Program, ROOT, newFolder, patiently, serveHttp } from "../../../sdk/js/test/kit/index.mjs"
+import { ROOT, patiently, serveHttp } from "../../../sdk/js/test/kit/index.mjs"
 import { send } from "./kit.mjs"
-
-const guide = readFileSync(join(ROOT, "docs/operations/login.md"), "utf8")
-const [commands, application, page] = [...guide.matchAll(/^```\w+\n(.*?)^```/gms)].map(([, code]) => code)
-
-/** Runs the guide's commands for a provider at this origin. Returns the server, with the application's key. */
-async function startServer(origin, edit = (text) => text) {
-  const cwd = newFolder()
-  const lines = edit(commands.replaceAll("https://app.example", origin)).replaceAll("\\\n", "").trim().split("\n")
-  const [createKey, serve] = lines.map((line) => line.replace(/^streamkeeper/, BINARY))
-  execFileSync("sh", ["-c", createKey], { cwd })
-  // Readers reconnect often, so that they soon present a new token.
-  const command = (address) => ["sh", "-c", `exec ${serve} --listen ${address} --sse-lifetime 2s`]
-  const server = await new Program(command, { cwd }).start()
-  return Object.assign(server, { key: readFileSync(join(cwd, "app.key"), "utf8").trim() })
-}
-
-/** Imports code of the guide, in which the given names are defined. */
-async function load(code, names) {
-  const folder = newFolder()
-  const id = randomUUID()
-  globalThis[id] = names
-  symlinkSync(join(ROOT, "tests/integrations/login/node_modules"), join(folder, "node_modules"))
-  writeFileSync(join(folder, "guide.mjs"), `const { ${Object.keys(names)} } = globalThis["${id}"]\n${code}`)
-  return import(join(folder, "guide.mjs"))
-}
-
-/** A `fetch` that keeps cookies, as a user's browser does. It follows no redirect. */
-function browserAt(origin) {
-  const cookies = new Map()
-  return async (path, json) => {
-    const headers = { Origin: origin, Cookie: [...cookies.values()].join("; "), "Content-Type": "application/json" }
-    const init = { method: json ? "POST" : "GET", headers, body: JSON.stringify(json), redirect: "manual" }
-    const response = await fetch(new URL(path, origin), init)
-    assert.ok(response.status < 400, `${path}: ${response.status}`)
-    for (const line of response.headers.getSetCookie()) cookies.set(line.split("=")[0], line.split(";")[0])
-    return response
-  }
-}
-
-async function startBetterAuth() {
-  const tables = ["user", "session", "account", "verification", "jwks", "organization", "member", "invitation"]
-  const database = Object.fromEntries(tables.map((name) => [name, []]))
-  const settings = { database: memoryAdapter(database), secret: randomUUID(), emailAndPassword: { enabled: true } }
-  const origin = await serveHttp((request, response) => toNodeHandler(auth)(request, response), { after })
-  const { auth } = await load(application.replaceAll("https://app.example", origin), { settings })
-  async function signUp(name) {
-    const browser = browserAt(origin)
-    const call = async (path, json) => (await browser(`/api/auth/${path}`, json)).json()
-    const { user } = await call("sign-up/email", { name, email: `${name}@example.com`, password: randomUUID() })
-    return { id: user.id, browser, call, token: async () => (await call("token")).token }
-  }
-  return { origin, auth, database, signUp }
-}
+import { browserAt, load, page, startBetterAuth, startServer } from "./recipe.mjs"
 
 test("users of two organizations read only their own streams, also across a rotation of keys", async () => {
   const { origin, database, signUp } = await startBetterAuth()
@@ -76,8 +19,10 @@ test("users of two organizations read only their own streams, also across a rota
     // Every third request for a token fails, as during a deploy.
     let count = 0
     const fetch = async (path) => (++count % 3 ? user.browser(path) : new Response("Bad gateway", { status: 502 }))
-    const { follow } = await load(page.replace("https://streams.example", server.url), { fetch })
-    user.reading = follow(id, (message) => user.shown.push(message))
+    const code = page.replace("https://streams.example", server.url)
+    const { showNews } = await load(code.replace("streamkeeper/streams", `${ROOT}sdk/js/streams/index.js`), { fetch })
+    const show = (message) => user.shown.push(message)
+    user.reading = showNews(id, show, () => {})
   }
   async function checkAccess() {
     for (const user of users) {
