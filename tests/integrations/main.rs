@@ -8,4 +8,5 @@ mod deploy;
 mod docs;
 mod login;
 mod proxies;
+mod readers;
 mod restarts;
