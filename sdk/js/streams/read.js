@@ -42,15 +42,16 @@ const scope = globalThis
 
 /** @param {string | URL} url */
 function parseUrl(url) {
-  const isText = typeof url === "string" || url instanceof URL
-  const parsed = isText && new URL(url, scope.document?.baseURI ?? scope.location?.href)
+  // A page would take "undefined" or "[object Promise]" for a relative URL.
+  const isUrl = typeof url === "string" || Boolean(url?.href)
+  const parsed = isUrl && new URL(url, scope.document?.baseURI ?? scope.location?.href)
   if (parsed && /^https?:$/.test(parsed.protocol) && !parsed.username && !parsed.password)
     return parsed
   throw new TypeError("`url` must be an HTTP or HTTPS URL without a user name or password")
 }
 
-/** @type {<T>(value: import("./index").Renewable<T>) => T | Promise<T>} */
-const renew = (value) => (value instanceof Function ? value() : value)
+/** @param {unknown} value */
+const renew = (value) => (typeof value === "function" ? value() : value)
 
 /** @param {import("./index").Status} status */
 const warn = ({ error }) => error && console.warn(`Trying again. ${error.message}`)

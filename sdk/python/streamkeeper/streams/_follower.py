@@ -108,18 +108,18 @@ class Follower(Generic[Item]):
 
 def _read(session: Session[Item], response: httpx.Response) -> Generator[Item, None, None]:
     seconds = session.begin(response)
+    pieces = response.iter_bytes()
     timer = threading.Timer(seconds or 0, _hang_up, [response])
     timer.daemon = True
     if seconds:
         timer.start()
     try:
-        for piece in response.iter_bytes():
-            timer.cancel()
-            yield from session.take(piece)
-            if session.reader.is_finished:
-                return
+        piece = next(pieces, None)
     finally:
         timer.cancel()
+    while piece is not None:
+        yield from session.take(piece)
+        piece = None if session.reader.is_finished else next(pieces, None)
     yield from session.finish()
 
 
