@@ -25,7 +25,10 @@ export interface ReadOptions {
    * `offset`, or else `"-1"`.
    */
   offset?: string | null
-  /** The headers of each request, such as `Authorization`. */
+  /**
+   * The headers of each request, such as `Authorization`. Outside of browsers, history arrives
+   * uncompressed. On a slow network, add `Accept-Encoding: gzip`.
+   */
   headers?: Renewable<Record<string, string> | Headers | undefined>
   /** As for `fetch`. To send cookies to another origin, pass `"include"`. */
   credentials?: "omit" | "same-origin" | "include"

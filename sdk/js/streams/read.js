@@ -182,6 +182,8 @@ class Session {
       const headers = new Headers(await connection.wait(renew(given)))
       const plan = this.#reader.prepare(url.searchParams, this.#idleMs)
       this.#plan = plan
+      // Node.js needs more time to decompress than to parse. Browsers ignore this header.
+      if (!headers.has("accept-encoding")) headers.set("accept-encoding", "identity")
       if (plan.accept) headers.set("accept", plan.accept)
       return { url, init: { headers, credentials }, firstByteMs: plan.firstByteMs }
     } catch (cause) {

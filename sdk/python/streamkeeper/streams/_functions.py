@@ -46,7 +46,8 @@ def follow(
         offset: Where to begin: the `offset` of a batch, `"-1"` for the beginning, `"now"`,
             `"now-50"` for the last 50 messages, or a time such as `"@2026-11-27T12:00:00Z"`. The
             default is the URL's `offset`, or else `"-1"`.
-        headers: The headers of each request, or a function as for `url`.
+        headers: The headers of each request, or a function as for `url`. History arrives
+            uncompressed. On a slow network, add `Accept-Encoding: gzip`.
         on_status: Called when the reader has connected, and whenever it fails for a new reason. A
             routine change of connections is not reported. By default, failures are warnings of the
             logger `streamkeeper`.

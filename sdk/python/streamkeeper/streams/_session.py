@@ -85,6 +85,8 @@ class Session(Generic[Item]):
         self._name = str(target.copy_with(query=None, fragment=None))
         self._plan = plan = self.reader.prepare(target.params, self._idle_seconds)
         self._began = time.monotonic()
+        # On a fast network, compression only slows a replay.
+        fields.setdefault("accept-encoding", "identity")
         if plan.accept:
             fields["accept"] = plan.accept
         target = target.copy_with(params=plan.query)
