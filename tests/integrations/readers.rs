@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use streamkeeper_client::{Client, Live, ReadError, RequestError, RetryPolicy};
 use streamkeeper_testkit::rig::{self, Tool};
-use streamkeeper_testkit::{binary, spawn};
+use streamkeeper_testkit::{Request, Stream, binary, spawn};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::mpsc;
@@ -49,11 +49,11 @@ impl Reader {
     }
 
     fn client(&self) -> Client {
-        let token_url = self.job.token_url.clone();
-        let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        let token = move || {
-            let request = http.get(&token_url).send();
-            async { Ok(request.await?.error_for_status()?.text().await?) }
+        let issuer = self.job.token_url.trim_start_matches("http://").parse().unwrap();
+        let token = move || async move {
+            let route = Stream::at(issuer, "/", "text/plain");
+            let response = route.send(&Request::new("GET", "/")).await;
+            if response.status == 200 { Ok(response.text()) } else { Err("no token".into()) }
         };
         Client::builder(&self.job.base)
             .no_proxy()
