@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { randomUUID } from "node:crypto"
 import { getEventListeners } from "node:events"
-import { writeFileSync } from "node:fs"
+import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -247,4 +247,16 @@ test("many streams report a deletion between two connections", async (context) =
 test("an empty list of streams is not taken for all streams", async () => {
   await newStream("text/plain", "a")
   assert.deepEqual(await all(followMany(`${server.url}/v1/stream`, { streams: [] })), [])
+})
+
+test("the guide's script prints the messages, and ends at the close", async () => {
+  const guide = readFileSync(join(ROOT, "docs/guides/reading.md"), "utf8")
+  const code = /```js\n(.*?)```/s.exec(guide)[1].replace("http://localhost:4437", server.url)
+  const stream = await newStream("application/json", '{"say":"hello"}', "reading/chat")
+  await stream.close()
+  const words = ["--input-type=module", "-e", code]
+  const { stdout } = await promisify(execFile)(process.execPath, words, {
+    cwd: import.meta.dirname,
+  })
+  assert.equal(stdout, "hello\n")
 })
