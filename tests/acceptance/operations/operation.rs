@@ -88,6 +88,23 @@ async fn lines_that_repeat_are_few_and_the_rest_is_counted() {
 }
 
 #[tokio::test]
+async fn a_flood_of_one_error_keeps_no_other_out_of_the_log() {
+    let server = start(&["--memory-limit", "2KiB", "--quota", "streams=1:users/"]);
+    let mut connection = Connection::open(server.address()).await;
+    connection.send(&Request::stream("PUT", "users/ada/first")).await.expect(201);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    for _ in 0..10 {
+        for _ in 0..50 {
+            connection.send(&stream.post("x".repeat(4000))).await.expect(507);
+        }
+        let second = connection.send(&Request::stream("PUT", "users/ada/second")).await;
+        second.expect_problem(507, "quota_exceeded");
+    }
+    eventually("all ten lines", async || server.log().matches("quota_exceeded").count() == 10)
+        .await;
+}
+
+#[tokio::test]
 async fn a_log_that_is_no_terminal_has_no_colours() {
     let server = start(&[]);
     eventually("a line", async || server.log().contains("INFO")).await;

@@ -87,7 +87,7 @@ impl Problem {
     pub(crate) fn abort(self) -> axum::Error {
         let cause = self.cause_or_detail().to_owned();
         if self.status.is_server_error() && self.code != "shutting_down" {
-            tracing::warn!(cause, "response aborted before its end");
+            tracing::warn!(code = self.code, cause, "response aborted before its end");
         }
         axum::Error::new(cause)
     }

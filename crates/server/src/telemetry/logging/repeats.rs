@@ -1,13 +1,17 @@
 //! Limits the log events from each place in the code: first a burst, then a few per second. Omitted
 //! events are counted, and their number is logged.
+//!
+//! One place may log many kinds of error, which its field `code` names. Each kind has its own limit.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use streamkeeper::SETTING_EVENT;
 use tokio::time::Instant;
 use tracing::callsite::Identifier;
+use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata};
 use tracing_subscriber::layer::{Context, Filter};
 
@@ -24,10 +28,24 @@ const REFILL: Duration = Duration::from_secs(1);
 /// about single settings are not limited.
 pub(super) struct RepeatLimit {
     writer: LogWriter,
-    call_sites: Mutex<HashMap<Identifier, CallSite>>,
+    call_sites: Mutex<HashMap<(Identifier, Code), CallSite>>,
 }
 
-/// A token bucket. There is one for each log statement in the program.
+/// The field `code` of an event, or an empty text. Codes are constants, so their number is limited.
+#[derive(Default, PartialEq, Eq, Hash)]
+struct Code(String);
+
+impl Visit for Code {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        if field.name() == "code" {
+            value.clone_into(&mut self.0);
+        }
+    }
+
+    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
+}
+
+/// A token bucket. There is one for each log statement in the program, and each of its codes.
 #[derive(Debug)]
 struct CallSite {
     left: u32,
@@ -87,10 +105,12 @@ impl<S> Filter<S> for RepeatLimit {
             return true;
         }
         let now = Instant::now();
+        let mut code = Code::default();
+        event.record(&mut code);
+        let key = (metadata.callsite(), code);
         let decision = {
             let mut call_sites = self.call_sites.lock();
-            let call_site =
-                call_sites.entry(metadata.callsite()).or_insert_with(|| CallSite::new(now));
+            let call_site = call_sites.entry(key).or_insert_with(|| CallSite::new(now));
             call_site.decide(now)
         };
         match decision {
