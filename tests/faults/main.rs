@@ -7,4 +7,5 @@ mod client;
 mod cluster;
 mod crash;
 mod simulation;
+mod stall;
 mod storm;

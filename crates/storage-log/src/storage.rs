@@ -1,9 +1,9 @@
-//! The log as a [`Storage`]: the engine and its two threads.
+//! The log as a [`Storage`]: the engine and its threads.
 //!
 //! The commit thread takes all queued commits, writes them with one sync, and reports the outcomes.
 //! The next batch collects during the sync, so a lone commit does not wait, and many commits share
 //! a sync (see `queue` and `spacing`). The compaction thread rewrites sealed journal segments by
-//! stream, and merges the resulting segments.
+//! stream, and merges the resulting segments. A third thread only reports a disk that hangs.
 //!
 //! If the commit thread panics, the log stops, as after a failed sync. Compaction is restarted
 //! after a panic.
@@ -14,10 +14,12 @@ mod erasing;
 pub(crate) mod follow;
 mod history;
 mod in_flight;
+mod loads;
 mod queue;
 #[cfg(feature = "simulation")]
 mod simulated;
 mod spacing;
+mod stall;
 mod workers;
 
 use std::path::Path;
@@ -38,7 +40,9 @@ use tokio::sync::{Semaphore, oneshot};
 use self::committer::Committer;
 use self::compaction::{CompactionProblem, Compactor, Job};
 use self::in_flight::{CounterId, InFlight};
+use self::loads::Loads;
 use self::queue::{Queue, QueueReceiver};
+use self::stall::Watchdog;
 use self::workers::Workers;
 use crate::OpenError;
 use crate::engine::CLOSED;
@@ -46,7 +50,7 @@ use crate::engine::{Engine, LogOptions, OpenReport, Submission};
 use crate::env::Env;
 use crate::env::real::RealEnv;
 use crate::files::history::History;
-use crate::files::load_limit::{self, Exceeded};
+use crate::files::load_limit::{self, Exceeded, Limit};
 use crate::files::{staging, unstored_use};
 
 /// Maximum number of names to list without a blocking task. Longer lists would delay other tasks.
@@ -60,6 +64,7 @@ pub struct LogStorage {
     engine: Arc<Engine>,
     queue: Arc<Queue>,
     in_flight: Arc<InFlight>,
+    watchdog: Arc<Watchdog>,
     /// The jobs of the compaction thread.
     jobs: Sender<Job>,
     workers: Workers,
@@ -68,7 +73,7 @@ pub struct LogStorage {
     /// The reason why another process owns the streams now.
     fence: OnceLock<String>,
     erase_permits: Arc<Semaphore>,
-    loads: LoadGate,
+    loads: Loads,
     revision: Arc<SharedRevision>,
     /// A copy from the history, because every read asks for the revision.
     earlier_erasures: u64,
@@ -143,6 +148,7 @@ impl LogStorage {
         revision.set(Revision::new(engine.erasures(), false));
         let requests = QueueReceiver(queue.clone());
         let committer = Committer::new(engine.clone(), requests, in_flight.clone(), jobs.clone());
+        let watchdog = committer.watchdog();
         let compactor = Compactor::new(
             engine.clone(),
             compaction,
@@ -154,12 +160,13 @@ impl LogStorage {
             engine,
             queue,
             in_flight,
+            watchdog,
             jobs,
             workers,
             compaction_problem,
             fence: OnceLock::new(),
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
-            loads: LoadGate::default(),
+            loads: Loads::default(),
             revision,
             earlier_erasures: history.earlier_erasures,
             restore: AtomicU64::new(history.restore.unwrap_or(0)),
@@ -226,24 +233,20 @@ impl LogStorage {
         step: impl FnOnce(&Engine) -> Result<T, StorageError> + Clone + Send + 'static,
     ) -> Result<T, StorageError> {
         let engine = self.engine.clone();
-        let attempt = move |most| load_limit::within(most, || step(&engine));
-        let first = attempt.clone();
-        let mut done = self.workers.run_blocking(move || first(LoadGate::SMALL_BYTES)).await;
+        let step = move || step(&engine);
+        let first = step.clone();
+        let small = Limit::unreserved(LoadGate::SMALL_BYTES);
+        let mut done = self.workers.run_blocking(move || load_limit::within(small, first)).await;
+        let mut is_first = true;
         loop {
             self.engine.check_open()?;
-            let most = match done? {
+            let mut limit = match done? {
                 Ok(outcome) => return outcome,
-                // Rounded up, so that growing blocks cause few attempts.
-                Err(Exceeded(bytes)) => bytes.next_power_of_two(),
+                Err(Exceeded(needed)) => needed,
             };
-            let workers = self.workers.clone();
-            let attempt = attempt.clone();
-            // The thread owns the permit, because it outlives a cancelled read.
-            let load = async move |permit| {
-                let (done, _permit) = workers.run_blocking(move || (attempt(most), permit)).await?;
-                Ok(done)
-            };
-            done = self.loads.run(most, load).await;
+            // The first attempt does not show whether the step needs the archive.
+            limit.allows_archive &= !std::mem::take(&mut is_first);
+            done = self.loads.run(&self.workers, limit, step.clone()).await;
         }
     }
 }
@@ -383,6 +386,9 @@ impl Storage for LogStorage {
         }
         if self.workers.have_ended() {
             health = health.with(StorageProblemKind::Failed, "a thread of the log has ended");
+        }
+        if let Some(stall) = self.watchdog.stall() {
+            health = health.with(StorageProblemKind::Stalled, stall);
         }
         if let Some((kind, reason)) = &*self.compaction_problem.lock() {
             health = health.with(*kind, reason.clone());

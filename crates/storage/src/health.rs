@@ -33,7 +33,8 @@ pub enum StorageProblemKind {
     Full,
     /// A temporary shortage prevents writes.
     Shortage,
-    /// Background work fails and is retried. Commits succeed, but the storage grows.
+    /// Background work fails and is retried, so the storage grows. Or commits have waited for a
+    /// long time, without failing.
     Stalled,
     /// Background work has stopped until the data is repaired or the storage is reopened.
     Stopped,

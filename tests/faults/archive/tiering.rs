@@ -78,6 +78,47 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_reads_from_a_hanging_archive_fail_together_and_delay_no_local_one() {
+    const PHOTOS: usize = 9;
+    // Two of them take all memory for loads.
+    let photo = vec![7; 9 << 20];
+    let store = S3Server::start();
+    let place = Place::new();
+    let server = place.start("data", &store, &[TIERED]).expect("a server");
+    for name in (0..PHOTOS).map(|number| number.to_string()).chain(["last".to_owned()]) {
+        assert_eq!(append(&server, &name, photo.clone()).await.status, 204);
+    }
+    let offloaded = async || place.metric("data", "streamkeeper_archive_offloaded_bytes").await;
+    until("the limit", async || offloaded().await >= (PHOTOS * photo.len()) as f64).await;
+    server.terminate().expect("a clean end");
+    // With large segments, a new message remains in the journal.
+    let flags = ["--archive", URL, TIERED, "--archive-restore", "--tail-cache=0"];
+    let server = place.start_plain("restored", &store, &flags).expect("a server");
+    assert_eq!(append(&server, "local", photo.clone()).await.status, 204);
+
+    store.inject(Fault::new("GET /bucket/archive/filed", u32::MAX, Effect::Hang));
+    let read = |number: usize| {
+        let mut client = Client::new(server.address);
+        spawn(async move { client.send(&Request::stream("GET", &number.to_string())).await })
+    };
+    let reads: Vec<_> = (0..PHOTOS).map(read).collect();
+    let waiting = async || place.metric("restored", "streamkeeper_archive_reads_waiting").await;
+    until("the first reads", async || waiting().await >= 2.0).await;
+    assert!(send(&server, Request::stream("GET", "local")).await.body == photo);
+    assert!(!reads.iter().any(|read| read.is_finished()));
+    for read in reads {
+        read.await.unwrap().expect("a response").expect_problem(503, "storage_unavailable");
+    }
+    let timeouts = "streamkeeper_archive_read_failures_total{cause=\"timeout\"}";
+    assert!(place.metric("restored", timeouts).await <= 4.0, "the reads have failed in turn");
+
+    store.heal();
+    let is_served = async || send(&server, Request::stream("GET", "0")).await.body == photo;
+    until("the archive's return", is_served).await;
+    server.kill().expect("no damage");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_object_is_read_again_after_it_was_put_back() {
     let store = S3Server::start();
     let place = Place::new();

@@ -13,6 +13,7 @@ use super::compaction::Job;
 use super::in_flight::{CounterId, InFlight};
 use super::queue::QueueReceiver;
 use super::spacing::{Pause, Spacing, Synced};
+use super::stall::Watchdog;
 use crate::engine::{Engine, Submission};
 
 /// Maximum number of commits per sync.
@@ -26,6 +27,7 @@ pub(super) struct Committer {
     queue: QueueReceiver,
     in_flight: Arc<InFlight>,
     jobs: Sender<Job>,
+    watchdog: Arc<Watchdog>,
     batch: Batch,
     seconds: Histogram,
     records: Histogram,
@@ -40,7 +42,12 @@ impl Committer {
     ) -> Self {
         let seconds = metrics::histogram!("streamkeeper_commit_duration_seconds");
         let records = metrics::histogram!("streamkeeper_commit_records");
-        Self { engine, queue, in_flight, jobs, batch: Batch::default(), seconds, records }
+        let watchdog = Arc::new(Watchdog::new(engine.dir.clone()));
+        Self { engine, queue, in_flight, jobs, watchdog, batch: Batch::default(), seconds, records }
+    }
+
+    pub(super) fn watchdog(&self) -> Arc<Watchdog> {
+        self.watchdog.clone()
     }
 
     /// Writes commits until the queue is closed and empty.
@@ -48,7 +55,10 @@ impl Committer {
         let mut requests = VecDeque::new();
         let mut spacing = Spacing::default();
         while self.queue.take(&mut requests) {
-            let Some(synced) = self.write(&mut requests) else { continue };
+            self.watchdog.begin_writing();
+            let synced = self.write(&mut requests);
+            self.watchdog.end_writing();
+            let Some(synced) = synced else { continue };
             match spacing.pause(synced) {
                 Some(Pause::ForWriters(time)) => self.queue.collect_writers(time),
                 Some(Pause::Fixed(time)) => spacing.paused(self.queue.collect_for(time)),

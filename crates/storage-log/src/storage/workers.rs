@@ -1,6 +1,6 @@
-//! The workers that commit and compact: two threads, or one task of a simulation.
+//! The workers that commit and compact: threads, or one task of a simulation.
 
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 use parking_lot::Mutex;
@@ -21,11 +21,17 @@ pub(super) enum Workers {
 }
 
 impl Workers {
-    /// Starts the commit thread and the compaction thread.
+    /// Starts the commit thread, its watchdog and the compaction thread.
     pub(super) fn threads(committer: Committer, compactor: Compactor) -> Result<Self, OpenError> {
-        let committer = spawn("log-commit", move || committer.run())?;
+        let (running, is_running) = mpsc::channel();
+        let watchdog = committer.watchdog();
+        let watchdog = spawn("log-watchdog", move || watchdog.run(&is_running))?;
+        let committer = spawn("log-commit", move || {
+            committer.run();
+            drop(running);
+        })?;
         let compactor = spawn("log-compaction", move || compactor.run())?;
-        Ok(Self::Threads(Arc::new(Mutex::new(vec![committer, compactor]))))
+        Ok(Self::Threads(Arc::new(Mutex::new(vec![committer, compactor, watchdog]))))
     }
 
     /// Announces a new request or job. The threads need no notice, because they wait on their

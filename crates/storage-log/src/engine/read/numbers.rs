@@ -7,6 +7,7 @@ use streamkeeper_storage::{Range, StorageError};
 use crate::engine::Engine;
 use crate::engine::index::slot::Slot;
 use crate::files::compacted::{CompactedReader, Run};
+use crate::files::load_limit;
 
 /// A boundary whose number is known, and the runs between it and a position.
 struct Around {
@@ -32,6 +33,7 @@ impl Engine {
         else {
             return Ok(None);
         };
+        runs.iter().try_for_each(|(reader, _)| load_limit::check_file(&*reader.file))?;
         let nearest = runs.iter().rfind(|(_, run)| run.first <= position);
         let begin = match nearest {
             Some((reader, run)) => self.counts.block(reader, run, position)?.position.max(kept),
