@@ -46,7 +46,7 @@ impl Node {
     /// Answers [`Question::Erased`].
     pub(crate) async fn answer_erased(&self, number: u64) -> Response {
         self.storage.jetstream.note_erasure(number);
-        self.keeper.clear_caches();
+        self.keeper.note_erasure_elsewhere();
         answered(&self.with_terms(async { None::<Sent> }).await)
     }
 

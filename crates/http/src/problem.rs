@@ -468,6 +468,8 @@ impl From<ReadError> for Problem {
             ReadError::Gone => Self::gone(),
             ReadError::Trimmed(trimmed) => trimmed.into(),
             ReadError::Stale(stale) => stale.into(),
+            // Reads take no part of the memory for requests.
+            ReadError::Unavailable(Unavailable::Overloaded) => BudgetExhausted.into(),
             ReadError::Unavailable(error) => error.into(),
         }
     }

@@ -12,8 +12,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+/// Buffers above this size belong to the last size class.
+pub const MEDIUM_BYTES: u64 = 2 << 20;
+
 /// The largest buffers of each size class but the last.
-const CLASS_BYTES: [u64; 2] = [256 << 10, 2 << 20];
+const CLASS_BYTES: [u64; 2] = [256 << 10, MEDIUM_BYTES];
 const CLASSES: usize = CLASS_BYTES.len() + 1;
 
 /// Divisor: the part of the total that each class can always use.
@@ -78,6 +81,11 @@ impl MemoryPool {
         has_room.then(|| self.permit(&mut accounts, class, bytes.saturating_mul(copies)))
     }
 
+    /// Like [`try_reserve`](Self::try_reserve), but exceeds the limit if there is no room.
+    pub fn reserve_now(&self, bytes: u64, copies: u64) -> MemoryPermit {
+        self.permit(&mut self.0.lock(), class_of(bytes), bytes.saturating_mul(copies))
+    }
+
     /// Like [`try_reserve`](Self::try_reserve), but waits behind the earlier reservations of its
     /// class. It is queued at once, and dropping the future cancels it.
     ///
@@ -115,6 +123,11 @@ impl MemoryPermit {
     /// Whether the reservation covers `bytes`.
     pub fn is_for(&self, bytes: u64) -> bool {
         self.bytes >= bytes
+    }
+
+    /// Creates an empty reservation in the same class.
+    pub fn sibling(&self) -> Self {
+        Self { memory: self.memory.clone(), class: self.class, bytes: 0 }
     }
 
     /// Changes the reservation to `bytes`. It grows without waiting, even beyond the limit.

@@ -40,6 +40,8 @@ pub use self::read::page_reader::PageReader;
 pub use self::read::projection::{ProgressError, Projection, ProjectionError, ProjectionProgress};
 pub use self::read::raw_reader::RawReader;
 pub use self::read::retries::LISTENER_BACKOFF;
+#[doc(hidden)]
+pub use self::read::stamp::Stamp;
 pub use self::read::values::{LoadError, Values};
 pub use self::running_server::RunningServer;
 pub use self::shutdown_guard::ShutdownGuard;

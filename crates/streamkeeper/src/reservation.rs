@@ -17,79 +17,90 @@ pub struct Reservation {
     /// The first chunk as it was read. If the tail cache has it, it has its encodings too. A slow
     /// client must not keep it, because it would fill that cache.
     origin: Weak<SharedChunk>,
-    /// The only message of the page, if readers share it.
-    message: Option<Arc<SharedChunk>>,
-    held: Mutex<Held>,
+    permit: Mutex<MemoryPermit>,
+    /// The only message of the page and its encodings, if readers share them.
+    shared: Option<(Arc<SharedChunk>, Arc<Encodings>)>,
 }
 
+/// A shared message as it is sent. It outlives the [`Reservation`], so a stalled client holds only
+/// these bytes, and not the stored message too.
 #[derive(Debug)]
-struct Held {
+pub(crate) struct Encodings(Mutex<Sent>);
+
+#[derive(Debug)]
+struct Sent {
     permit: MemoryPermit,
-    /// The bytes that readers of the shared message send, by their variant.
-    sent: Vec<(u64, Bytes)>,
+    variants: Vec<(u64, Bytes)>,
 }
 
 impl Reservation {
-    /// Creates the reservation of a page that begins with `first`. If it `is_shared`, that chunk is
-    /// the page's only message.
+    /// Creates the reservation of a page that begins with `first`. With `encodings`, that chunk is
+    /// the page's only message, and readers share it.
     pub(crate) fn new(
         permit: MemoryPermit,
         first: &Arc<SharedChunk>,
-        is_shared: bool,
+        encodings: Option<Arc<Encodings>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             origin: Arc::downgrade(first),
-            message: is_shared.then(|| SharedChunk::new(first.chunk.clone())),
-            held: Mutex::new(Held { permit, sent: Vec::new() }),
+            permit: Mutex::new(permit),
+            shared: encodings.map(|encodings| (SharedChunk::new(first.chunk.clone()), encodings)),
         })
     }
 
     /// The message that readers share.
     pub(crate) fn message(&self) -> Option<&Chunk> {
-        self.message.as_ref().map(|message| &message.chunk)
+        self.shared.as_ref().map(|(message, _)| &message.chunk)
+    }
+
+    pub(crate) fn encodings(&self) -> Option<&Arc<Encodings>> {
+        self.shared.as_ref().map(|(_, encodings)| encodings)
     }
 
     /// Takes the reservation from the chunks of a page; `None` if the page is small.
     pub fn take(chunks: &mut [Arc<SharedChunk>]) -> Option<Arc<Self>> {
         let first = chunks.first_mut()?;
         let reservation = first.reservation.clone()?;
-        let known = reservation.origin.upgrade().or_else(|| reservation.message.clone());
+        let message = || reservation.shared.as_ref().map(|(message, _)| message.clone());
+        let known = reservation.origin.upgrade().or_else(message);
         *first = known.unwrap_or_else(|| SharedChunk::new(first.chunk.clone()));
         Some(reservation)
     }
 
-    /// Returns the page as it is sent, with the reservation attached. Of the readers that share a
+    /// Returns the page as it is sent, with its memory attached. Of the readers that share a
     /// message, only the first with each `variant` runs `encode`.
     pub fn encoded(self: Arc<Self>, variant: u64, encode: impl FnOnce() -> Bytes) -> Bytes {
-        let Some(message) = &self.message else { return attach_permit(encode(), self) };
-        let mut held = self.held.lock();
-        let known = held.sent.iter().find(|(of, _)| *of == variant).map(|(_, sent)| sent.clone());
-        let sent = known.unwrap_or_else(|| {
-            let sent = encode();
-            held.sent.push((variant, sent.clone()));
-            sent
-        });
-        let mut buffers: Vec<_> = held.sent.iter().map(|(_, sent)| sent).collect();
-        buffers.extend(message.payloads());
-        let bytes = distinct_bytes(buffers);
-        held.permit.resize(bytes);
-        drop(held);
-        attach_permit(sent, self)
+        match self.encodings() {
+            Some(encodings) => attach_permit(encodings.get(variant, encode), encodings.clone()),
+            None => attach_permit(encode(), self),
+        }
     }
 
     /// Like [`encoded`](Self::encoded), for a page that is sent as one piece for each chunk.
     pub fn attach_to(self: Arc<Self>, pieces: Vec<Bytes>) -> Vec<Bytes> {
-        if self.message.is_some() {
+        if self.shared.is_some() {
             return pieces.into_iter().map(|piece| self.clone().encoded(0, || piece)).collect();
         }
-        self.held.lock().permit.resize(pieces.iter().map(|piece| piece.len() as u64).sum());
+        self.permit.lock().resize(pieces.iter().map(|piece| piece.len() as u64).sum());
         pieces.into_iter().map(|piece| attach_permit(piece, self.clone())).collect()
     }
 }
 
-/// The size of buffers, of which some may be the same.
-fn distinct_bytes(mut buffers: Vec<&Bytes>) -> u64 {
-    buffers.sort_by_key(|buffer| buffer.as_ptr());
-    buffers.dedup_by_key(|buffer| buffer.as_ptr());
-    buffers.iter().map(|buffer| buffer.len() as u64).sum()
+impl Encodings {
+    /// Creates an empty set, which takes its memory from the same pool and class as `permit`.
+    pub(crate) fn beside(permit: &MemoryPermit) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Sent { permit: permit.sibling(), variants: Vec::new() })))
+    }
+
+    fn get(&self, variant: u64, encode: impl FnOnce() -> Bytes) -> Bytes {
+        let mut sent = self.0.lock();
+        if let Some((_, known)) = sent.variants.iter().find(|(of, _)| *of == variant) {
+            return known.clone();
+        }
+        let encoded = encode();
+        sent.variants.push((variant, encoded.clone()));
+        let bytes = sent.variants.iter().map(|(_, bytes)| bytes.len() as u64).sum();
+        sent.permit.resize(bytes);
+        encoded
+    }
 }

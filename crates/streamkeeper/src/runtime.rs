@@ -10,6 +10,7 @@ mod closing;
 mod combined;
 mod config;
 mod contenders;
+mod erasure_counts;
 mod events;
 mod many_producers;
 mod message_caches;
@@ -45,6 +46,7 @@ pub(crate) use self::closing::ShutdownSignal;
 pub(crate) use self::combined::{CombinedStorage, PrefixStorages, StorageLayout};
 pub use self::config::SystemConfig;
 use self::contenders::Contenders;
+use self::erasure_counts::ErasureCounts;
 pub use self::events::{EVENT_BACKLOG, Events, SupervisionEvent};
 pub(crate) use self::events::{EventBus, seconds};
 use self::many_producers::ManyProducers;
@@ -108,6 +110,7 @@ pub(crate) struct Runtime {
     /// Memory budget of all tail caches.
     pub(crate) tail_caches: Arc<CacheBudget>,
     pub(crate) message_caches: MessageCaches,
+    pub(crate) erasure_counts: ErasureCounts,
     pub(crate) pending: Arc<Pool>,
     /// Announced appends of producers that have not reached their streams yet.
     pub(crate) arrivals: Arrivals,
@@ -157,6 +160,7 @@ impl Runtime {
             large_bodies: Semaphore::new(LARGE_BODIES),
             tail_caches: CacheBudget::new(config.recent_bytes),
             message_caches: MessageCaches::default(),
+            erasure_counts: ErasureCounts::default(),
             pending: pool(config.pending_bytes),
             contenders: Contenders::default(),
             arrivals: Arrivals::new(seed),

@@ -11,7 +11,7 @@ use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 
 pub use crate::keeper::PendingAppend;
 #[doc(hidden)]
-pub use crate::keeper::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES};
+pub use crate::keeper::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES, Stamp};
 #[doc(hidden)]
 pub use crate::reservation::Reservation;
 pub use crate::runtime::MessageCache;

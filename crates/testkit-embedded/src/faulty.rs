@@ -180,6 +180,11 @@ impl FaultyStorage {
         self.settings.lock().read_error = error;
     }
 
+    /// Makes each read wait after it has loaded its messages, like one over a slow network.
+    pub fn delay_reads(&self, delay: Duration) {
+        self.settings.lock().read_delay = delay;
+    }
+
     /// Fails all operations from now on: to the system that uses this storage, it looks like a
     /// kill.
     pub fn cut(&self) {

@@ -71,6 +71,8 @@ fn start(dir: &Path, operators: SocketAddr) -> Server {
         command.args(scope).arg(binary::path().unwrap());
     }
     command.args(["--listen", "127.0.0.1:0", "--memory", &MEMORY.to_string()]);
+    // The readers do not reconnect, and may wait for minutes on a busy machine.
+    command.args(["--sse-lifetime", &format!("{}s", PATIENCE.as_secs())]);
     command.args(["--admin-listen", &operators.to_string()]);
     command.arg("--data-dir").arg(dir);
     Server::spawn(command).unwrap()

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http_body_util::BodyExt;
-use streamkeeper::SystemConfig;
+use streamkeeper::{CreateRequest, SystemConfig};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Request, Server, Stream, eventually, rig, spawn, within};
 use streamkeeper_testkit_http::{InProcess, Setup};
+use tokio::time::sleep;
 
 const SIZE: usize = 300_000;
 
@@ -85,7 +86,10 @@ async fn a_live_reader_waits_for_its_turn_while_small_messages_and_erasures_pass
     assert_eq!(waiting.status(), 200);
     let waiting = spawn(receive_photo(waiting.into_body()));
     for query in ["offset=-1&page-size=4096", "offset=now-1", "where=type=photo"] {
-        assert_eq!(get(&streams, &target(&photos[2], query)).await.status(), 503, "{query}");
+        let refusal = get(&streams, &target(&photos[2], query)).await;
+        assert_eq!(refusal.status(), 503, "{query}");
+        let problem = refusal.into_body().collect().await.unwrap().to_bytes();
+        assert!(String::from_utf8_lossy(&problem).contains("memory for responses"), "{query}");
     }
 
     let tokens = Stream::create(server.address, "text/plain").await;
@@ -102,6 +106,62 @@ async fn a_live_reader_waits_for_its_turn_while_small_messages_and_erasures_pass
     drop(stalled);
     drop(waiting.await.unwrap());
     eventually("the memory returns", async || streams.outgoing_bytes() == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_reader_holds_one_copy_of_one_message_in_every_mode() {
+    let row = photo().replacen('{', r#"{"key":"1","value":1,"headers":{"operation":"upsert"},"#, 1);
+    for message in [photo(), row] {
+        for query in ["/0?live=sse", "/0?live=raw", "/0?live=long-poll", "?prefix=&live=sse"] {
+            let (server, _) = start().await;
+            let streams =
+                StreamService::new(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
+            for name in ["0", "1", "2", "3"] {
+                let request = CreateRequest::json().body(message.clone());
+                server.keeper.create(name, request).await.unwrap();
+            }
+            // A reader of many streams then reads several of them at once.
+            server.storage.delay_reads(Duration::from_millis(100));
+            let mut body = get(&streams, &format!("{MOUNT}{query}&offset=-1")).await.into_body();
+            let mut frames = Vec::new();
+            while frames.iter().map(bytes::Bytes::len).sum::<usize>() < 1000 {
+                frames.extend(body.frame().await.unwrap().unwrap().into_data());
+            }
+            sleep(Duration::from_secs(1)).await;
+            let bytes = streams.outgoing_bytes();
+            assert!((SIZE..SIZE + 1000).contains(&bytes), "{query}: {bytes}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_page_is_refused_before_its_head_only_if_a_later_message_would_find_no_room() {
+    let (server, _) = start().await;
+    let options = HttpConfig::default().outgoing_bytes(32 << 20).outgoing_patience(Duration::ZERO);
+    let streams = StreamService::new(server.keeper.clone(), options).at(MOUNT);
+    let write = async |sizes: &[usize]| {
+        let stream = Stream::create(server.address, "text/plain").await;
+        for size in sizes {
+            stream.append("x".repeat(*size)).await;
+        }
+        stream.path
+    };
+    let mut stalled = Vec::new();
+    for _ in 0..3 {
+        let path = write(&[10 << 20]).await;
+        let mut body = get(&streams, &format!("{path}?offset=-1&live=raw")).await.into_body();
+        stalled.push(body.frame().await);
+    }
+    let with_photo = get(&streams, &write(&[5, 1 << 20, 3 << 20, 5]).await).await;
+    assert_eq!(with_photo.status(), 503);
+    let problem = with_photo.into_body().collect().await.unwrap().to_bytes();
+    assert!(String::from_utf8_lossy(&problem).contains("memory for responses"), "{problem:?}");
+    let mut log = get(&streams, &write(&[1 << 20; 5]).await).await.into_body();
+    let mut received = 0;
+    while let Some(frame) = log.frame().await {
+        received += frame.unwrap().into_data().unwrap().len();
+    }
+    assert_eq!(received, 5 << 20);
 }
 
 #[tokio::test]
@@ -123,7 +183,7 @@ async fn a_large_listing_holds_memory_until_it_is_received() {
     let (server, streams) = start().await;
     for number in 0..100 {
         let name = format!("{}/{number}", ["n".repeat(200).as_str(); 4].join("/"));
-        server.keeper.create(name.as_str(), streamkeeper::CreateRequest::text()).await.unwrap();
+        server.keeper.create(name.as_str(), CreateRequest::text()).await.unwrap();
     }
     let listing = get(&streams, &format!("{MOUNT}?limit=100")).await;
     let bytes = streams.outgoing_bytes();

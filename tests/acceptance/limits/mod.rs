@@ -2,6 +2,7 @@
 
 mod body_limit;
 mod crowd;
+mod erased_copies;
 mod large_messages;
 mod memory;
 mod outgoing;

@@ -12,7 +12,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
-use streamkeeper::server::{Reservation, ServerExt};
+use streamkeeper::server::{Reservation, ServerExt, Stamp};
 use streamkeeper::{Page, PageReader, ReadFrom, StreamName};
 use streamkeeper_protocol::ETag;
 use streamkeeper_scheduling::yield_once;
@@ -135,22 +135,38 @@ impl PageRead {
         self.large(PagePieces::new(&self.renderer, page, data, None))
     }
 
-    /// Opens a page.
+    /// Opens a page. Begins again if messages of the stream are erased meanwhile.
     pub(super) async fn open(
         &mut self,
         name: &StreamName,
         from: ReadFrom,
     ) -> Result<OpenPage, Problem> {
+        loop {
+            let (open, stamp) = self.open_once(name, from).await?;
+            let keeper = &self.renderer.api.keeper;
+            if keeper.is_current(name, &stamp).await? {
+                return Ok(open);
+            }
+            self.renderer.revision = keeper.revision();
+        }
+    }
+
+    async fn open_once(
+        &mut self,
+        name: &StreamName,
+        from: ReadFrom,
+    ) -> Result<(OpenPage, Stamp), Problem> {
         if !self.renderer.selects() {
             let reader = self.renderer.reader(Form::Page).open_page(name, from, self.most).await?;
             if !reader.is_folded() {
-                return self.open_all(name, reader).await;
+                let stamp = reader.stamp();
+                return Ok((self.open_all(name, reader).await?, stamp));
             }
         }
-        let pieces =
+        let (pieces, stamp) =
             Box::pin(selected::read(&mut self.renderer, name, from, self.most, self.is_live))
                 .await?;
-        Ok(self.large(pieces))
+        Ok((self.large(pieces), stamp))
     }
 
     /// Opens a page of all messages.
@@ -175,7 +191,7 @@ impl PageRead {
             }
             return Ok(open);
         }
-        let mut page = pieces::begin(&self.renderer.api.budget, &mut reader).await?;
+        let mut page = pieces::begin(&self.renderer.api, &mut reader).await?;
         let reservation;
         (page.chunks, reservation) = pieces::read(&self.renderer, &page, &mut reader).await?;
         if start == Some(page.start) && reader.left() == 0 {

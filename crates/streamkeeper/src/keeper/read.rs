@@ -12,6 +12,7 @@ mod page_request;
 pub(super) mod projection;
 pub(super) mod raw_reader;
 pub(super) mod retries;
+pub(super) mod stamp;
 mod trimmed;
 pub(super) mod values;
 

@@ -270,6 +270,7 @@ impl StreamActor {
 impl Drop for StreamActor {
     /// Passes all unfinished work to the host. This also runs after a panic and after a kill.
     fn drop(&mut self) {
+        self.readers.end_publishing();
         if self.phase != Phase::Retired
             && let Some((state, access)) = self.pending.get().zip(self.pending.last_access())
         {

@@ -162,12 +162,6 @@ impl PendingState {
         let state = self.get().filter(|state| !state.soft_deleted)?;
         state.config.expiry.deadline(self.last_use())
     }
-
-    pub(super) fn clear_tail_cache(&self) {
-        if let Some(incarnation) = &self.incarnation {
-            incarnation.recent.clear();
-        }
-    }
 }
 
 fn new_incarnation(state: &StreamState, environment: &Environment) -> Arc<Incarnation> {

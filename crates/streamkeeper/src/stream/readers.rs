@@ -36,7 +36,18 @@ impl Readers {
 
     /// Replaces the view, without waking a reader.
     pub(super) fn publish(&self, view: Arc<View>) {
+        // Only a new incarnation is not published yet.
+        if view.live().is_none_or(|live| !live.is_published()) {
+            self.end_publishing();
+            view.live().inspect(|live| live.begin_publishing());
+        }
         self.views.publish(view);
+    }
+
+    /// Marks the published view as the last of its incarnation. An actor that ends calls this
+    /// before another can take its name.
+    pub(super) fn end_publishing(&self) {
+        self.view().live().inspect(|live| live.end_publishing());
     }
 
     pub(super) fn follow(&self) -> FollowedViews {

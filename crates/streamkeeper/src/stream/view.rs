@@ -1,6 +1,7 @@
 //! The view of a stream: what its actor publishes to readers.
 
 use std::ops::Deref;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use streamkeeper_protocol::stream::{self, Ancestor, Expiry, StreamConfig, StreamId, StreamState};
@@ -59,6 +60,7 @@ pub(crate) struct Incarnation {
     /// Time of the last use. Each incarnation has its own, because views of the previous one may
     /// still be in use.
     pub(crate) access: Arc<LastAccess>,
+    is_published: AtomicBool,
 }
 
 impl Incarnation {
@@ -74,7 +76,23 @@ impl Incarnation {
             as_stored: AsStored::default(),
             inherited: OnceLock::new(),
             access,
+            is_published: AtomicBool::new(false),
         })
+    }
+
+    /// Whether a running actor publishes its views. If not, the stream may have been deleted.
+    pub(crate) fn is_published(&self) -> bool {
+        self.is_published.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn begin_publishing(&self) {
+        self.is_published.store(true, Ordering::SeqCst);
+    }
+
+    /// Also empties the tail cache: readers may keep their views, but no erasure can find them.
+    pub(super) fn end_publishing(&self) {
+        self.is_published.store(false, Ordering::SeqCst);
+        self.recent.clear();
     }
 }
 

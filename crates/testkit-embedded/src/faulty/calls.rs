@@ -149,6 +149,10 @@ impl Storage for FaultyStorage {
         let chunks = self.backend(Method::Read(&range)).await?.read(range).await?;
         let bytes = chunks.iter().map(|chunk| chunk.batch.size()).sum();
         self.read_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let delay = self.settings.lock().read_delay;
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
         Ok(chunks)
     }
 

@@ -42,6 +42,8 @@ pub(super) struct FaultSettings {
     pub(super) load_error: Option<StorageError>,
     /// The error of all reads.
     pub(super) read_error: Option<StorageError>,
+    /// The time for which each read holds its messages before it returns them.
+    pub(super) read_delay: Duration,
     /// The error of all operations, set by `cut`.
     pub(super) cut: Option<StorageError>,
     /// The payloads that have panicked once.

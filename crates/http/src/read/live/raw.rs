@@ -52,7 +52,7 @@ pub(in crate::read) async fn handle(
         return Ok(response);
     }
     check(&target, &query, &stream)?;
-    let connection = Connection::open(api, &target, Some(name), query.projection.clone())?;
+    let mut connection = Connection::open(api, &target, Some(name), query.projection.clone())?;
     let revision = connection.renderer.revision.of_raw_reads();
     let keeper = connection.renderer.reader(Form::Raw);
     let mut follower = keeper.follow(name, query.from(), SMALL_BYTES).await?;
@@ -89,8 +89,10 @@ pub(in crate::read) async fn handle(
         Some(_) => Box::pin(ending_before(api, name, start.position())).await,
         None => None,
     };
-    let data = Data { follower, skipped, ending: ending.unwrap_or_default() };
-    let mut response = connection.respond(data, Ok(()), query.keep_alive, None);
+    let mut data = Data { follower, skipped, ending: ending.unwrap_or_default() };
+    // The follower has read its first page, and a stalled connection may never ask for it.
+    let begun = data.advance(&mut connection).await;
+    let mut response = connection.respond(data, begun, query.keep_alive, None);
     let headers = response.headers_mut();
     describe(headers, &stream, &etag);
     headers.insert(header::STREAM_START_OFFSET, header::offset(start));

@@ -8,14 +8,15 @@ use bytes::Bytes;
 use streamkeeper::server::Reservation;
 use streamkeeper::{Page, PageReader, SharedChunk};
 use streamkeeper_storage::FilePart;
+use streamkeeper_storage::memory::MEDIUM_BYTES;
 use tokio::task::JoinSet;
 
 use super::kept::FileCopy;
-use crate::Problem;
-use crate::fairness::budget::{Budget, Pacer, SMALL_BYTES, Work};
+use crate::fairness::budget::{Pacer, SMALL_BYTES, Work};
 use crate::read::render::Renderer;
 use crate::request::authorization::lapsed;
 use crate::request::lease::Lease;
+use crate::{Api, Problem};
 
 /// Number of bytes per read.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -53,15 +54,29 @@ pub struct PagePieces {
 }
 
 /// Reads the beginning of a large page, before its head is sent.
-pub(super) async fn begin(budget: &Budget, reader: &mut PageReader) -> Result<Page, Problem> {
+pub(super) async fn begin(api: &Api, reader: &mut PageReader) -> Result<Page, Problem> {
+    let budget = &api.budget;
     let has_pieces = reader.left() > PIECE_BYTES;
     if has_pieces {
         // Without room for the later pieces, a refusal is better than an aborted body.
         drop(budget.reserve(PIECE_BYTES).await?);
+        if lacks_room_for_message(api, reader).await? {
+            drop(budget.reserve(MEDIUM_BYTES + 1).await?);
+        }
     }
     budget.yield_now().await;
     // The rest of a page with several pieces may be sent from files.
     Ok(reader.begin(if has_pieces { SMALL_BYTES } else { PIECE_BYTES }).await?)
+}
+
+/// Whether a later message of a page may be of the largest class, and that class has no room.
+async fn lacks_room_for_message(api: &Api, reader: &PageReader) -> Result<bool, Problem> {
+    if reader.left() <= MEDIUM_BYTES || api.budget.try_reserve(MEDIUM_BYTES + 1).is_some() {
+        return Ok(false);
+    }
+    // The search through a whole stream would delay the head for too long.
+    let is_unpaged = reader.left() > api.options.page_bytes;
+    Ok(is_unpaged || reader.has_later_message_above(MEDIUM_BYTES).await?)
 }
 
 /// Reads and renders the next piece of a page. Also returns its memory, if it is large.

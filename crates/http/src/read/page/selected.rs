@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
-use streamkeeper::server::ReadAccount;
+use streamkeeper::server::{ReadAccount, Stamp};
 use streamkeeper::{Page, PageReader, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_protocol::{Fold, json};
 use tokio::time::Instant;
@@ -68,7 +68,7 @@ pub(super) async fn read(
     from: ReadFrom,
     page_bytes: u64,
     is_live: bool,
-) -> Result<PagePieces, Problem> {
+) -> Result<(PagePieces, Stamp), Problem> {
     let api = renderer.api.clone();
     // A page that is counted back must reach its end, or a client that pages backwards has a gap.
     let is_whole = from.counts_back();
@@ -92,6 +92,7 @@ pub(super) async fn read(
         let keeper = api.keeper.charged_to(account.clone());
         reader.continue_with(keeper.clone());
         let plan = Plan { page_bytes, examined, in_memory, is_whole };
+        let stamp = reader.stamp();
         let searched = search(renderer, &keeper, name, reader, plan).await;
         if let Some(bytes) = account.refused() {
             // With a margin, so that growing messages cause few attempts.
@@ -104,7 +105,7 @@ pub(super) async fn read(
         if let Some(permit) = permit {
             data = permit.attach_to(data);
         }
-        return Ok(PagePieces::new(renderer, page, data, rest));
+        return Ok((PagePieces::new(renderer, page, data, rest), stamp));
     }
 }
 

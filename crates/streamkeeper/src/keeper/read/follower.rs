@@ -70,7 +70,7 @@ impl Streamkeeper {
         let deadline = after(if is_late { timeout.min(CLOSING_TIMEOUT) } else { timeout });
         let (mut source, mut live) = self.find_to_read(name).await?;
         let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await?;
-        let mut page = self.reader_page(&live, request.from, max_bytes).await?;
+        let mut page = self.current_page(name, &live, request.from, max_bytes).await?;
         while page.chunks.is_empty() && !page.closed {
             let news = tokio::select! {
                 biased;
@@ -92,7 +92,8 @@ impl Streamkeeper {
                 },
             };
             same_incarnation(&live, page.id)?;
-            page = self.reader_page(&live, ReadFrom::At(page.next_offset), max_bytes).await?;
+            let from = ReadFrom::At(page.next_offset);
+            page = self.current_page(name, &live, from, max_bytes).await?;
         }
         Ok(page)
     }
@@ -182,7 +183,7 @@ impl Streamkeeper {
         let (source, live) = self.find_to_read(name).await?;
         // Reports a trimmed offset early, and moves an offset past the tail back to the tail.
         let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await?;
-        let first = self.first_page(&live, request.from, max_bytes).await?;
+        let first = self.first_page(name, &live, request.from, max_bytes).await?;
         let mut follower = Follower {
             keeper: self.clone(),
             name: name.clone(),
@@ -300,7 +301,7 @@ impl Follower {
             let news = live.tail > self.next_offset.position() || live.closed;
             if news {
                 let from = ReadFrom::At(self.next_offset);
-                let page = self.keeper.reader_page(live, from, self.max_bytes).await?;
+                let page = self.keeper.current_page(&self.name, live, from, self.max_bytes).await?;
                 return Ok(self.deliver(page));
             }
             self.changed().await;

@@ -20,11 +20,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
-use streamkeeper_protocol::ReadFrom;
+use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::memory::{MemoryPermit, MemoryPool};
 
 use self::shared::SharedReads;
-use crate::reservation::Reservation;
+use crate::reservation::{Encodings, Reservation};
 use crate::runtime::timers::timeout;
 use crate::stream::Live;
 use crate::{Page, ReadError, SharedChunk, Streamkeeper, Unavailable};
@@ -135,15 +135,16 @@ impl Streamkeeper {
     /// before a proxy answers with an error.
     pub(super) async fn first_page(
         &self,
+        name: &StreamName,
         live: &Live,
         from: ReadFrom,
         max_bytes: u64,
     ) -> Result<Page, ReadError> {
         let Some(ReadAccount(Terms::Waiting(terms))) = self.account.as_deref() else {
-            return self.reader_page(live, from, max_bytes).await;
+            return self.current_page(name, live, from, max_bytes).await;
         };
         let account = ReadAccount(Terms::Waiting(Waiting { is_first: true, ..terms.clone() }));
-        self.charged_to(Arc::new(account)).reader_page(live, from, max_bytes).await
+        self.charged_to(Arc::new(account)).current_page(name, live, from, max_bytes).await
     }
 
     async fn charged_page(
@@ -160,9 +161,9 @@ impl Streamkeeper {
                 let patience = patience.unwrap_or(Duration::MAX);
                 let wait =
                     |_, bytes| timeout(patience, memory.pool.reserve(bytes, 1)).map(Result::ok);
-                let (page, permit) =
-                    self.reserved_page(&memory.pool, live, request, 1, wait).await?;
-                Ok(carrying(page, permit, false))
+                let take = |bytes| memory.pool.try_reserve(bytes, 1);
+                let (page, permit) = self.reserved_page(live, request, 1, take, wait).await?;
+                Ok(carrying(page, permit, None))
             }
             Terms::Prepaid { bytes, refused } => {
                 let page = self.page(live, request.from, request.max_bytes).await?;
@@ -175,14 +176,15 @@ impl Streamkeeper {
         }
     }
 
-    /// Reads a page, with a permit for `copies` of it unless it is small. `wait` waits for the
-    /// permit of a page with some start and size, or gives up.
+    /// Reads a page, with a permit for `copies` of it unless it is small. `take` returns the
+    /// permit for a page of some size if it need not wait. `wait` waits for the permit of a page
+    /// with some start and size, or gives up.
     async fn reserved_page<F: Future<Output = Option<MemoryPermit>>>(
         &self,
-        pool: &MemoryPool,
         live: &Live,
         Request { from, mut start, max_bytes }: Request,
         copies: u64,
+        take: impl Fn(u64) -> Option<MemoryPermit>,
         wait: impl Fn(u64, u64) -> F,
     ) -> Result<(Page, Option<MemoryPermit>), ReadError> {
         let mut bytes = max_bytes.min(live.tail - start);
@@ -198,7 +200,7 @@ impl Streamkeeper {
             start = page.start.position();
             bytes = page.size() as u64;
             let permit = permit.filter(|permit| permit.is_for(bytes * copies));
-            if let Some(permit) = permit.or_else(|| pool.try_reserve(bytes, copies)) {
+            if let Some(permit) = permit.or_else(|| take(bytes)) {
                 return Ok((page, Some(permit)));
             }
         }
@@ -209,12 +211,14 @@ fn is_small(page: &Page) -> bool {
     page.size() as u64 <= SMALL_PAGE_BYTES
 }
 
-/// Makes a page carry its permit. Only a page of one message can be shared, because a filter leaves
-/// all or nothing of it.
-fn carrying(mut page: Page, permit: Option<MemoryPermit>, may_share: bool) -> Page {
-    let is_one_message = matches!(&page.chunks[..], [only] if only.chunk.batch.count() == 1);
+/// Makes a page carry its permit. With `encodings`, readers share the page.
+fn carrying(
+    mut page: Page,
+    permit: Option<MemoryPermit>,
+    encodings: Option<Arc<Encodings>>,
+) -> Page {
     if let Some((permit, first)) = permit.zip(page.chunks.first_mut()) {
-        let reservation = Reservation::new(permit, first, may_share && is_one_message);
+        let reservation = Reservation::new(permit, first, encodings);
         *first = SharedChunk::reserved(first.chunk.clone(), reservation);
     }
     page

@@ -8,6 +8,7 @@ use streamkeeper_storage::{FilePart, StorageError};
 
 use super::page_of;
 use super::page_request::PageRequest;
+use super::stamp::Stamp;
 use crate::stream::{Live, find_in_files, read_through};
 use crate::{Page, ReadError, SharedChunk, Streamkeeper};
 
@@ -78,6 +79,30 @@ impl PageReader {
         let Self { live, start, .. } = self;
         let page = || Page { start: live.offset(*start), ..page_of(live, live.tail, Vec::new()) };
         (live.tail - start <= self.max_bytes).then(page)
+    }
+
+    /// Returns the stamp for the messages that are read from now on.
+    #[doc(hidden)]
+    pub fn stamp(&self) -> Stamp {
+        self.system.stamp(&self.live)
+    }
+
+    /// Whether a message after the first exceeds `bytes`. Loads one message for each such number of
+    /// bytes in the page. Call it before [`begin`](Self::begin).
+    #[doc(hidden)]
+    pub async fn has_later_message_above(&self, bytes: u64) -> Result<bool, ReadError> {
+        let storage = &*self.system.system.runtime.storage;
+        let limit = self.start + self.left();
+        let mut at = self.start + bytes;
+        while at < limit {
+            let found = read_through(storage, &self.live, at..self.live.tail, 0).await?;
+            let Some(message) = found.first() else { break };
+            if message.batch.size() > bytes && message.position > self.start {
+                return Ok(message.end() <= limit);
+            }
+            at = message.end().max(at) + bytes;
+        }
+        Ok(false)
     }
 
     /// Continues with another handle of the same system, and so with its

@@ -259,8 +259,16 @@ impl Streamkeeper {
         view.iter().filter_map(|view| view.live()).for_each(|live| live.recent.clear());
         let eraser = self.eraser().map_err(|_| StorageError::Fenced)?;
         let erased = eraser.erase_with_placeholders(id, ranges, placeholders).await;
+        self.system.runtime.erasure_counts.add(id);
         self.clear_caches();
         erased
+    }
+
+    /// Applies an erasure that another system on the storage has reported.
+    #[doc(hidden)]
+    pub fn note_erasure_elsewhere(&self) {
+        self.system.runtime.erasure_counts.add_elsewhere();
+        self.clear_caches();
     }
 
     /// Empties the caches of messages, after an erasure by any system on the storage.

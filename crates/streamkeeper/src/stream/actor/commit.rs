@@ -79,8 +79,6 @@ impl StreamActor {
         self.environment.hooks.published(&view, reply.trace());
         if matches!(*view, View::SoftDeleted) && self.readers.view().live().is_some() {
             self.check_forks();
-            // Forks read from the storage, and an erasure cannot reach this cache any more.
-            self.pending.clear_tail_cache();
         }
         self.readers.publish(view.clone());
         if let (true, View::Live(live)) = (effect.truncates, &*view) {

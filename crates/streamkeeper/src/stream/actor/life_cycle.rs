@@ -108,6 +108,7 @@ impl StreamActor {
     /// finds its mailbox closed and empty.
     fn vacate(&mut self) {
         self.phase = Phase::Retired;
+        self.readers.end_publishing();
         let requests = self.take_unprocessed();
         self.environment.host.vacate(requests);
     }

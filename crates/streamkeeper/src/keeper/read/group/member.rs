@@ -123,7 +123,8 @@ impl Streamkeeper {
         if same_incarnation(&live, id).is_err() {
             return Ok(None);
         }
-        self.reader_page(&live, ReadFrom::At(live.offset(position)), page_bytes).await.map(Some)
+        let from = ReadFrom::At(live.offset(position));
+        self.current_page(name, &live, from, page_bytes).await.map(Some)
     }
 
     /// Waits until readers can see all changes of a stream that were reported, which is a moment

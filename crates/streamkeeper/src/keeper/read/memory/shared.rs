@@ -2,7 +2,8 @@
 //!
 //! If a reader asks for a small page and receives a large one, that page is one message. Other
 //! readers of that message join its read, its place in the queue for memory, and its reservation.
-//! So a message takes its memory once, however many clients wait for it or are receiving it.
+//! Later readers load the message again, but send the bytes that the earlier ones are sending. So a
+//! message takes its memory once, however many clients wait for it or are receiving it.
 //!
 //! A read that has to wait continues in a task. A connection may stop polling, and would otherwise
 //! stop the readers that have joined it.
@@ -17,11 +18,12 @@ use parking_lot::Mutex;
 use streamkeeper_protocol::ReadFrom;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::Revision;
+use streamkeeper_storage::memory::MemoryPermit;
 use tokio::sync::watch;
 
 use super::{ReadMemory, Request, Waiting, carrying};
 use crate::keeper::read::page_of;
-use crate::reservation::Reservation;
+use crate::reservation::{Encodings, Reservation};
 use crate::runtime::timers::{sleep, timeout};
 use crate::stream::Live;
 use crate::{Page, ReadError, SharedChunk, Streamkeeper, Unavailable};
@@ -30,8 +32,8 @@ use crate::{Page, ReadError, SharedChunk, Streamkeeper, Unavailable};
 /// offset, and as it is sent.
 const COPIES: u64 = 3;
 
-/// Time for which a read without readers keeps its place. A live reader cancels its wait to send a
-/// keep-alive comment, and then returns.
+/// Time for which a read without readers keeps its place, and a message waits for its readers. A
+/// live reader cancels its wait to send a keep-alive comment, and then returns.
 const GRACE: Duration = Duration::from_millis(100);
 
 /// Interval at which a reader without a time limit checks whether it should stop waiting.
@@ -55,20 +57,24 @@ enum Progress {
     /// The message at this position waits for memory.
     WaitingForMemory(u64),
     Done(Result<Page, ReadError>),
+    /// The message was dropped, because its reader has stalled. That reader must read it again.
+    Withdrawn,
 }
 
 type Publisher = Arc<watch::Sender<Progress>>;
 
-#[derive(Debug)]
-enum Entry {
-    Running(Weak<watch::Sender<Progress>>),
-    Sending(Weak<Reservation>),
+/// The stages of the reads of one message. Each lasts while a reader needs it.
+#[derive(Debug, Default)]
+struct Entry {
+    running: Weak<watch::Sender<Progress>>,
+    loaded: Weak<Reservation>,
+    sending: Weak<Encodings>,
 }
 
 /// A read that a reader has joined.
 enum Joined {
     Running(watch::Receiver<Progress>),
-    Sending(Arc<SharedChunk>),
+    Loaded(Arc<SharedChunk>),
 }
 
 /// The reads that are running, and the large messages that clients are receiving.
@@ -77,21 +83,15 @@ pub(super) struct SharedReads(Mutex<HashMap<Key, Entry>>);
 
 impl Entry {
     fn join(&self) -> Option<Joined> {
-        match self {
-            Self::Running(publisher) => Some(Joined::Running(publisher.upgrade()?.subscribe())),
-            Self::Sending(reservation) => {
-                let reservation = reservation.upgrade()?;
-                let message = reservation.message()?.clone();
-                Some(Joined::Sending(SharedChunk::reserved(message, reservation)))
-            }
-        }
+        let Some(reservation) = self.loaded.upgrade() else {
+            return Some(Joined::Running(self.running.upgrade()?.subscribe()));
+        };
+        let message = reservation.message()?.clone();
+        Some(Joined::Loaded(SharedChunk::reserved(message, reservation)))
     }
 
     fn is_alive(&self) -> bool {
-        match self {
-            Self::Running(publisher) => publisher.strong_count() > 0,
-            Self::Sending(reservation) => reservation.strong_count() > 0,
-        }
+        self.running.strong_count() + self.loaded.strong_count() + self.sending.strong_count() > 0
     }
 }
 
@@ -104,19 +104,32 @@ impl SharedReads {
     /// meanwhile.
     fn offer(&self, key: Key, publisher: &Publisher) -> Option<Joined> {
         let mut entries = self.0.lock();
-        let earlier = entries.get(&key).and_then(Entry::join);
+        let entry = entry(&mut entries, key)?;
+        let earlier = entry.join();
         if earlier.is_none() {
-            insert(&mut entries, key, Entry::Running(Arc::downgrade(publisher)));
+            entry.running = Arc::downgrade(publisher);
         }
         earlier
     }
 
-    /// Offers the message of a page to later readers.
-    fn keep(&self, key: Key, page: &Page) {
-        let reservation = page.chunks.first().and_then(|first| first.reservation.as_ref());
-        if let Some(reservation) = reservation.filter(|_| page.start.position() <= key.start) {
-            insert(&mut self.0.lock(), key, Entry::Sending(Arc::downgrade(reservation)));
+    /// Whether clients are receiving the message of a read.
+    fn is_sending(&self, key: &Key) -> bool {
+        self.0.lock().get(key).is_some_and(|entry| entry.sending.strong_count() > 0)
+    }
+
+    /// Makes a large page carry its permit, and offers its message to later readers.
+    fn keep(&self, key: Key, page: Page, permit: MemoryPermit) -> Page {
+        let mut entries = self.0.lock();
+        // After a trim, the page has another message than that of its key.
+        let entry = entry(&mut entries, key).filter(|_| page.start.position() <= key.start);
+        let sending = entry.as_ref().and_then(|entry| entry.sending.upgrade());
+        let encodings = sending.unwrap_or_else(|| Encodings::beside(&permit));
+        let page = carrying(page, Some(permit), Some(encodings.clone()));
+        if let Some((entry, reservation)) = entry.zip(reservation_of(&page)) {
+            entry.loaded = Arc::downgrade(reservation);
+            entry.sending = Arc::downgrade(&encodings);
         }
+        page
     }
 
     /// Completes when a read has no readers and can get none.
@@ -127,23 +140,28 @@ impl SharedReads {
             // Readers join under this lock.
             let mut entries = self.0.lock();
             if publisher.is_closed() {
-                entries.remove(key);
+                entries.entry(*key).and_modify(|entry| entry.running = Weak::new());
                 return;
             }
         }
     }
 }
 
-fn insert(entries: &mut HashMap<Key, Entry>, key: Key, entry: Entry) {
+/// Finds or adds the entry of a key; `None` if its reads cannot be shared.
+fn entry(entries: &mut HashMap<Key, Entry>, key: Key) -> Option<&mut Entry> {
     // During an erasure, two reads of one position may differ.
     if !key.revision.is_stable() {
-        return;
+        return None;
     }
     if entries.len() == entries.capacity() {
         entries.retain(|_, entry| entry.is_alive());
         entries.reserve(entries.len());
     }
-    entries.insert(key, entry);
+    Some(entries.entry(key).or_default())
+}
+
+fn reservation_of(page: &Page) -> Option<&Arc<Reservation>> {
+    page.chunks.first()?.reservation.as_ref()
 }
 
 impl Streamkeeper {
@@ -154,6 +172,20 @@ impl Streamkeeper {
         live: &Live,
         request: Request,
     ) -> Result<Page, ReadError> {
+        loop {
+            if let Some(page) = self.join_read(terms, live, request).await? {
+                return Ok(page);
+            }
+        }
+    }
+
+    /// Joins or starts a read. Returns `None` if its message was withdrawn.
+    async fn join_read(
+        &self,
+        terms: &Waiting,
+        live: &Live,
+        request: Request,
+    ) -> Result<Option<Page>, ReadError> {
         let Request { from, start, max_bytes } = request;
         let memory = &terms.memory;
         let key = Key {
@@ -170,7 +202,7 @@ impl Streamkeeper {
                 let publisher = Arc::new(watch::Sender::new(Progress::Reading));
                 let mut read = self.read_for_all(memory, live, request, key, &publisher).boxed();
                 if let Poll::Ready(page) = futures::poll!(&mut read) {
-                    return page;
+                    return page.map(Some);
                 }
                 let own = Joined::Running(publisher.subscribe());
                 memory.shared.offer(key, &publisher).unwrap_or_else(|| {
@@ -181,14 +213,16 @@ impl Streamkeeper {
             }
         };
         let chunks = match joined {
-            Joined::Sending(message) => vec![message],
+            Joined::Loaded(message) => vec![message],
             Joined::Running(progress) => match self.outcome(progress, terms, live).await? {
-                page if page.start.position() <= start && !page.chunks.is_empty() => page.chunks,
+                Some(page) if page.start.position() <= start && !page.chunks.is_empty() => {
+                    page.chunks
+                }
                 // The message still waits, or a trim has overtaken this reader's view.
                 page => return Ok(page),
             },
         };
-        Ok(page_of(live, start, chunks))
+        Ok(Some(page_of(live, start, chunks)))
     }
 
     /// The read that others may join.
@@ -214,28 +248,38 @@ impl Streamkeeper {
                 publisher.send_replace(Progress::Reading);
                 Some(permit)
             };
-            let (page, permit) = keeper.reserved_page(pool, &live, request, COPIES, wait).await?;
-            let page = carrying(page, permit, true);
-            memory.shared.keep(key, &page);
-            Ok(page)
+            // A message that others are sending needs this memory only for a moment.
+            let take = |bytes| {
+                if memory.shared.is_sending(&key) {
+                    return Some(pool.reserve_now(bytes, COPIES));
+                }
+                pool.try_reserve(bytes, COPIES)
+            };
+            Ok(match keeper.reserved_page(&live, request, COPIES, take, wait).await? {
+                (page, Some(permit)) => memory.shared.keep(key, page, permit),
+                (small, None) => small,
+            })
         }
     }
 
-    /// Waits for the result of a read. The patience limits only its wait for memory.
+    /// Waits for the result of a read; `None` if it was withdrawn. The patience limits only its wait
+    /// for memory.
     async fn outcome(
         &self,
         mut progress: watch::Receiver<Progress>,
         &Waiting { patience, is_first, .. }: &Waiting,
         live: &Live,
-    ) -> Result<Page, ReadError> {
+    ) -> Result<Option<Page>, ReadError> {
         loop {
-            let done = progress.wait_for(|progress| matches!(progress, Progress::Done(_)));
+            let done =
+                progress.wait_for(|it| matches!(it, Progress::Done(_) | Progress::Withdrawn));
             let has_ended = timeout(patience.unwrap_or(CHECK_INTERVAL), done).await.is_ok();
             match &*progress.borrow() {
-                Progress::Done(outcome) => return outcome.clone(),
+                Progress::Done(outcome) => return outcome.clone().map(Some),
+                Progress::Withdrawn => return Ok(None),
                 _ if has_ended => return Err(self.system.runtime.refusal().into()),
                 Progress::WaitingForMemory(start) if is_first => {
-                    return Ok(page_of(live, *start, Vec::new()));
+                    return Ok(Some(page_of(live, *start, Vec::new())));
                 }
                 Progress::WaitingForMemory(_) if patience.is_some() => {
                     return Err(Unavailable::Overloaded.into());
@@ -256,9 +300,15 @@ async fn publish(
     publisher: Publisher,
     read: impl Future<Output = Result<Page, ReadError>>,
 ) {
-    tokio::select! {
+    let outcome = tokio::select! {
         biased;
-        outcome = read => drop(publisher.send_replace(Progress::Done(outcome))),
-        () = memory.shared.abandoned(&key, &publisher) => {}
+        outcome = read => outcome,
+        () = memory.shared.abandoned(&key, &publisher) => return,
+    };
+    let is_large = outcome.as_ref().is_ok_and(|page| reservation_of(page).is_some());
+    publisher.send_replace(Progress::Done(outcome));
+    // A reader of many streams runs several reads, and may stall while it sends the first.
+    if is_large && timeout(GRACE, publisher.closed()).await.is_err() {
+        publisher.send_replace(Progress::Withdrawn);
     }
 }
