@@ -410,6 +410,19 @@ fn a_new_server_warns_only_about_prefixes_that_can_delete_data() {
 }
 
 #[test]
+fn a_new_server_warns_about_a_prefix_that_looks_mistaken() {
+    let mistaken = ["streams=1:users/ada%40example.org/", "streams=1:users/*/chats/"];
+    let plain = ["streams=1:users/ada@example.org/", "streams=1:users/*", "streams=1:100%/"];
+    let configuration = format!("quota = {:?}", [&mistaken[..], &plain].concat());
+    let machine = Machine::new(&configuration);
+    for quota in mistaken {
+        machine.expect_log(&format!("--quota {quota} matches no"));
+    }
+    let report = machine.reload(&configuration);
+    assert_eq!(report.matches("matches no").count(), mistaken.len(), "{report}");
+}
+
+#[test]
 fn a_preview_shows_the_joint_effect_and_the_log_reports_it() {
     let machine = Machine::with_hold();
     for name in ["logs/1", "logs/audit/1"] {

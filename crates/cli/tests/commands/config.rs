@@ -83,7 +83,9 @@ fn a_server_starts_with_the_file() {
 fn errors_name_the_file_and_the_key() {
     assert!(refused("page-sise = 1").contains("did you mean `page-size`?"));
     assert!(refused("config = \"a\"").contains("`config` is no key"));
-    assert!(!refused("something-else = 1").contains("did you mean"));
+    assert!(refused("port = 5710").contains("did you mean `listen`?"));
+    let error = refused("something-else = 1");
+    assert!(!error.contains("did you mean") && error.contains("serve --help"), "{error}");
     let error = refused("page-size = \"1 parsec\"");
     assert!(error.contains("--page-size") && error.contains("1 parsec"), "{error}");
     assert!(refused("conceal = \"yes\"").contains("true or false"));

@@ -24,7 +24,7 @@ const JOBS: [(&str, &str); 9] = [
     ("stream_supervisor", "one actor for each active stream"),
     ("subscription_supervisor", "one actor for each subscription"),
     ("retention_supervisor", "removes old messages"),
-    ("retention_supervisor/compaction_workers", "one worker for each stream that is due"),
+    ("retention_supervisor/compaction_workers", "one retention task for each stream that is due"),
     ("retention_supervisor/scheduler", "finds the streams that are due"),
     ("startup_scan", "finds stored streams that expire or have a retention policy"),
     ("passivation", "stops the actors of idle streams"),

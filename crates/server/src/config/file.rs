@@ -20,6 +20,12 @@ const FLAG: &str = "config";
 /// Maximum edit distance at which an unknown key counts as a misspelt one.
 const NEAR: usize = 3;
 
+/// Our keys, each with the keys that other servers have for the same setting.
+const SYNONYMS: [(&str, &[&str]); 2] = [
+    ("listen", &["port", "host", "bind", "address", "addr"]),
+    ("data-dir", &["dir", "data", "path"]),
+];
+
 /// The values of a configuration file, by the long names of their flags.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConfigFile {
@@ -49,13 +55,13 @@ pub enum ConfigFileError {
         source: Box<toml::de::Error>,
     },
     /// It has a key that no flag has.
-    #[error("{}: `{}` is no key{hint}", path.display(), key.escape_debug())]
+    #[error("{}: `{}` is no key of the configuration{hint}", path.display(), key.escape_debug())]
     Unknown {
         /// The file.
         path: PathBuf,
         /// The key.
         key: String,
-        /// The nearest known one, if there is one near.
+        /// A suggestion, such as the nearest known key.
         hint: String,
     },
     /// A value is not of a kind that its flag has.
@@ -244,8 +250,11 @@ fn texts(flag: &Arg, value: Value) -> Result<Vec<String>, &'static str> {
 
 fn unknown(path: &Path, key: &str, command: &Command) -> ConfigFileError {
     let names = flags(command).filter(|flag| flag.get_id() != FLAG).filter_map(Arg::get_long);
-    let near = nearest(&key.replace('_', "-"), names);
-    let hint = near.map_or_else(String::new, |name| format!("; did you mean `{name}`?"));
+    let synonym = SYNONYMS.iter().find(|(_, others)| others.contains(&key)).map(|(ours, _)| *ours);
+    let hint = match synonym.or_else(|| nearest(&key.replace('_', "-"), names)) {
+        Some(name) => format!("; did you mean `{name}`?"),
+        None => "; the keys are the flags of `streamkeeper serve --help`, without sections".into(),
+    };
     ConfigFileError::Unknown { path: path.to_owned(), key: key.to_owned(), hint }
 }
 

@@ -27,9 +27,18 @@ struct PrefixSetting {
     /// The flag and its value, for a warning.
     text: String,
     prefix: String,
-    /// Whether a wrong prefix can delete data. Only that is worth a warning on a server without
-    /// streams, where no prefix can match.
+    /// Whether a wrong prefix can delete data.
     can_delete: bool,
+}
+
+impl PrefixSetting {
+    /// Whether it is worth a warning on a server without streams, where no prefix can match.
+    fn is_suspect(&self) -> bool {
+        let is_escape =
+            |text: &[u8]| text[0] == b'%' && text[1..].iter().all(u8::is_ascii_hexdigit);
+        let looks_encoded = self.prefix.as_bytes().windows(3).any(is_escape);
+        self.can_delete || looks_encoded || self.prefix.contains('*')
+    }
 }
 
 impl PrefixSettings {
@@ -91,7 +100,7 @@ impl PrefixSettings {
             }
         }
         let has_streams = !empty.contains("");
-        let checked = self.0.iter().filter(|it| has_streams || it.can_delete);
+        let checked = self.0.iter().filter(|it| has_streams || it.is_suspect());
         let unmatched = checked.filter(|it| empty.contains(&it.prefix));
         let warning = |PrefixSetting { text, .. }: &PrefixSetting| {
             format!("{text} matches no existing stream; a prefix is literal text, not a pattern")
