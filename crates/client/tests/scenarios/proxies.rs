@@ -43,7 +43,7 @@ async fn interrupt(bench: &Bench, data: &'static str) {
 #[tokio::test]
 async fn a_follower_continues_from_any_offset_until_the_stream_is_deleted() {
     for live in [Live::Sse, Live::LongPoll] {
-        for from in ["-1", "end"] {
+        for from in ["-1", "now", "end"] {
             let bench = start().await;
             let stream = bench.stream("a", "application/octet-stream").await;
             let end = bench.direct.stream("a").head().await.unwrap().next_offset;

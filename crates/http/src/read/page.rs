@@ -246,6 +246,10 @@ impl PageRead {
         // Also in 304: caches add it to a page that they have stored without it.
         response::protect(headers, &page.content_type);
         response::position(headers, &page);
+        if etag.is_none() {
+            // Clients recognize Streamkeeper by the incarnation, which other pages have in their tag.
+            headers.insert(header::STREAM_INCARNATION, header::value(page.id));
+        }
         response::caching(headers, caching, etag);
         if may_compress && caching != Caching::NoStore {
             header::add_vary(headers, "Accept-Encoding");
