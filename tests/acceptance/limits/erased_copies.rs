@@ -263,3 +263,28 @@ async fn a_slow_read_of_a_fork_notices_an_erasure_in_its_source() {
     keeper.erase("source", EraseRequest::new().message(ReadFrom::Start)).await.unwrap();
     assert_eq!(reader.await.unwrap(), [1]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_series_of_erasures_does_not_starve_a_long_search() {
+    let (server, service) = start(HttpConfig::default()).await;
+    let keeper = server.keeper.clone();
+    keeper.create("s", CreateRequest::json()).await.unwrap();
+    for number in 0..100 {
+        keeper.append("s", AppendRequest::json(message(number, LARGE))).await.unwrap();
+    }
+    server.storage.delay_reads(Duration::from_millis(100));
+    let erasures = spawn(async move {
+        for _ in 0..100 {
+            keeper.erase("s", EraseRequest::new().message(ReadFrom::Start)).await.unwrap();
+            sleep(Duration::from_millis(400)).await;
+        }
+    });
+    let mut body = get(&service, "/s?offset=-1&where=type=note").await;
+    assert!(!erasures.is_finished());
+    let mut received = Vec::new();
+    while let Some(frame) = body.frame().await {
+        received.extend_from_slice(&frame.unwrap().into_data().unwrap());
+    }
+    assert_eq!(numbers(&received), Vec::from_iter(1..100));
+    erasures.abort();
+}

@@ -7,6 +7,7 @@ mod pieces;
 mod selected;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -141,13 +142,16 @@ impl PageRead {
         name: &StreamName,
         from: ReadFrom,
     ) -> Result<OpenPage, Problem> {
+        let mut search_time = selected::MAX_TIME;
         loop {
-            let (open, stamp) = self.open_once(name, from).await?;
+            let (open, stamp) = self.open_once(name, from, search_time).await?;
             let keeper = &self.renderer.api.keeper;
             if keeper.is_current(name, &stamp).await? {
                 return Ok(open);
             }
             self.renderer.revision = keeper.revision();
+            // A series of erasures would overtake each long search.
+            search_time = Duration::ZERO;
         }
     }
 
@@ -155,6 +159,7 @@ impl PageRead {
         &mut self,
         name: &StreamName,
         from: ReadFrom,
+        search_time: Duration,
     ) -> Result<(OpenPage, Stamp), Problem> {
         if !self.renderer.selects() {
             let reader = self.renderer.reader(Form::Page).open_page(name, from, self.most).await?;
@@ -163,9 +168,9 @@ impl PageRead {
                 return Ok((self.open_all(name, reader).await?, stamp));
             }
         }
-        let (pieces, stamp) =
-            Box::pin(selected::read(&mut self.renderer, name, from, self.most, self.is_live))
-                .await?;
+        let read =
+            selected::read(&mut self.renderer, name, from, self.most, self.is_live, search_time);
+        let (pieces, stamp) = Box::pin(read).await?;
         Ok((self.large(pieces), stamp))
     }
 

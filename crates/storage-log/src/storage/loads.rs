@@ -6,16 +6,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use streamkeeper_storage::{LoadGate, StorageError};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::workers::Workers;
 use crate::files::load_limit::{self, Exceeded, Limit};
 
-/// A load from the archive that fails after this time shows that the archive is down. A missing
-/// object fails sooner, and affects no other load.
-const SLOW_FAILURE: Duration = Duration::from_secs(2);
+/// The archive counts as down if a load fails after this time, in which no other has succeeded. A
+/// missing object fails sooner, and beside one that hangs, others succeed.
+const SILENCE: Duration = Duration::from_secs(2);
 
 /// The result of a step, unless it needs more than its limit.
 type Attempt<T> = Result<Result<T, StorageError>, Exceeded>;
@@ -25,9 +25,29 @@ type Attempt<T> = Result<Result<T, StorageError>, Exceeded>;
 pub(super) struct Loads {
     disk: LoadGate,
     archive: LoadGate,
-    /// Ends the waiting loads from the archive. Each would otherwise wait for its own timeout, after
-    /// those of all loads before it.
-    archive_down: Arc<Notify>,
+    history: Arc<Mutex<ArchiveHistory>>,
+}
+
+/// The latest outcomes of loads from the archive.
+#[derive(Default)]
+struct ArchiveHistory {
+    succeeded: Option<Instant>,
+    was_down: Option<Instant>,
+}
+
+impl ArchiveHistory {
+    fn add<T>(&mut self, began: Instant, attempt: &Attempt<T>) {
+        match attempt {
+            Ok(Ok(_)) => self.succeeded = Some(Instant::now()),
+            Ok(Err(StorageError::Unavailable(_))) => {
+                let silent_since = self.succeeded.map_or(began, |succeeded| succeeded.max(began));
+                if silent_since.elapsed() >= SILENCE {
+                    self.was_down = Some(Instant::now());
+                }
+            }
+            Ok(Err(_)) | Err(_) => {}
+        }
+    }
 }
 
 impl Loads {
@@ -39,30 +59,24 @@ impl Loads {
         step: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
     ) -> Result<Attempt<T>, StorageError> {
         let workers = workers.clone();
-        let archive_down = limit.allows_archive.then(|| self.archive_down.clone());
+        let history = limit.allows_archive.then(|| self.history.clone());
+        let queued = Instant::now();
         let load = async move |permit| {
-            let began = Instant::now();
+            // Otherwise each load would wait for its own timeout, after those of all before it.
+            if history.as_ref().is_some_and(|history| history.lock().was_down > Some(queued)) {
+                return Err(StorageError::Unavailable("the archive does not answer".into()));
+            }
             // The thread owns the permit, because it outlives a cancelled read.
             let attempt = move || {
+                let began = Instant::now();
                 let attempt = load_limit::within(limit, step);
-                let has_failed = matches!(attempt, Ok(Err(StorageError::Unavailable(_))));
-                if has_failed && began.elapsed() >= SLOW_FAILURE {
-                    archive_down.inspect(|down| down.notify_waiters());
-                }
+                history.inspect(|history| history.lock().add(began, &attempt));
                 (attempt, permit)
             };
             let (attempt, _permit) = workers.run_blocking(attempt).await?;
             Ok(attempt)
         };
-        if !limit.allows_archive {
-            return self.disk.run(limit.bytes, load).await;
-        }
-        tokio::select! {
-            biased;
-            attempt = self.archive.run(limit.bytes, load) => attempt,
-            () = self.archive_down.notified() => {
-                Err(StorageError::Unavailable("the archive does not answer".into()))
-            }
-        }
+        let gate = if limit.allows_archive { &self.archive } else { &self.disk };
+        gate.run(limit.bytes, load).await
     }
 }

@@ -22,6 +22,7 @@ impl Watchdog {
         Self { dir, writing_since: Mutex::new(None) }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the disk works in real time")]
     pub(super) fn begin_writing(&self) {
         *self.writing_since.lock() = Some(Instant::now());
     }

@@ -25,8 +25,8 @@ const MAX_MEMORY_BYTES: u64 = 16 << 20;
 /// Number of usual pages that one page of selected messages may examine.
 const EXAMINED_PAGES: u64 = 4;
 
-/// Time after which the examination ends.
-const MAX_TIME: Duration = Duration::from_secs(1);
+/// The usual time after which the examination ends.
+pub(super) const MAX_TIME: Duration = Duration::from_secs(1);
 
 /// Maximum number of bytes per read.
 const MAX_PIECE_BYTES: u64 = 1 << 20;
@@ -56,6 +56,8 @@ struct Plan {
     in_memory: u64,
     /// Whether all examined bytes belong to the page.
     is_whole: bool,
+    /// Time after which the examination ends, unless the page `is_whole`.
+    time: Duration,
 }
 
 /// Opens a page of selected messages. A folded table is folded unless the read `is_live`.
@@ -68,6 +70,7 @@ pub(super) async fn read(
     from: ReadFrom,
     page_bytes: u64,
     is_live: bool,
+    time: Duration,
 ) -> Result<(PagePieces, Stamp), Problem> {
     let api = renderer.api.clone();
     // A page that is counted back must reach its end, or a client that pages backwards has a gap.
@@ -91,7 +94,7 @@ pub(super) async fn read(
         let account = ReadAccount::prepaid(found.max(largest));
         let keeper = api.keeper.charged_to(account.clone());
         reader.continue_with(keeper.clone());
-        let plan = Plan { page_bytes, examined, in_memory, is_whole };
+        let plan = Plan { page_bytes, examined, in_memory, is_whole, time };
         let stamp = reader.stamp();
         let searched = search(renderer, &keeper, name, reader, plan).await;
         if let Some(bytes) = account.refused() {
@@ -116,7 +119,7 @@ async fn search(
     keeper: &Streamkeeper,
     name: &StreamName,
     mut reader: PageReader,
-    Plan { page_bytes, examined, in_memory, is_whole }: Plan,
+    Plan { page_bytes, examined, in_memory, is_whole, time }: Plan,
 ) -> Result<(Page, Messages, Option<PageReader>), Problem> {
     let api = &renderer.api;
     let mut page = reader.begin(in_memory.min(SMALL_BYTES)).await?;
@@ -133,7 +136,7 @@ async fn search(
     }
     let known_end = found.end;
     let mut search = Search { renderer, found, folded: 0, pacer: Pacer::default() };
-    search.run(&mut reader, in_memory as usize, is_whole).await?;
+    search.run(&mut reader, in_memory as usize, is_whole, time).await?;
     let sent = search.render(&page).await;
     let Found { end, messages } = &search.found;
     let end = *end;
@@ -187,6 +190,7 @@ impl Search<'_> {
         reader: &mut PageReader,
         most: usize,
         is_whole: bool,
+        time: Duration,
     ) -> Result<(), Problem> {
         let began = Instant::now();
         let budget = &self.renderer.api.budget;
@@ -211,7 +215,7 @@ impl Search<'_> {
             self.found.end = chunks.last().map_or(self.found.end, |shared| shared.chunk.end());
             // A piece may have only changes that were dropped, which take no turns.
             budget.yield_now().await;
-            if !is_whole && began.elapsed() >= MAX_TIME {
+            if !is_whole && began.elapsed() >= time {
                 break;
             }
         }
