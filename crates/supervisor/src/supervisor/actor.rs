@@ -44,7 +44,7 @@ impl Supervision for Slots {
             }
             Message::StartFailed { index, error } => self.start_failed(index, error),
             Message::JobDone { job, indices } => self.job_done(job, &indices),
-            Message::DelayEnded => self.launch(),
+            Message::DelayEnded { index } => self.launch(index),
             Message::Terminated { index, reply } => self.terminated(index, reply),
             Message::StartedAgain { index, generation, result, reply } => {
                 self.started_again(index, generation, result, reply);

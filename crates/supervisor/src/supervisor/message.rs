@@ -42,7 +42,9 @@ pub(super) enum Message {
         job: u64,
         indices: Vec<usize>,
     },
-    DelayEnded,
+    DelayEnded {
+        index: usize,
+    },
     Terminated {
         index: usize,
         reply: TerminateReply,

@@ -54,7 +54,7 @@ impl Slots {
     pub(super) fn request(&mut self, id: &str, request: Request) {
         let Some(index) = self.index_of(id) else { return request.answer_not_found() };
         self.requests.push((index, request));
-        self.launch();
+        self.launch(index);
     }
 
     /// Serves, in their order, the requests whose groups have no job.
@@ -82,7 +82,7 @@ impl Slots {
         let slot = &mut self.slots[index];
         // A shutdown has cancelled the job, and ends the child itself.
         if self.life_cycle.is_closing() {
-            return self.launch();
+            return self.launch(index);
         }
         if slot.spec.policy.is_temporary() {
             self.remove_child(index);
@@ -90,7 +90,7 @@ impl Slots {
             slot.keep_down();
         }
         let _ = reply.send(Ok(()));
-        self.launch();
+        self.launch(index);
     }
 
     fn start_again(&mut self, index: usize, reply: RestartReply) {
@@ -141,6 +141,6 @@ impl Slots {
         self.early.end(generation);
         self.release(index);
         let _ = reply.send(result.map_err(RestartError::from));
-        self.launch();
+        self.launch(index);
     }
 }

@@ -33,23 +33,18 @@ impl Slots {
         for affected in self.strategy.affected(index, self.slots.len()) {
             self.slots[affected].join_restart();
         }
-        self.launch();
+        self.launch(index);
     }
 
-    /// Starts the jobs that can run now.
-    pub(super) fn launch(&mut self) {
+    /// Starts the next job in the group of this child, if one can run now.
+    pub(super) fn launch(&mut self, index: usize) {
         if self.life_cycle.is_closing() {
             return self.requests.clear();
         }
         // Requests go first, so that they can end a child whose start fails again and again.
         self.serve_requests();
-        let mut first = 0;
-        while first < self.slots.len() {
-            let group = self.strategy.group(first, self.slots.len());
-            if !self.has_job(first) {
-                self.restart_due(group.clone());
-            }
-            first = group.end;
+        if !self.has_job(index) {
+            self.restart_due(self.strategy.group(index, self.slots.len()));
         }
     }
 
@@ -83,7 +78,8 @@ impl Slots {
         }
         let end = deadline_after(delay);
         slot.due = Some(Due::At(end));
-        self.spawn_job("delay of a restart", sleep_until(end), |_| Message::DelayEnded);
+        let ended = move |_| Message::DelayEnded { index };
+        self.spawn_job("delay of a restart", sleep_until(end), ended);
     }
 
     fn run(&mut self, stops: Vec<usize>, starts: Vec<usize>) {
@@ -130,7 +126,8 @@ impl Slots {
                 slot.join_restart();
             }
         }
-        self.launch();
+        // A job has at least one child, and all belong to one group.
+        self.launch(indices[0]);
     }
 
     /// Records that a job is done with a child.
