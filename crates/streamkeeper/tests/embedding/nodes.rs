@@ -1,17 +1,19 @@
 //! All levels of the supervision tree, and kills of its nodes.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt, future};
 use serde_json::json;
+use streamkeeper::protocol::Timestamp;
 use streamkeeper::supervisor::{
     ChildState, ExitReason, Incident, OnExhausted, RestartPolicy, StandardPolicy, Verdict,
 };
-use streamkeeper::{MAX_TREE_CHILDREN, Streamkeeper, SupervisionEvent};
+use streamkeeper::{Clock, MAX_TREE_CHILDREN, Streamkeeper, SupervisionEvent};
 use streamkeeper_testkit::spawn;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::kit::*;
 use crate::subscriptions::kit::SubscriptionSystem;
@@ -161,4 +163,40 @@ async fn the_system_ends_after_as_many_escalations_as_it_was_given() {
         sleep(SECOND).await;
     }
     assert!(keeper.stopped().await.is_abnormal());
+}
+
+/// A clock that panics while its flag is set.
+struct Breakable(Arc<AtomicBool>);
+
+impl Clock for Breakable {
+    fn now(&self) -> Timestamp {
+        assert!(!self.0.load(Ordering::SeqCst), "the clock is broken");
+        Timestamp::from_millis(0)
+    }
+}
+
+/// `kill_node` causes no delay, so the expiry queue really crashes, when it reads the clock.
+#[tokio::test(start_paused = true)]
+async fn the_streams_do_not_wait_for_the_restart_delay_of_a_later_node() {
+    let broken = Arc::<AtomicBool>::default();
+    let builder = Streamkeeper::builder().clock(Breakable(broken.clone())).seed(1);
+    let keeper = builder.system_intensity(20, 60 * MINUTE).start().await.unwrap();
+    keeper.create("s", stream().body("a")).await.unwrap();
+    let queue = async || {
+        let mut nodes = keeper.tree_root().await.children.into_iter();
+        nodes.find(|node| node.path == "expiry_queue").unwrap()
+    };
+
+    // The eighth restart waits for 250 to 500 ms.
+    broken.store(true, Ordering::SeqCst);
+    eventually("the queue has crashed often", async || queue().await.restarts == 8).await;
+    broken.store(false, Ordering::SeqCst);
+
+    assert!(keeper.kill_node("stream_supervisor").await);
+    sleep(SECOND / 20).await;
+    let append = keeper.append("s", message("b"));
+    timeout(SECOND / 20, append).await.expect("the streams are back").unwrap();
+    assert_eq!(queue().await.state, ChildState::Restarting, "the queue keeps its delay");
+    eventually("the queue runs", async || queue().await.state == ChildState::Running).await;
+    assert_eq!(contents(&keeper, &name("s")).await, "ab");
 }

@@ -126,6 +126,27 @@ async fn a_restart_with_a_sibling_opens_the_log_again_and_the_end_frees_it() {
     LogStorage::open(dir.path(), LogOptions::default()).unwrap();
 }
 
+#[tokio::test]
+async fn a_terminated_system_frees_its_log_and_continues_after_restart_child() {
+    let dir = tempfile::tempdir().unwrap();
+    let (child, keeper) = Streamkeeper::builder().log(&dir).child_spec("streams");
+    let supervisor = supervise(vec![child]).await;
+    keeper.create("s", stream().body("a")).await.unwrap();
+
+    supervisor.terminate_child("streams").await.unwrap();
+    assert!(keeper.append("s", message("refused")).await.unwrap_err().is_retryable());
+    assert!(keeper.stopped().now_or_never().is_none());
+    drop(LogStorage::open(dir.path(), LogOptions::default()).unwrap());
+
+    supervisor.restart_child("streams").await.unwrap();
+    keeper.append("s", message("b")).await.unwrap();
+    assert_eq!(contents(&keeper, &name("s")).await, "ab");
+
+    supervisor.terminate_child("streams").await.unwrap();
+    assert!(supervisor.shutdown(DEADLINE).await.is_clean());
+    assert_eq!(keeper.stopped().await, ExitReason::Shutdown);
+}
+
 struct Application;
 
 impl Actor for Application {
