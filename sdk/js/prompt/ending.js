@@ -42,6 +42,12 @@ function reasonOf({ finishReason = "other", rawFinishReason }) {
 }
 
 /**
+ * Only Chat Completions sends its usage last. Gemini sends a running total with each event.
+ * @param {{ raw?: { completion_tokens?: number } }} [usage]
+ */
+const isFinalUsage = (usage) => Boolean(usage?.raw?.completion_tokens)
+
+/**
  * @param {string} reason
  * @param {boolean} hasOutput
  * @returns {Marks}
@@ -69,16 +75,22 @@ function markEnding(own) {
   if ([messageMetadata, onError].some((it) => it && typeof it !== "function"))
     throw new AnswerError("invalid_option", "`messageMetadata` and `onError` must be functions")
   let hasOutput = false
+  let hasFinalUsage = false
   /** @type {Marks | undefined} */
   let failure
 
   /** @type {import("./index").EndingOptions["messageMetadata"]} */
   function marksAt({ part }) {
     hasOutput ||= OUTPUT.includes(part.type)
+    if (part.type === "finish-step") hasFinalUsage = isFinalUsage(Object(part).usage)
     if (part.type === "start") return { isPartial: true }
     if (part.type === "error") failure ??= marksOfError(part.error, hasOutput)
     else if (part.type !== "finish") return undefined
-    return failure ?? marksOfFinish(reasonOf(part), hasOutput)
+    if (failure) return failure
+    const marks = marksOfFinish(reasonOf(part), hasOutput)
+    // The SDK reports `interrupted` if a response ends without a reason, as Snowflake's do.
+    const hasBrokenOff = part.finishReason === "interrupted" && !hasFinalUsage
+    return hasBrokenOff ? { ...marks, isPartial: true } : marks
   }
 
   return {

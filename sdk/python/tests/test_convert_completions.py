@@ -258,6 +258,23 @@ def test_each_route_marks_the_shared_finish_reasons(route):
         assert (text_of(stored), marks) == ("Half a sen", case["marks"]), case["reason"]
 
 
+@pytest.mark.parametrize("route", ["langgraph", "pydantic"])
+@pytest.mark.parametrize(
+    ("end", "is_partial"),
+    [([], True), ([event(usage=USAGE)], False), ([event("stop")], False), ([event("eos")], False)],
+)
+def test_a_response_that_a_framework_accepts_needs_a_reason_or_usage(route, end, is_partial):
+    chat = Chat([event(content="Half a sen"), *end])
+    stored = chat.ask(getattr(chat, route)(prompt=to_prompt))
+    assert (text_of(stored), stored["metadata"]["isPartial"]) == ("Half a sen", is_partial)
+
+
+def test_a_failed_response_with_only_calls_fails_the_answer():
+    chat = Chat([call("pay"), event("network_error")])
+    with pytest.raises(AnswerError, match="network_error"):
+        chat.ask(chat.openai(tools={"pay": pytest.fail}))
+
+
 def test_a_failed_response_runs_no_call_and_is_partial_until_it_is_continued():
     chat = Chat([event(content="I pay"), call("pay"), event("network_error")])
     answer = chat.openai(tools={"pay": pytest.fail})

@@ -92,7 +92,11 @@ class Completion:
             message = "the model's response ended without a finish_reason"
             raise AnswerError("not_event_stream", message)
         if unified_reason(self.finish_reason) == "error":
-            logger.warning("the model has failed with the finish_reason %r", self.finish_reason)
+            message = f"the model has failed with the finish_reason {self.finish_reason!r}"
+            # Without its calls, such a response would end as `done` and show nothing.
+            if self._calls and not self._has_text:
+                raise AnswerError("not_event_stream", message)
+            logger.warning("%s", message)
             # Their arguments may be incomplete, so they must not run.
             self._calls.clear()
         yield from self._start_step()

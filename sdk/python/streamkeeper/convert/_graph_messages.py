@@ -100,11 +100,22 @@ def finish_reason_of(answer: list[Any]) -> object:
     # If Gemini blocks a prompt, it returns no candidate, and so no finish reason.
     if member(metadata.get("prompt_feedback"), "block_reason") not in _NOT_BLOCKED:
         return "content_filter"
+    if written and _has_broken_off(written[-1]):
+        return "error"
     # Anthropic and OpenAI's Responses API have their own members.
     incomplete = member(metadata.get("incomplete_details"), "reason")
     reason = metadata.get("finish_reason") or metadata.get("stop_reason") or incomplete
     # OpenRouter sends the reason twice, and LangChain joins both, as in `errorerror`.
     return re.sub(r"^(\w+?)\1+$", r"\1", reason) if isinstance(reason, str) else reason
+
+
+def _has_broken_off(message: Any) -> bool:
+    """`ChatOpenAI` accepts a stream that ends with neither a finish reason nor its usage."""
+    metadata = message.response_metadata
+    # The Responses API reports a `status` instead of a reason.
+    has_ended = "finish_reason" in metadata or "status" in metadata
+    has_usage = member(message.usage_metadata, "output_tokens")
+    return metadata.get("model_provider") == "openai" and not has_ended and not has_usage
 
 
 def _is_from_model(message: Any) -> bool:

@@ -44,18 +44,20 @@ async def _run(
     adapter = adapter_class(agent, run_input, sdk_version=_SDK_VERSION)
     failure: Exception | None = None
     provider_reason = None
+    has_broken_off = False
 
     async def observed_events() -> AsyncGenerator[object, None]:
         """Keeps the facts that the adapter's chunks lack: the run's exception with its HTTP
-        status, and a finish reason that Pydantic AI does not know.
+        status, and a finish reason that is missing, or that Pydantic AI does not know.
         """
-        nonlocal failure, provider_reason
+        nonlocal failure, provider_reason, has_broken_off
         try:
             async with aclosing(adapter.run_stream_native(**options)) as events:
                 async for event in events:
                     if getattr(event, "event_kind", None) == "agent_run_result":
-                        details = event.result.response.provider_details
-                        provider_reason = member(details, "finish_reason")
+                        response = event.result.response
+                        provider_reason = member(response.provider_details, "finish_reason")
+                        has_broken_off = _has_broken_off(response)
                     yield event
         except Exception as error:
             failure = error
@@ -68,9 +70,20 @@ async def _run(
             if chunk.type == "done":
                 continue
             members = parse(chunk.encode(_SDK_VERSION))
-            if chunk.type == "finish" and members.get("finishReason", "other") == "other":
+            if chunk.type == "finish" and has_broken_off:
+                members["finishReason"] = "error"
+            elif chunk.type == "finish" and members.get("finishReason", "other") == "other":
                 members["finishReason"] = unified_reason(provider_reason)
             yield members
+
+
+def _has_broken_off(response: Any) -> bool:
+    """Pydantic AI assumes `stop` if a stream ends with neither a finish reason nor its usage."""
+    has_ended = member(response.provider_details, "finish_reason") or response.usage.output_tokens
+    # A scripted model reports neither, but its response has no id.
+    return (
+        response.finish_reason == "stop" and bool(response.provider_response_id) and not has_ended
+    )
 
 
 def _for_adapter(message: Message) -> list[Message]:
