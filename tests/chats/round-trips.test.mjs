@@ -89,8 +89,7 @@ test("a model is called after few round trips", async (t) => {
   }
   await first("known")
 
-  await t.test("a first question: 3", () => assertTrips(3, (n) => first(`first${n}`)))
-  await t.test("with a key that has just worked: 2", () => assertTrips(2, () => first("known")))
+  await t.test("a first question: 2", () => assertTrips(2, (n) => first(`first${n}`)))
   await t.test("and with `admit`: 3", () => assertTrips(3, () => first("admits")))
   await t.test("a follow-up: 3", () => assertTrips(3, (n) => followUp(`other${n}`)))
   await t.test("with `admit`: 3", () => assertTrips(3, () => followUp("admits")))
@@ -134,6 +133,23 @@ test("no model is called with a key that lacks a grant, although another key has
     chats.flatMap(({ model }) => model.calls),
     [],
   )
+})
+
+test("no model is called with a key that has just appended, but may not do so in this chat", async (t) => {
+  const keys = ["--keys", join(newFolder(), "keys.json")]
+  const grants = ["--grant", "create,close,read,delete:users/", "--grant", "append:users/yes/"]
+  const auth = Program.run("key", "create", ...keys, ...grants).trim()
+  const app = await new ChatApp().startWithoutWorkers(...keys)
+  t.after(() => app.server.kill())
+  const { post, turn } = await start(t, app, { open: { admitsAll: true, auth }, admits: { auth } })
+  for (const profile of ["open", "admits"]) {
+    const chat = app.chat("no", profile)
+    await turn(app.chat("yes", `before-${profile}`), profile, "q1")
+    await post(chat, profile, "q1")
+    // A wrong call would come before the end of this turn.
+    await turn(app.chat("yes", `after-${profile}`), profile, "q1")
+    assert.deepEqual(chat.model.calls, [], profile)
+  }
 })
 
 test("two workers that race for a new chat without `admit` produce one answer and one run", async () => {

@@ -26,8 +26,6 @@ const { CONTENT_TYPE, end, join, open, outcomeOf, whyGone } = require("./stored.
  * @property {() => unknown} [interrupt] ends the answer at a shutdown
  * @property {(block: string) => string} [map] changes a block before it is stored
  * @property {boolean} [notesFailure] whether an error event of the application fails the answer
- * @property {boolean} [remembersProof] whether the check of the credentials by an answer of the
- *   last minute counts. Default: with `runAhead`
  */
 
 /**
@@ -112,7 +110,7 @@ class Recording {
    * @param {Incarnation} incarnation
    * @param {{ ifMatch?: string, isOwn?: boolean, isProven?: boolean }} [condition] with `isOwn`, no
    *   other writer competes for the stream, or the model runs already. Then the check of another
-   *   answer with the same credentials counts. With `isProven`, the caller has read and appended
+   *   answer with the same credentials counts. With `isProven`, the caller owns and has checked it
    */
   async begin(incarnation, condition) {
     if (this.#state === "ending") {
@@ -134,12 +132,12 @@ class Recording {
       retryMs,
       flushMs,
       watches: true,
-      remembersProof: this.#options.remembersProof ?? runAhead,
+      remembersProof: runAhead,
       onFailure,
     })
     this.#writer = writer
     if (condition?.isProven) writer.prove()
-    if (condition?.isOwn && writer.openIfProven(OPENER)) {
+    if ((condition?.isOwn || condition?.isProven) && writer.openIfProven(OPENER)) {
       this.incarnation = incarnation
       this.#state = "running"
       return true

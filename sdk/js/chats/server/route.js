@@ -126,12 +126,19 @@ async function takeTurn(chat, request, handlers) {
   const { admit, answer, enqueue } = handlers
   const { body } = request
   const wait = enqueue ? chat.queueMs : Math.ceil(chat.answers.deadAfterMs)
-  const claim = new Claim(chat, request, wait, admit && admission(chat, request, handlers))
+  const claim = new Claim(
+    chat,
+    request,
+    wait,
+    !enqueue,
+    admit && admission(chat, request, handlers),
+  )
   const { run, reply, history, incarnation } = await claim.take()
   const fail = (/** @type {unknown} */ error) => abandon(chat, history, error)
   if (incarnation && answer) {
-    const start = { isOwn: true, isProven: claim.hasAppended }
-    const written = tracked(write(chat, history, incarnation, body, answer, start).catch(fail))
+    const written = tracked(
+      write(chat, history, incarnation, body, answer, claim.isProven).catch(fail),
+    )
     chat.answers.waitUntil?.(written)
   }
   const job = { name: [...chat.name], run, body }

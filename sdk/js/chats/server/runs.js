@@ -7,7 +7,7 @@ const { Splitter } = require("../../answers/events.js")
 const { CONTENT_TYPE, end } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
 const { GONE, create, find } = require("../../client/lives.js")
-const { request } = require("../../client/request.js")
+const { attempt, request } = require("../../client/request.js")
 const { readAll } = require("./log.js")
 
 /** @typedef {import("./options.js").Address} Address */
@@ -87,6 +87,17 @@ const createRun = async (chat, id) =>
   find(chat.run(id))
 
 /**
+ * Whether the key is certain to have the grant `append` for a run. The server refuses an empty
+ * append as such only after it has checked the grant. Never rejects.
+ *
+ * @param {import("../../client/lives.js").Incarnation} incarnation
+ */
+async function mayAppend({ stream }) {
+  const reply = await attempt(stream, { method: "POST", body: "", isFrequent: true })
+  return reply.problem === "empty_body"
+}
+
+/**
  * @param {Address} chat
  * @param {string | null} id
  */
@@ -153,4 +164,14 @@ async function inspectRun(chat, turn) {
   return isDead ? endRun(chat, turn, run, "interrupted") : run
 }
 
-module.exports = { Run, closeRun, createRun, deleteRun, endRun, inspectRun, isOverdue, readRun }
+module.exports = {
+  Run,
+  closeRun,
+  createRun,
+  deleteRun,
+  endRun,
+  inspectRun,
+  isOverdue,
+  mayAppend,
+  readRun,
+}

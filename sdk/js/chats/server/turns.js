@@ -13,7 +13,7 @@ const { decideAnswers, decideStop, decideTurn } = require("../rules.js")
 const { commit } = require("./history.js")
 const { allOf, append, createLog, readLast, untilDecided } = require("./log.js")
 const { announce } = require("./new-chats.js")
-const { closeRun, createRun, deleteRun, readRun } = require("./runs.js")
+const { closeRun, createRun, deleteRun, mayAppend, readRun } = require("./runs.js")
 const { appendEnd, readSettled, reportEnd } = require("./settle.js")
 
 /** @typedef {import("./options.js").Address} Address */
@@ -58,19 +58,26 @@ class Claim {
    * of a tab that has seen no turn is rarely refused, unless by `admit`.
    */
   #createsEarly
-  /** Whether the turn was appended to a log, which proves that grant. Creating a log does not. */
-  hasAppended = false
+  #writes
+  /**
+   * Whether the key may append in this chat. An appended turn proves that. Creating a log does not,
+   * so the server is asked at the same time.
+   * @type {boolean | Promise<boolean>}
+   */
+  isProven = false
 
   /**
    * @param {Address} chat
    * @param {import("../requests.js").TurnRequest} request
    * @param {number} wait milliseconds for a writer to begin
+   * @param {boolean} writes whether this worker will write the run, instead of a job
    * @param {Admit} [admit]
    */
-  constructor(chat, request, wait, admit) {
+  constructor(chat, request, wait, writes, admit) {
     this.#chat = chat
     this.#request = request
     this.#fresh = { run: uniqueId(), reply: uniqueId(), at: 0, wait }
+    this.#writes = writes
     this.#admit = admit
     this.#createsEarly = !admit && request.kind === "ask" && request.seen === null
   }
@@ -108,9 +115,11 @@ class Claim {
     await allOf([creation ?? this.#createRun(), history && deleteRun(chat, runOf(history.last))])
     // The writer's time begins now, however long `admit` has taken.
     turn.at = Date.now()
-    const tail = this.#incarnation && (await this.#append(history, turn))
+    if (!this.#incarnation) return undefined
+    if (!history && this.#writes) this.isProven = mayAppend(this.#incarnation)
+    const tail = await this.#append(history, turn)
     if (!tail) return undefined
-    if (history) this.hasAppended = true
+    if (history) this.isProven = true
     else announce(chat.log)
     const bytes = (history?.bytes ?? 0) + JSON.stringify(turn).length
     return this.#won({ ...state, ...tail, bytes, readAt: 0 })

@@ -29,10 +29,10 @@ const { sourceOf, withMetadataOf } = require("./source.js")
  * @param {import("../../client/lives.js").Incarnation} incarnation of the run
  * @param {Record<string, unknown>} body
  * @param {Answer} answer
- * @param {{ isOwn: boolean, isProven: boolean }} [start] of a run that this request has claimed. A
- *   job has none, because only its first append shows that no other job has taken the run
+ * @param {boolean | Promise<boolean>} [proof] whether the model need not wait for the first append.
+ *   A job has none, because only that append shows that no other job has taken the run
  */
-async function write(address, history, incarnation, body, answer, start) {
+async function write(address, history, incarnation, body, answer, proof) {
   const turn = /** @type {Turn} */ (history.last)
   const { retryMs } = address.answers
   const chat = duringRun(addressOf(address, address.name, retryMs), turn)
@@ -51,8 +51,8 @@ async function write(address, history, incarnation, body, answer, start) {
     metadata = withMetadataOf(metadata, block)
     return block
   }
-  const options = { name: chat.name, map, remembersProof: true }
-  const recording = new Recording({ ...chat.answers, onError }, options)
+  const recording = new Recording({ ...chat.answers, onError }, { name: chat.name, map })
+  const start = { isProven: await proof }
   if (!(await recording.begin(incarnation.retrying(retryMs), start))) return null
 
   // The application may change its messages.

@@ -81,20 +81,14 @@ class Recorder:
             self._untrack = running.track(self.shut_down, is_job=is_job)
 
     async def begin(
-        self,
-        incarnation: Incarnation,
-        *,
-        is_own: bool = False,
-        is_proven: bool = False,
-        remembers_proof: bool = False,
+        self, incarnation: Incarnation, *, is_own: bool = False, is_proven: bool = False
     ) -> None:
         """Claims the stream by a first append. Aborts the answer if the stream is closed or taken.
 
         With `is_own`, no model waits for the result of that append. It then only checks the
-        credential. The caller may have done that already (`is_proven`), or a running answer, or
-        with `remembers_proof` an answer of the last minute.
+        credential. The caller may have done that already (`is_proven`), or another answer.
         """
-        producer = Producer(incarnation, self.id, HEARTBEAT, remembers_proof=remembers_proof)
+        producer = Producer(incarnation, self.id, HEARTBEAT)
         if not (is_own and producer.open_if_proven(OPENING, is_proven)):
             await self._open(producer)
         self.incarnation = incarnation

@@ -43,9 +43,7 @@ class Producer:
     `release` at the end.
     """
 
-    def __init__(
-        self, incarnation: Incarnation, id: str, heartbeat: bytes, *, remembers_proof: bool = False
-    ) -> None:
+    def __init__(self, incarnation: Incarnation, id: str, heartbeat: bytes) -> None:
         self.incarnation = incarnation
         self.state: State = "open"
         self.error: AnswerError | None = None
@@ -56,7 +54,7 @@ class Producer:
         self._options = incarnation.stream.options
         self._loop = asyncio.get_running_loop()
         self._batcher = batcher(self._options, incarnation.route.url) if incarnation.route else None
-        if self._batcher and (remembers_proof or self._options.run_ahead):
+        if self._batcher and self._options.run_ahead:
             self._batcher.remember_proof()
         fixed = {
             "stream": incarnation.route and incarnation.route.name,

@@ -68,10 +68,11 @@ class Handlers:
     async def take_turn(self, chat: Address, asked: Request, queue_timeout: float) -> Members:
         """Starts or joins a run, and returns its `run` and `reply`."""
         wait = queue_timeout if self.enqueue else chat.options.dead_after
-        claim = Claim(chat, asked, wait, self.admission(chat, asked) if self.admit else None)
+        admit = self.admission(chat, asked) if self.admit else None
+        claim = Claim(chat, asked, wait, not self.enqueue, admit)
         ids, history, run = await claim.take()
         if run and self.answer:
-            writing = _write(chat, history, run, asked.body, self.answer, claim.has_appended)
+            writing = _write(chat, history, run, asked.body, self.answer, claim)
             tracked(writing, chat.options.report)
         # A repeated request also writes the row, because the first worker may have died before it
         # did.
@@ -93,10 +94,10 @@ async def _write(
     run: Incarnation,
     body: Members,
     answer: Answer,
-    is_proven: bool,
+    claim: Claim,
 ) -> None:
     try:
-        await write(chat, history, run, body, answer, is_proven=is_proven)
+        await write(chat, history, run, body, answer, is_proven=await claim.is_proven())
     except AnswerError as error:
         await abandon(chat, history, error)
 

@@ -110,6 +110,17 @@ async def create_run(chat: Address, id: str) -> Incarnation | None:
     return await stream.create(CONTENT_TYPE, chat.settings.run_ttl) or await find(stream)
 
 
+async def may_append(run: Incarnation) -> bool:
+    """Whether the key is certain to have the grant `append` for a run. The server refuses an empty
+    append as such only after it has checked the grant.
+    """
+    try:
+        reply = await run.stream.request("POST", 0, accept=(400,))
+    except AnswerError:
+        return False
+    return bool(reply.member("code") == "empty_body")
+
+
 async def delete_run(chat: Address, id: str | None) -> None:
     """Deletes a run, if there is one."""
     if id:

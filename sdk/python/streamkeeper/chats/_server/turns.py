@@ -26,7 +26,7 @@ from .cache import History
 from .history import commit, known_messages
 from .log import LAST, Log, all_of, append, create_log, find, read_log, until_decided
 from .new_chats import announce
-from .runs import close_run, create_run, delete_run, now, read_run
+from .runs import close_run, create_run, delete_run, may_append, now, read_run
 from .settle import Current, Settled, append_end, read_settled, report_end
 
 Admit = Callable[[Record, List[Message]], Awaitable[Optional[Message]]]
@@ -48,10 +48,12 @@ class Outcome(NamedTuple):
 class Claim:
     """One request for a turn. It creates the run first, and deletes it unless the turn is stored.
 
-    `wait` is the seconds for a writer to begin.
+    `wait` is the seconds for a writer to begin. With `writes`, that is this worker, and not a job.
     """
 
-    def __init__(self, chat: Address, asked: Request, wait: float, admit: Admit | None) -> None:
+    def __init__(
+        self, chat: Address, asked: Request, wait: float, writes: bool, admit: Admit | None
+    ) -> None:
         self._chat = chat
         self._asked = asked
         self._id = secrets.token_hex(16)
@@ -72,10 +74,15 @@ class Claim:
         """Whether the next attempt creates the run during its read, which saves a round trip. A
         question of a tab that has seen no turn is rarely refused, unless by `admit`.
         """
-        self.has_appended = False
-        """Whether the turn was appended to a log, which proves that grant. Creating a log does
-        not.
+        self._writes = writes
+        self._has_appended = False
+        self._check: asyncio.Task[bool] | None = None
+
+    async def is_proven(self) -> bool:
+        """Whether the key may append in this chat. An appended turn proves that. Creating a log
+        does not, so the server is asked at the same time.
         """
+        return self._has_appended or bool(self._check and await self._check)
 
     async def take(self) -> Outcome:
         """Stores the turn, or finds an equal one."""
@@ -107,10 +114,12 @@ class Claim:
         await all_of(creation or self._create_run(), delete_run(chat, run_of(before.last)))
         # The writer's time begins now, however long `admit` has taken.
         turn["at"] = now()
+        if self._run and self._writes and not history:
+            self._check = spawn(may_append(self._run))
         if not self._run or not (tail := await self._append(history, turn)):
             return None
         if history:
-            self.has_appended = True
+            self._has_appended = True
         else:
             announce(Log(tail, [turn]), self._run)
         size = (history.size if history else 0) + len(serialize(turn))

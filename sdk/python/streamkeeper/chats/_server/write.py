@@ -43,14 +43,15 @@ async def write(
 ) -> Ending | None:
     """Returns the ending when that is in the log, or `None` if the run was taken or has ended.
 
-    The last record of `history` is the turn. With `is_proven`, the caller has just appended it.
+    The last record of `history` is the turn. With `is_proven`, the caller has claimed the
+    run, and knows that the key may append in this chat.
     """
     turn = history.last
     chat = chat.during(turn)
     model: asyncio.Task[None] | None = None
     recorder = Recorder(run.stream, lambda: model and model.cancel())
-    # Only its first append shows a job that no other job has taken the run.
-    await recorder.begin(run, is_own=not is_job, is_proven=is_proven, remembers_proof=True)
+    # A job has no proof: only its first append shows that no other job has taken the run.
+    await recorder.begin(run, is_own=is_proven, is_proven=is_proven)
     if recorder.is_aborted:
         await recorder.close()
         return None
