@@ -34,6 +34,11 @@ class Connection {
     return this.response
   }
 
+  /** @param {number} limitMs shortens the limit for the next piece of the body */
+  expectWithin(limitMs) {
+    this.#limitMs = Math.min(this.#limitMs, limitMs)
+  }
+
   /** Returns the next piece of the body, or nothing at its end. */
   async read() {
     const piece = this.#body && (await this.wait(this.#body.read()))

@@ -17,6 +17,11 @@ class EventParser {
   /** @type {string[]} */
   #data = []
 
+  /** Whether the bytes so far end in the middle of an event. */
+  get isInsideEvent() {
+    return Boolean(this.#partialLine || this.#name || this.#data.length)
+  }
+
   /**
    * Returns the events that end in these bytes.
    * @param {Uint8Array} bytes

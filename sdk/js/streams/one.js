@@ -13,7 +13,7 @@ const { hasEvents } = require("./events.js")
 /** The server sends a first event at once. Without it in this time, a proxy holds events back. */
 const FIRST_EVENT_MS = 3000
 
-/** Times with long-polls, after connections in a row that have brought no event. */
+/** Times with long-polls, after connections in a row with no event, or an incomplete one. */
 const POLLING_MS = [5000, 20_000, 80_000, 300_000]
 
 /** A page counts only when it is complete, so pages shrink on a network that breaks them. */
@@ -137,14 +137,15 @@ class OneStream {
   }
 
   /** @type {import("./read.js").Reader<Batch>["end"]} */
-  end(failure, hasResponse) {
+  end(failure, hasResponse, isInsideEvent) {
     const error = failure instanceof StreamError ? failure : undefined
     if (this.#mode === "look-back" && [400, 410].includes(error?.status ?? 0)) {
       this.#lookBack = "past"
       return { failure: new Detour() }
     }
+    const isMiss = this.#mode === "sse" && (!this.#hasEvent || isInsideEvent)
     if (this.#mode === "sse") {
-      this.#misses = this.#hasEvent ? 0 : Math.min(this.#misses + 1, POLLING_MS.length)
+      this.#misses = isMiss ? Math.min(this.#misses + 1, POLLING_MS.length) : 0
       if (this.#misses) this.#pollsUntil = performance.now() + POLLING_MS[this.#misses - 1]
     } else if (hasResponse && error?.code === "unavailable" && !error.status) {
       this.#pageBytes = Math.max(this.#pageBytes >> 3, PAGE_BYTES.least)
@@ -152,7 +153,6 @@ class OneStream {
     // A page is answered at once, so it shows soonest that the server is back.
     if (failure) this.#isBehind = true
     // If more than the events has failed, that page fails too.
-    const isMiss = this.#mode === "sse" && !this.#hasEvent
     if (error && isMiss && (!error.status || error.code === "refused"))
       return { failure: new Detour() }
     return error?.code === "not_found" ? this.#missing(error) : { failure }

@@ -24,7 +24,7 @@ const { Retries, retryAfterMs } = require("./retries.js")
  *   response is not the server's
  * @property {(headers: Headers, body: Uint8Array) => Batch | undefined} takePage
  * @property {(event: import("./events.js").ServerEvent) => Batch | undefined} takeEvent
- * @property {(failure: Failure, hasResponse: boolean) =>
+ * @property {(failure: Failure, hasResponse: boolean, isInsideEvent: boolean) =>
  *   { failure: Failure, mayRetry?: boolean }} end learns how a request has ended, and interprets it
  */
 
@@ -126,6 +126,7 @@ class Session {
     const { signal } = this.#options
     const reader = this.#reader
     const connection = (this.#connection = new Connection(this.#idleMs))
+    const parser = new EventParser()
     const { offset } = reader
     let began = performance.now()
     /** @type {Failure} */
@@ -145,7 +146,6 @@ class Session {
         this.#report()
         if (batch) yield batch
       }
-      const parser = new EventParser()
       for (let bytes; form === "events" && (bytes = await connection.read()); ) {
         this.#report()
         for (const event of parser.push(bytes)) {
@@ -154,6 +154,8 @@ class Session {
           if (batch) yield batch
           if (reader.isFinished) return 0
         }
+        // The server sends whole events, but a proxy may hold the rest until its buffer is full.
+        if (parser.isInsideEvent) connection.expectWithin(firstByteMs)
       }
     } catch (cause) {
       signal?.throwIfAborted()
@@ -163,7 +165,7 @@ class Session {
     }
     const { response } = connection
     const { pauseMs, error } = this.#retries.after({
-      ...(this.#plan ? reader.end(failure, Boolean(response)) : { failure }),
+      ...(this.#plan ? reader.end(failure, Boolean(response), parser.isInsideEvent) : { failure }),
       isLive: Boolean(response && Object(this.#plan).isLive),
       hasAdvanced: Boolean(response?.ok) && reader.offset !== offset,
       lastedMs: performance.now() - began,

@@ -12,7 +12,10 @@ export class Network {
   answer
   /** Returns the number of response bytes after which a new connection breaks. */
   budget = () => Infinity
-  /** The part of an SSE response that waits for its end: "all", "body" or nothing. */
+  /**
+   * The part of an SSE response that waits for its end: "all", "body", nothing, or the "rest" after
+   * the beginning of the next event.
+   */
   buffered
   #links = new Set()
 
@@ -63,10 +66,11 @@ export class Network {
   #relay(link, bytes) {
     if (link.hasEvents && bytes.includes("upToDate")) link.isListening = true
     if (!this.buffered || !link.hasEvents) return this.#send(link, bytes)
-    const headBytes = this.buffered === "body" && !link.hasHead ? bytes.indexOf("\r\n\r\n") + 4 : 0
+    let passed = this.buffered === "body" && !link.hasHead ? bytes.indexOf("\r\n\r\n") + 4 : 0
+    if (this.buffered === "rest" && !link.held.length) passed = bytes.indexOf("data:") + 1
     link.hasHead = true
-    this.#send(link, bytes.subarray(0, headBytes))
-    link.held.push(bytes.subarray(headBytes))
+    this.#send(link, bytes.subarray(0, passed))
+    link.held.push(bytes.subarray(passed))
     if (String(bytes).endsWith(LAST_CHUNK)) this.#send(link, Buffer.concat(link.held.splice(0)))
   }
 

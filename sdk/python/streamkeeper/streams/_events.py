@@ -24,6 +24,11 @@ class EventParser:
         self._id = b""
         self._data: list[bytes] = []
 
+    @property
+    def is_inside_event(self) -> bool:
+        """Whether the bytes so far end in the middle of an event."""
+        return bool(self._partial_line or self._name or self._data)
+
     def push(self, piece: bytes) -> list[Event]:
         """Returns the events that end in these bytes."""
         *lines, rest = piece.split(b"\n")

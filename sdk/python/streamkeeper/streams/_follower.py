@@ -10,7 +10,7 @@ import threading
 import time
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from typing import Any, AsyncGenerator, Awaitable, Callable, Generator, Generic, TypeVar
+from typing import Any, AsyncGenerator, Awaitable, Callable, Generator, Generic, Iterator, TypeVar
 
 import httpx
 
@@ -89,13 +89,14 @@ class Follower(Generic[Item]):
                     url = await _renew_async(settings.url, settings.idle_timeout)
                     headers = await _renew_async(settings.headers, settings.idle_timeout)
                     response = await client.send(session.prepare(client, url, headers), stream=True)
-                    seconds = session.begin(response)
+                    session.begin(response)
                     pieces = response.aiter_bytes()
-                    piece = await _within(seconds, _next(pieces))
-                    while piece is not None:
+                    while not session.reader.is_finished:
+                        piece = await _within(session.next_piece_seconds(), _next(pieces))
+                        if piece is None:
+                            break
                         for item in session.take(piece):
                             yield item
-                        piece = None if session.reader.is_finished else await _next(pieces)
                     for item in session.finish():
                         yield item
                 except FAILURES as error:
@@ -107,20 +108,28 @@ class Follower(Generic[Item]):
 
 
 def _read(session: Session[Item], response: httpx.Response) -> Generator[Item, None, None]:
-    seconds = session.begin(response)
+    session.begin(response)
     pieces = response.iter_bytes()
-    timer = threading.Timer(seconds or 0, _hang_up, [response])
+    while not session.reader.is_finished:
+        piece = _next_within(session.next_piece_seconds(), pieces, response)
+        if piece is None:
+            break
+        yield from session.take(piece)
+    yield from session.finish()
+
+
+def _next_within(
+    seconds: float | None, pieces: Iterator[bytes], response: httpx.Response
+) -> bytes | None:
+    if seconds is None:
+        return next(pieces, None)
+    timer = threading.Timer(seconds, _hang_up, [response])
     timer.daemon = True
-    if seconds:
-        timer.start()
+    timer.start()
     try:
-        piece = next(pieces, None)
+        return next(pieces, None)
     finally:
         timer.cancel()
-    while piece is not None:
-        yield from session.take(piece)
-        piece = None if session.reader.is_finished else next(pieces, None)
-    yield from session.finish()
 
 
 def _hang_up(response: httpx.Response) -> None:

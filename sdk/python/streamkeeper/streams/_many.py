@@ -76,7 +76,9 @@ class ManyStreams:
         self._has_told_up_to_date = is_up_to_date
         return Updates(self.offset, is_up_to_date, updates, remaining)
 
-    def end(self, failure: StreamError | Detour | None, has_response: bool) -> Verdict:
+    def end(
+        self, failure: StreamError | Detour | None, has_response: bool, is_inside_event: bool
+    ) -> Verdict:
         if not self._has_event and time.monotonic() > self._late_at:
             self._may_be_buffered = True
         return Verdict(failure)

@@ -21,7 +21,7 @@ _FIRST_EVENT_SECONDS = 3.0
 """The server sends a first event at once. Without it in this time, a proxy holds events back."""
 
 _POLLING_SECONDS = (5, 20, 80, 300)
-"""Times with long-polls, after connections in a row that have brought no event."""
+"""Times with long-polls, after connections in a row with no event, or an incomplete one."""
 
 # A page counts only when it is complete, so pages shrink on a network that breaks them.
 _LEAST_PAGE_BYTES = 1 << 14
@@ -139,12 +139,14 @@ class OneStream:
             data = self._decode(b"".join(map(b64decode, pending)), position)
         return self._advance(data, position)
 
-    def end(self, failure: StreamError | Detour | None, has_response: bool) -> Verdict:
+    def end(
+        self, failure: StreamError | Detour | None, has_response: bool, is_inside_event: bool
+    ) -> Verdict:
         error = failure if isinstance(failure, StreamError) else None
         if self._mode == "look-back" and error and error.status in (400, 410):
             self._look_back = "past"
             return Verdict(Detour())
-        is_miss = self._mode == "sse" and not self._has_event
+        is_miss = self._mode == "sse" and (not self._has_event or is_inside_event)
         if is_miss:
             self._misses = min(self._misses + 1, len(_POLLING_SECONDS))
             self._polls_until = time.monotonic() + _POLLING_SECONDS[self._misses - 1]

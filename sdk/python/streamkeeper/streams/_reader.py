@@ -47,5 +47,7 @@ class Reader(Protocol[Item]):
     def take_event(self, event: Event) -> Item | None:
         """Returns the news that this event completes."""
 
-    def end(self, failure: StreamError | Detour | None, has_response: bool) -> Verdict:
+    def end(
+        self, failure: StreamError | Detour | None, has_response: bool, is_inside_event: bool
+    ) -> Verdict:
         """Learns how a request has ended."""

@@ -71,6 +71,7 @@ class Session(Generic[Item]):
         self._form: Form | None = None
         self._parser = EventParser()
         self._body = bytearray()
+        self._has_piece = False
         self._began = time.monotonic()
         self._began_at_offset = self.reader.offset
 
@@ -92,10 +93,8 @@ class Session(Generic[Item]):
         target = target.copy_with(params=plan.query)
         return client.build_request("GET", target, headers=fields, timeout=plan.first_byte_seconds)
 
-    def begin(self, response: httpx.Response) -> float | None:
-        """Takes the head of the response. Returns the seconds in which the body must begin, if the
-        caller has to enforce them: httpx has one limit for all reads of a body.
-        """
+    def begin(self, response: httpx.Response) -> None:
+        """Takes the head of the response."""
         assert self._plan
         self._response = response
         if response.is_success:
@@ -103,9 +102,19 @@ class Session(Generic[Item]):
         first = self._plan.first_byte_seconds
         # httpcore looks this up at the first read of the body.
         response.request.extensions["timeout"]["read"] = max(first, self._idle_seconds)
-        return first if first < self._idle_seconds else None
+
+    def next_piece_seconds(self) -> float | None:
+        """The limit for the next piece of the body, if the caller has to enforce it: httpx has one
+        limit for all reads of a body.
+        """
+        assert self._plan
+        first = self._plan.first_byte_seconds
+        # The server sends whole events, but a proxy may hold the rest until its buffer is full.
+        is_due = not self._has_piece or self._parser.is_inside_event
+        return first if is_due and first < self._idle_seconds else None
 
     def take(self, piece: bytes) -> Iterator[Item]:
+        self._has_piece = True
         if self._form != "events":
             self._body += piece
             if not self._form and len(self._body) >= _MAX_ERROR_BYTES:
@@ -131,7 +140,9 @@ class Session(Generic[Item]):
         """Returns the pause before the next request. Raises a final error."""
         response = self._response
         failure = cause if cause is None or isinstance(cause, Detour) else self._describe(cause)
-        verdict = self.reader.end(failure, bool(response)) if self._plan else Verdict(failure)
+        verdict = Verdict(failure)
+        if self._plan:
+            verdict = self.reader.end(failure, bool(response), self._parser.is_inside_event)
         pause, error = self._retries.after(
             verdict,
             is_live=bool(response and self._plan and self._plan.is_live),
