@@ -35,7 +35,7 @@ class ManyStreams {
     this.#prefix = prefix
     this.#streams = [...(streams ?? [])]
     // The server would take an empty list for all streams.
-    this.isFinished = streams?.length === 0 && prefix === undefined
+    this.isFinished = Boolean(streams) && !this.#streams.length && prefix === undefined
   }
 
   /** @type {import("./read.js").Reader<Updates>["prepare"]} */
@@ -69,6 +69,7 @@ class ManyStreams {
   takeEvent({ name, data, id }) {
     if (!this.#hasEvent) this.#mayBeBuffered = performance.now() > this.#lateAt
     this.#hasEvent = true
+    if (name === "control") throw new Error("this is one stream, not the base URL of a server")
     if (name !== "message") return undefined
     /** @type {{ updates: SentUpdate[], upToDate?: boolean, deleted?: { except: string[] } }} */
     const { updates: sent, upToDate = false, deleted } = JSON.parse(data)

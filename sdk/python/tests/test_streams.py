@@ -126,6 +126,15 @@ def test_a_wrong_url_is_logged_without_its_query(server, url, caplog):
     assert warning.startswith(f"Trying again. Cannot read {wrong}: 404 not_found")
 
 
+def test_follow_many_reports_the_url_of_a_single_stream(server, url, name):
+    send("PUT", url, "1", stream_closed="true")
+    urls = iter([url])
+    statuses = []
+    options = {"streams": [name], "on_status": statuses.append}
+    assert list(follow_many(lambda: next(urls, server.url), **options))
+    assert any("not the base URL" in str(status.error) for status in statuses)
+
+
 def test_an_async_function_that_hangs_is_called_again(url):
     send("PUT", url, "1", stream_closed="true")
     statuses = []

@@ -246,7 +246,16 @@ test("many streams report a deletion between two connections", async (context) =
 
 test("an empty list of streams is not taken for all streams", async () => {
   await newStream("text/plain", "a")
-  assert.deepEqual(await all(followMany(`${server.url}/v1/stream`, { streams: [] })), [])
+  for (const streams of [[], new Set()])
+    assert.equal(await next(followMany(`${server.url}/v1/stream`, { streams })), undefined)
+})
+
+test("`followMany` reports the URL of a single stream", async () => {
+  const { url } = await newStream("application/json", "1")
+  const aborter = new AbortController()
+  const onStatus = ({ error }) => error && aborter.abort(error)
+  const batches = followMany(url, { onStatus, signal: aborter.signal })
+  await assert.rejects(all(batches), /not the base URL/)
 })
 
 test("the guide's script prints the messages, and ends at the close", async () => {

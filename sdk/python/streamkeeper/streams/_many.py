@@ -61,6 +61,8 @@ class ManyStreams:
         if not self._has_event:
             self._may_be_buffered = time.monotonic() > self._late_at
         self._has_event = True
+        if event.name == b"control":
+            raise StreamError("unavailable", "this is one stream, not the base URL of a server")
         if event.name != b"message":
             return None
         if not event.id:
