@@ -13,6 +13,8 @@ pub enum UrlKind {
     BasePath,
     /// The credential is refused, so it could be anything.
     Protected,
+    /// A redirect, which may lead to a login. This could be anything, too.
+    Redirected,
     /// A stream, a page, or another application.
     Other,
 }
@@ -45,6 +47,7 @@ impl Client {
                 Ok(UrlKind::BasePath)
             }
             Ok(response) if response.status == StatusCode::FORBIDDEN => Ok(UrlKind::Protected),
+            Ok(response) if response.status.is_redirection() => Ok(UrlKind::Redirected),
             Err(RequestError::Unauthorized { .. }) => Ok(UrlKind::Protected),
             Err(error) if error.is_retryable() => Err(error),
             _ => Ok(UrlKind::Other),

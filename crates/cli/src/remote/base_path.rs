@@ -50,8 +50,11 @@ impl Search {
         if !url.starts_with(&format!("{}/", self.client.url())) {
             let anonymous = self.prober.anonymous();
             let kind = anonymous.at_url(url).probe().await?;
-            // If a login also hides the default base path, only the token can find the server.
-            if kind != UrlKind::Protected || anonymous.probe().await? == UrlKind::BasePath {
+            // Only the token can find a server behind a login. But if the default base path is open,
+            // or has another kind of login, this one is an application's.
+            let may_hide_server = matches!(kind, UrlKind::Protected | UrlKind::Redirected)
+                && [kind, UrlKind::Other].contains(&anonymous.probe().await?);
+            if !may_hide_server {
                 return Ok(kind);
             }
         }

@@ -17,7 +17,7 @@ fn the_application_at_the_address_of_a_page_receives_no_token() {
     server.does(&["append", "users/ada", "--json", "1"]);
     let proxy = Proxy::start(&server.url);
     let page = format!("{}/streams/users/ada", proxy.origin);
-    for status in ["200 OK", "401 Unauthorized", "404 Not Found"] {
+    for status in ["200 OK", "302 Found", "401 Unauthorized", "404 Not Found"] {
         let is_page = |head: &str| head.contains(" /streams/");
         proxy.set(move |head| is_page(head).then_some((status, "text/html", "<p>")));
         for (line, printed) in [
@@ -39,11 +39,26 @@ fn a_base_path_like_a_page_is_found_with_and_without_a_login_in_front() {
     let server = Server::in_memory(&["--base-path", "/streams/eu"]);
     let proxy = Proxy::start(&server.url);
     let url = format!("{}/streams/eu", proxy.origin);
-    for has_login in [false, true] {
-        let refusal = ("401 Unauthorized", "text/html", "<p>");
-        proxy.set(move |head| (has_login && !has_token(head)).then_some(refusal));
+    for login in [None, Some("401 Unauthorized"), Some("302 Found")] {
+        let refusal = login.map(|status| (status, "text/html", "<p>"));
+        proxy.set(move |head| refusal.filter(|_| !has_token(head)));
         succeeded(command(&url, &["create", "a"]).env("STREAM_AUTH", "secret"));
     }
+}
+
+#[test]
+fn an_application_with_another_login_than_the_streams_receives_no_token() {
+    let server = Server::in_memory(&[]);
+    server.does(&["append", "ada", "--json", "1"]);
+    let proxy = Proxy::start(&server.url);
+    let is_page = |head: &str| head.contains(" /streams/");
+    proxy.set(move |head| match head {
+        _ if is_page(head) => Some(("302 Found", "text/html", "<p>")),
+        _ => (!has_token(head)).then_some(("401 Unauthorized", "text/html", "<p>")),
+    });
+    let mut list = command(&format!("{}/streams/ada", proxy.origin), &["list"]);
+    assert_eq!(succeeded(list.env("STREAM_AUTH", "secret")), "ada\n");
+    assert!(!proxy.heads().iter().any(|head| is_page(head) && has_token(head)));
 }
 
 #[test]
