@@ -22,8 +22,9 @@ use super::{Transport, TransportBody, TransportError};
 pub(crate) const RESOURCE_POLICY: &str = "cross-origin-resource-policy";
 
 /// What a proxy or a login layer may decide about the request itself: a redirect, the credential,
-/// the size and the rate. These statuses neither confirm a write nor report a deletion.
-const ABOUT_THE_REQUEST: [u16; 9] = [307, 308, 401, 403, 411, 413, 414, 429, 431];
+/// the size and the rate. These statuses neither confirm a write nor report a deletion. Portals
+/// redirect with 302 or 303, which count as an outage.
+const ABOUT_THE_REQUEST: [u16; 10] = [301, 307, 308, 401, 403, 411, 413, 414, 429, 431];
 
 type Sent = Result<Response<TransportBody>, TransportError>;
 
