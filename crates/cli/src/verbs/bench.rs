@@ -74,7 +74,7 @@ impl Bench {
             return Err(Failure::usage("--streams and --rate must be above zero"));
         }
         let client = self.connection.client().await?;
-        let result = run::run(&client, &self).await?;
-        report::print(&result, self.connection.output)
+        let (result, deleted) = run::run(&client, &self).await?;
+        report::print(&result, self.connection.output).and(deleted)
     }
 }

@@ -262,12 +262,50 @@ fn commands_for_operators_fail() {
         "kill @/open",
         "retention rules",
         "retention show @/open",
+        "retention preview max-age=1d:@/",
+        "retention release",
         "doctor ADMIN",
         "backup ADMIN @.backup",
         "probe ready ADMIN",
     ] {
         site.check_lasting_outages(line);
     }
+}
+
+#[test]
+fn a_preview_does_not_take_a_gateways_json_for_the_servers_rules() {
+    let mut site = Site::start("memory");
+    std::fs::write(site.dir.path().join("rules.toml"), "").unwrap();
+    for (requests, code) in [(0..0, 0), (0..1, 1)] {
+        let (output, _) = site.run("retention preview --config rules.toml", ANSWERS[3], requests);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
+}
+
+#[test]
+fn a_benchmark_reports_its_results_and_fails_if_an_outage_leaves_its_streams() {
+    let server = Server::in_memory(&[]);
+    let proxy = Proxy::start(&server.url);
+    for (answer, code) in [(NO_ROUTE, 6), (("403 Forbidden", "text/plain", ""), 0)] {
+        proxy.set(move |head| head.starts_with("DELETE").then_some(answer));
+        let line = ["bench", "--messages=3", "--streams=1", "--retry-for=0s"];
+        let output = command(&proxy.origin, &line).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(!output.stdout.is_empty(), "{output:?}");
+    }
+}
+
+#[test]
+fn a_permanent_redirect_is_no_outage() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "a"]);
+    server.does(&["create", "b"]);
+    let proxy = Proxy::start(&server.url);
+    // This is nginx with `location /v1/stream/`.
+    let moved = ("301 Moved Permanently", "text/html", "<p>");
+    proxy.set(move |head| head.starts_with("GET /v1/stream?").then_some(moved));
+    let output = command(&proxy.origin, &["tail", "a", "b"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
 }
 
 #[test]

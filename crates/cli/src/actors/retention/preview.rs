@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Command};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use streamkeeper_protocol::stream::{RetentionRule, RetentionRules};
@@ -50,7 +51,8 @@ impl Preview {
         let admin = self.admin.connect()?;
         let mut hidden_by = None;
         if self.file.is_some()
-            && let ServerRules { file_override: Some(found) } = admin.get("retention-rules").await?
+            && let ServerRules { file_override: Some(found), .. } =
+                admin.get("retention-rules").await?
         {
             lists = parse_all(&found.rules)?;
             hidden_by = Some(found.source);
@@ -78,6 +80,9 @@ fn parse_all(texts: &[String]) -> Result<Vec<RetentionRuleList>, Failure> {
 /// The part of `GET /retention-rules` that decides what a reload does.
 #[derive(Deserialize)]
 struct ServerRules {
+    /// Required, so that a gateway's JSON does not count as a server without an override.
+    #[serde(rename = "rules")]
+    _rules: IgnoredAny,
     file_override: Option<FileOverride>,
 }
 

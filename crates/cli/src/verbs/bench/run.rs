@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use futures::future::{join_all, poll_immediate, try_join_all};
 use hdrhistogram::Histogram;
-use streamkeeper_client::{Client, Live, Stream};
+use streamkeeper_client::{Client, Live, Stream, StreamError};
 use tokio::time::{Instant, sleep_until};
 
 use super::Bench;
 use crate::chain::{Chain, read_messages};
+use crate::remote::explain::is_outage;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
@@ -36,7 +37,11 @@ struct StreamResult {
     delivered: Option<Histogram<u64>>,
 }
 
-pub(super) async fn run(client: &Client, bench: &Bench) -> Result<Measured, Failure> {
+/// Returns the results, and the outcome of deleting the streams afterwards.
+pub(super) async fn run(
+    client: &Client,
+    bench: &Bench,
+) -> Result<(Measured, Result<(), Failure>), Failure> {
     let count = bench.streams;
     let id = RandomState::new().hash_one(count);
     let streams: Vec<_> =
@@ -49,14 +54,22 @@ pub(super) async fn run(client: &Client, bench: &Bench) -> Result<Measured, Fail
     .await?;
     note(format_args!("{count} streams below {}/bench/{id:016x}", client.url()));
     let measured = measure(&streams, bench).await;
-    if !bench.keep {
-        for deleted in join_all(streams.iter().map(Stream::delete)).await {
-            if let Err(error) = deleted {
-                note(format_args!("not deleted: {error}"));
-            }
+    let deleted = if bench.keep { Ok(()) } else { delete(&streams).await };
+    Ok((measured?, deleted))
+}
+
+/// Fails only in an outage, because a key for benchmarks may lack the grant to delete.
+async fn delete(streams: &[Stream]) -> Result<(), Failure> {
+    let mut outcome = Ok(());
+    for error in
+        join_all(streams.iter().map(Stream::delete)).await.into_iter().filter_map(Result::err)
+    {
+        note(format_args!("not deleted: {error}"));
+        if matches!(&error, StreamError::Request(error) if is_outage(error)) {
+            outcome = Err(Failure::from(error).after_changes());
         }
     }
-    measured
+    outcome
 }
 
 async fn measure(streams: &[Stream], bench: &Bench) -> Result<Measured, Failure> {
