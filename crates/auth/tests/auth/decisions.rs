@@ -84,6 +84,25 @@ proptest! {
     }
 
     #[test]
+    fn a_prefix_is_covered_or_met_exactly_if_names_below_it_are_allowed(
+        grants in grants(), action in action(), prefix in "[ab/]{0,2}"
+    ) {
+        // No grant names this character, so only one for the whole prefix allows the name.
+        let is_covered = means(&grants, action, &format!("{prefix}z"));
+        prop_assert_eq!(grants.cover(action, &prefix), is_covered);
+        let principal = Principal::anonymous(grants.clone());
+        prop_assert_eq!(principal.may_all(action, &prefix), is_covered);
+        let shortest_names = grants.iter().map(|grant| match &grant.scope {
+            Scope::Name(name) | Scope::Prefix(name) => name,
+        });
+        let mut below = shortest_names.filter(|name| name.starts_with(&prefix));
+        let is_met = is_covered || below.any(|name| means(&grants, action, name));
+        prop_assert_eq!(grants.meet(action, &prefix), is_met);
+        prop_assert_eq!(principal.may_some(action, &prefix), is_met);
+        prop_assert_eq!(grants.is_empty(), grants.iter().next().is_none());
+    }
+
+    #[test]
     fn a_tenant_reaches_nothing_outside_of_its_prefix(
         grants in grants(), action in action(), name in name(), tenant in "[ab]/"
     ) {

@@ -398,3 +398,36 @@ fn an_unused_claim_may_be_anything_that_is_json() {
     let token = issuer.sign(&issuer.header(), &claims);
     assert!(verify(&token, &issuer.keys()).is_ok());
 }
+
+#[test]
+fn an_rsa_key_verifies_only_with_2048_bits() {
+    // By their number of bits: public keys of Node.js, each with a token that it has signed.
+    let samples: Value = serde_json::from_str(include_str!("rsa.json")).unwrap();
+    let verified = |bits: &str| {
+        let keys = keys(&[samples[bits]["key"].clone()]);
+        (keys.is_empty(), verify(samples[bits]["token"].as_str().unwrap(), &keys).map(|it| it.id))
+    };
+    assert_eq!(verified("2048"), (false, Ok("alice".to_owned())));
+    assert_eq!(verified("1024"), (true, Err(JwtError::UnknownKey)));
+}
+
+#[test]
+fn a_key_may_name_only_its_own_algorithm() {
+    for issuer in [Issuer::ed("k"), Issuer::ec("k")] {
+        for algorithm in ["EdDSA", "ES256", "RS256"] {
+            let mut jwk = issuer.jwk();
+            jwk["alg"] = algorithm.into();
+            let is_accepted = verify(&issuer.token(&claims()), &keys(&[jwk])).is_ok();
+            assert_eq!(is_accepted, issuer.header()["alg"] == algorithm, "{algorithm}");
+        }
+    }
+}
+
+#[test]
+fn a_token_of_an_unknown_key_has_expired_when_its_leeway_ends() {
+    let token = Issuer::ed("k").token(&claims());
+    let expiry = Timestamp::from_millis(1_800_000_600_000);
+    assert!(!jwt::has_expired(&token, expiry));
+    assert!(jwt::has_expired(&token, expiry.plus(LEEWAY)));
+    assert!(!jwt::has_expired("a.b.c", expiry));
+}

@@ -67,3 +67,12 @@ fn the_subject_replaces_only_its_own_placeholder() {
     let grant: AccessGrant = "read:{{sub}}/{other}*".parse().unwrap();
     assert_eq!(grant.for_subject("ada").unwrap().to_string(), "read:{ada}/{other}*");
 }
+
+#[test]
+fn a_segment_may_repeat_one_claim_but_not_mix_two() {
+    let holder = Holder::from([("a", "x".to_owned()), ("b", "y".to_owned())]);
+    let filled =
+        |template: &str| fill(&template.parse().unwrap(), &holder).map(|it| it.to_string());
+    assert_eq!(filled("read:{a}-{a}/").as_deref(), Some("read:x-x/"));
+    assert_eq!(filled("read:{a}-{b}/"), None);
+}
