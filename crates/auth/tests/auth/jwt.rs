@@ -431,3 +431,12 @@ fn a_token_of_an_unknown_key_has_expired_when_its_leeway_ends() {
     assert!(jwt::has_expired(&token, expiry.plus(LEEWAY)));
     assert!(!jwt::has_expired("a.b.c", expiry));
 }
+
+#[test]
+fn a_token_may_begin_at_the_end_of_the_leeway() {
+    let issuer = Issuer::ed("k");
+    let latest = NOW.plus(LEEWAY).as_millis() / 1000;
+    let verified = |begins: i64| verify(&issuer.token(&with("nbf", begins.into())), &issuer.keys());
+    assert!(verified(latest).is_ok());
+    assert_eq!(verified(latest + 1), rejected(Rejected::NotYet));
+}

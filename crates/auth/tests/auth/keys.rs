@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ring::rand::SystemRandom;
-use streamkeeper_auth::keys::{LockedKeyFile, NewKey};
+use streamkeeper_auth::keys::{self, KeyState, LockedKeyFile, NewKey};
 use streamkeeper_auth::signed_url::{self, SignedUrl};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyTable, Permission, Rejected, Secret};
 use streamkeeper_protocol::Timestamp;
@@ -34,6 +34,8 @@ fn a_key_is_verified_by_its_whole_secret() {
     assert_eq!(table.verify(other.reveal(), NOW), Err(Rejected::Unknown));
     let forged = format!("sk_{}_{}", mine.parts().id, &other.reveal()[16..]);
     assert_eq!(table.verify(&forged, NOW), Err(Rejected::Mismatch));
+    let without_hex = format!("sk_{}_{}", "z".repeat(12), &mine.reveal()[16..]);
+    assert_eq!(table.verify(&without_hex, NOW), Err(Rejected::Malformed));
     for malformed in ["", "sk_", "sk_12_34", &mine.reveal()[1..], &mine.reveal()[..40], "sk_é_"] {
         assert_eq!(table.verify(malformed, NOW), Err(Rejected::Malformed), "{malformed}");
     }
@@ -263,4 +265,56 @@ fn errors_in_a_file_name_the_key() {
     }
     let unknown = br#"{"keys":[],"more":1}"#;
     assert!(KeyFile::parse("x".as_ref(), unknown).is_err());
+}
+
+#[test]
+fn a_key_ends_when_it_expires_or_is_revoked_and_no_other_key_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keys.json");
+    let [revoked, kept] = [None, Some(Duration::from_secs(1))].map(|lifetime| {
+        NewKey { lifetime, ..NewKey::default() }.issue(&path, &SystemRandom::new(), NOW).unwrap()
+    });
+    assert!(keys::revoke(&path, &revoked.id, NOW).unwrap());
+    assert!(!keys::revoke(&path, "unknown", NOW).unwrap());
+    let file = LockedKeyFile::open(&path).unwrap().content;
+    let states = |now| Vec::from_iter(file.keys.iter().map(|key| key.state(now)));
+    assert_eq!(states(NOW), [KeyState::Revoked, KeyState::Valid]);
+    assert_eq!(states(LATER), [KeyState::Revoked, KeyState::Expired]);
+    let table = KeyTable::new(&file).unwrap();
+    assert_eq!(table.verify(revoked.secret.unwrap().reveal(), NOW), Err(Rejected::Revoked));
+    assert!(table.verify(kept.secret.unwrap().reveal(), NOW).is_ok());
+}
+
+#[test]
+fn a_file_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("keys.json");
+    // Even root cannot read a directory.
+    std::fs::create_dir(&path).unwrap();
+    assert!(LockedKeyFile::open(&path).is_err());
+}
+
+#[test]
+fn a_table_reports_its_keys_and_tenants() {
+    let of_tenant = KeyEntry { tenant: "acme/".to_owned(), ..entry(&secret(), "read:*") };
+    let facts = |table: KeyTable| (table.len(), table.is_empty(), table.has_tenants());
+    assert_eq!(facts(table(Vec::new())), (0, true, false));
+    assert_eq!(facts(table(vec![entry(&secret(), "read:*")])), (1, false, false));
+    assert_eq!(facts(table(vec![of_tenant, entry(&secret(), "read:*")])), (2, false, true));
+}
+
+#[test]
+fn only_the_parameters_of_a_signature_make_a_url_signed() {
+    assert_eq!(SignedUrl::find("offset=-1&live=sse"), Ok(None));
+    assert!(signed_url::is_parameter(signed_url::KEY) && !signed_url::is_parameter("where"));
+}
+
+#[test]
+fn only_a_url_that_is_signed_for_events_says_so() {
+    let secret = secret();
+    let allows_events = |query| {
+        signed_url::sign(secret.parts(), "GET", "/v1/stream/a", query, LATER)
+            .contains("ds-live=sse")
+    };
+    assert!(allows_events("live=sse") && !allows_events("offset=-1"));
 }

@@ -26,3 +26,11 @@ proptest! {
         prop_assert_eq!(warning.is_some(), expected, "{:?}", warning);
     }
 }
+
+#[test]
+fn a_new_key_causes_a_warning_unless_its_tenant_ends_with_a_slash() {
+    let warning = tenant::of_new_key;
+    assert_eq!(warning("acme/"), None);
+    assert!(warning("acme").unwrap().contains("does not end with a slash"));
+    assert!(warning("").unwrap().contains("not confined"));
+}
