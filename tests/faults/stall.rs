@@ -55,7 +55,7 @@ async fn a_hanging_sync_is_reported_after_30_seconds_until_it_ends() {
     sleep(Duration::from_secs(7)).await;
     eventually("the reports", async || reports().await == [true; 2]).await;
     let mut doctor = Command::new(binary::path().unwrap());
-    doctor.args(["doctor", "--url", &format!("http://{address}")]).current_dir(data.path());
+    doctor.args(["doctor", &format!("http://{address}")]);
     let findings = spawn_blocking(move || doctor.output()).await.unwrap().unwrap();
     assert!(String::from_utf8_lossy(&findings.stdout).contains("commits have waited"));
     eventually("the log", async || server.log().contains("the storage has stalled")).await;

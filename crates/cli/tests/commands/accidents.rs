@@ -411,15 +411,14 @@ fn a_new_server_warns_only_about_prefixes_that_can_delete_data() {
 
 #[test]
 fn a_new_server_warns_about_a_prefix_that_looks_mistaken() {
-    let mistaken = ["streams=1:users/ada%40example.org/", "streams=1:users/*/chats/"];
-    let plain = ["streams=1:users/ada@example.org/", "streams=1:users/*", "streams=1:100%/"];
-    let configuration = format!("quota = {:?}", [&mistaken[..], &plain].concat());
+    let quotas = ["users/ada%40example.org/", "users/ada@example.org/", "users/*", "100%/"];
+    let quotas = quotas.map(|prefix| format!("streams=1:{prefix}"));
+    let configuration = format!("quota = {quotas:?}\nrestart-policy = 'restarts=9:a%20b/'");
     let machine = Machine::new(&configuration);
-    for quota in mistaken {
-        machine.expect_log(&format!("--quota {quota} matches no"));
-    }
+    machine.expect_log("--quota streams=1:users/ada%40example.org/ matches no");
+    machine.expect_log("--restart-policy for a%20b/ matches no");
     let report = machine.reload(&configuration);
-    assert_eq!(report.matches("matches no").count(), mistaken.len(), "{report}");
+    assert_eq!(report.matches("matches no").count(), 2, "{report}");
 }
 
 #[test]

@@ -32,12 +32,13 @@ struct PrefixSetting {
 }
 
 impl PrefixSetting {
-    /// Whether it is worth a warning on a server without streams, where no prefix can match.
+    /// Whether it is worth a warning on a server without streams, where no prefix can match. A star
+    /// inside a prefix needs none, because the flags refuse it.
     fn is_suspect(&self) -> bool {
         let is_escape =
             |text: &[u8]| text[0] == b'%' && text[1..].iter().all(u8::is_ascii_hexdigit);
         let looks_encoded = self.prefix.as_bytes().windows(3).any(is_escape);
-        self.can_delete || looks_encoded || self.prefix.contains('*')
+        self.can_delete || looks_encoded
     }
 }
 
