@@ -408,7 +408,7 @@ fn an_rsa_key_verifies_only_with_2048_bits() {
         (keys.is_empty(), verify(samples[bits]["token"].as_str().unwrap(), &keys).map(|it| it.id))
     };
     assert_eq!(verified("2048"), (false, Ok("alice".to_owned())));
-    assert_eq!(verified("1024"), (true, Err(JwtError::UnknownKey)));
+    assert_eq!(verified("2040"), (true, Err(JwtError::UnknownKey)));
 }
 
 #[test]
