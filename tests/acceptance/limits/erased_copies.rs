@@ -230,6 +230,11 @@ async fn no_response_begins_to_send_a_message_that_is_erased_or_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_repeated_read_joins_none_from_before_the_erasure_of_trimmed_messages() {
+    round(1028).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_running_page_finishes_and_shares_no_erased_message_of_a_dormant_stream() {
     let (server, service) = start(HttpConfig::default().outgoing_bytes(10 * LARGE)).await;
     let keeper = &server.keeper;

@@ -60,7 +60,7 @@ impl PageReader {
     pub fn left(&self) -> u64 {
         if self.first.is_empty() && self.at == self.start {
             // Before `begin`: up to the tail or the page limit.
-            (self.live.tail - self.start).min(self.max_bytes)
+            self.live.tail.saturating_sub(self.start).min(self.max_bytes)
         } else {
             self.end - self.at
         }
@@ -215,7 +215,8 @@ impl PageReader {
     async fn page_end(&self, piece_end: u64) -> Result<u64, ReadError> {
         let limit = self.start.saturating_add(self.max_bytes);
         if limit >= self.live.tail {
-            return Ok(self.live.tail);
+            // A trim may have moved the first piece beyond the view's tail.
+            return Ok(self.live.tail.max(piece_end));
         }
         if piece_end >= limit {
             return Ok(piece_end);

@@ -86,7 +86,7 @@ impl Streamkeeper {
     }
 
     /// The erasures in a stream and in its ancestors.
-    fn erasures(&self, live: &Live) -> u32 {
+    pub(super) fn erasures(&self, live: &Live) -> u32 {
         let counts = &self.system.runtime.erasure_counts;
         let ancestors = live.lineage.as_deref().unwrap_or_default().iter();
         let inherited = ancestors.map(|ancestor| counts.of_ancestor(ancestor.id));

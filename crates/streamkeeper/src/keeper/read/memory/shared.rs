@@ -43,6 +43,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Key {
     revision: Revision,
+    /// An erasure of trimmed messages may leave the revision unchanged.
+    erasures: u32,
     stream: StreamId,
     start: u64,
     /// Whether the page may begin later, after a trim.
@@ -190,6 +192,7 @@ impl Streamkeeper {
         let memory = &terms.memory;
         let key = Key {
             revision: self.revision(),
+            erasures: self.erasures(live),
             stream: live.id,
             start,
             is_from_start: from == ReadFrom::Start,
