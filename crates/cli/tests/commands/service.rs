@@ -39,6 +39,13 @@ fn line_with<'a>(log: &'a str, text: &str) -> &'a str {
 }
 
 #[test]
+fn a_busy_port_causes_one_error() {
+    let log = log_of_failed_start("", Destination::Redirected);
+    let lines: Vec<_> = log.lines().skip_while(|line| !line.contains("opened the log")).collect();
+    assert!(matches!(lines[..], [_, error] if error.contains("cannot listen")), "{log}");
+}
+
+#[test]
 fn an_overridden_data_directory_causes_a_warning() {
     let log = log_of_failed_start("data-dir = 'large-disk'", Destination::Redirected);
     let warning = line_with(&log, "`data-dir`");
