@@ -49,7 +49,8 @@ pub(crate) struct StreamModel {
 #[derive(Debug, Clone, Copy)]
 struct Expiry {
     ttl: Duration,
-    /// The earliest time, from acknowledged accesses.
+    /// The earliest time, from acknowledged accesses. A read does not wait for the disk, so a kill
+    /// can violate this if the disk has hung for a tenth of the TTL.
     alive_until: Instant,
     /// The latest time, from accesses that may have succeeded, and the delay that a restart adds.
     ended_by: Instant,
