@@ -6,6 +6,7 @@ import { join } from "node:path"
 import { Program, freePort, newCertificate, newFolder } from "../js/test/kit/index.mjs"
 import { PYTHON_ENV, installPython } from "../suite/kit/install.js"
 import { startCluster, startRedis, startServer } from "../suite/kit/servers.js"
+import { THINK_MS } from "./tokens.js"
 
 /** @import { Case } from "./scenarios.js" */
 
@@ -111,7 +112,8 @@ export async function deploy(measured) {
   const url = usesRedis(measured.store)
     ? `redis://127.0.0.1:${port}`
     : `${scheme}://127.0.0.1:${port}/v1/stream`
-  const own = { ...env, STREAM_URL: url, VARIANT: measured.variant }
+  const thinkMs = measured.load === "first" ? THINK_MS : 0
+  const own = { ...env, STREAM_URL: url, VARIANT: measured.variant, THINK_MS: `${thinkMs}` }
   const worker = measured.load === "alone" ? undefined : await startWorker(measured, own)
   return { ...measured, url, stores, worker, login }
 }

@@ -4,7 +4,7 @@ import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import { ask, open, read } from "./client.js"
 import { medians } from "./report.js"
-import { TOKEN } from "./tokens.js"
+import { THINK_MS, TOKEN, now } from "./tokens.js"
 
 /** @import { Deployment } from "./deployment.js" */
 
@@ -16,6 +16,20 @@ const SETTLE_MS = 400
 let names = 0
 
 /**
+ * The milliseconds since a question, without the model's own.
+ * @param {number} asked
+ */
+const addedSince = (asked) => (now() - asked) / 1000 - THINK_MS
+
+/**
+ * Whether a line has a token of the answer to a question. A follow-up repeats the previous answer.
+ * @param {string} line
+ * @param {number} asked
+ */
+const hasNewToken = (line, asked) =>
+  [...line.matchAll(TOKEN)].some(([, , due]) => Number(due) > asked)
+
+/**
  * Milliseconds until the first token of a first question and of a follow-up, in a tab of a chat.
  * @param {Deployment} deployment
  * @param {string} name
@@ -24,18 +38,19 @@ async function inChat({ worker }, name) {
   const url = `${worker?.url}/${name}/1`
   const tab = await open(url, { agent: false })
   const lines = createInterface(tab)[Symbol.asyncIterator]()
-  /** @param {RegExp | string} pattern */
-  async function until(pattern) {
+  /** @param {(line: string) => boolean} isWanted */
+  async function until(isWanted) {
     for (let line = await lines.next(); !line.done; line = await lines.next())
-      if (line.value.search(pattern) >= 0) return performance.now()
-    throw new Error(`the tab of ${name} has ended without ${pattern}`)
+      if (isWanted(line.value)) return
+    throw new Error(`the tab of ${name} has ended before its answer`)
   }
   async function turn() {
     await sleep(SETTLE_MS)
-    const asked = performance.now()
-    const [shown] = await Promise.all([until(TOKEN), ask(url)])
-    await until('"how":"done"')
-    return shown - asked
+    const asked = now()
+    const shown = until((line) => hasNewToken(line, asked)).then(() => addedSince(asked))
+    const [added] = await Promise.all([shown, ask(url)])
+    await until((line) => line.includes('"how":"done"'))
+    return added
   }
   const times = { firstMs: await turn(), followUpMs: await turn() }
   tab.destroy()
@@ -50,19 +65,16 @@ async function inChat({ worker }, name) {
 async function inResponse(deployment, name) {
   async function turn() {
     await sleep(SETTLE_MS)
-    const asked = performance.now()
-    let shown = NaN
-    if (!(await read(deployment, { name, tokens: 1 }, () => (shown = performance.now()))))
+    const asked = now()
+    let added = NaN
+    if (!(await read(deployment, { name, tokens: 1 }, () => (added = addedSince(asked)))))
       throw new Error(`the answer ${name} is incomplete`)
-    return shown - asked
+    return added
   }
   return { firstMs: await turn(), followUpMs: await turn() }
 }
 
-/**
- * The model sends its token at once, so all of this time is added to that of a real model.
- * @param {Deployment} deployment
- */
+/** @param {Deployment} deployment */
 export async function firstToken(deployment) {
   const measure = deployment.store === "chats" ? inChat : inResponse
   const samples = []

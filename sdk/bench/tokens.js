@@ -4,6 +4,9 @@
 /** Tokens a second in each answer. */
 export const RATE = 30
 
+/** The model's time for its first token, in the scenarios that measure that token. */
+export const THINK_MS = 300
+
 /** Microseconds of the monotonic clock, which all processes share. */
 export const now = () => Number(process.hrtime.bigint() / 1000n)
 

@@ -6,12 +6,13 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { dueAt, now, token } from "../tokens.js"
 
 const headers = { "Content-Type": "text/event-stream" }
+const THINK_MICROS = 1000 * Number(process.env.THINK_MS)
 const OPENING = 'data: {"type":"start"}\n\ndata: {"type":"text-start","id":"0"}\n\n'
 
 /** @param {number} tokens */
 async function* model(tokens, opening = "") {
   if (opening) yield Buffer.from(opening)
-  const start = now()
+  const start = now() + THINK_MICROS
   for (let n = 0; n < tokens; n++) {
     const wait = dueAt(start, n) - now()
     if (wait > 0) await sleep(Math.ceil(wait / 1000))

@@ -16,6 +16,7 @@ from fastapi import FastAPI, Request
 from fastapi.responses import StreamingResponse
 
 RATE = 30
+THINK_SECONDS = int(os.environ["THINK_MS"]) / 1000
 OPENING = 'data: {"type":"start"}\n\ndata: {"type":"text-start","id":"0"}\n\n'
 app = FastAPI()
 
@@ -23,7 +24,7 @@ app = FastAPI()
 async def model(tokens: int, opening: str = "") -> AsyncIterator[str]:
     if opening:
         yield opening
-    start = time.monotonic()
+    start = time.monotonic() + THINK_SECONDS
     for n in range(tokens):
         due = start + n / RATE
         await asyncio.sleep(max(0, due - time.monotonic()))
