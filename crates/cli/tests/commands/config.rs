@@ -83,9 +83,21 @@ fn a_server_starts_with_the_file() {
 fn errors_name_the_file_and_the_key() {
     assert!(refused("page-sise = 1").contains("did you mean `page-size`?"));
     assert!(refused("config = \"a\"").contains("`config` is no key"));
-    assert!(refused("port = 5710").contains("did you mean `listen`?"));
-    let error = refused("something-else = 1");
-    assert!(!error.contains("did you mean") && error.contains("serve --help"), "{error}");
+    for (key, meant) in [
+        ("port", "listen"),
+        ("PORT", "listen"),
+        ("STREAMKEEPER_MAX_BODY", "max-body"),
+        ("key", "keys"),
+        ("cors", "cors-origin"),
+        ("tls.cert", "tls-cert"),
+    ] {
+        let error = refused(&format!("{key} = 1"));
+        assert!(error.contains(&format!("did you mean `{meant}`?")), "{error}");
+    }
+    for key in ["something-else", "a", "size2"] {
+        let error = refused(&format!("{key} = 1"));
+        assert!(!error.contains("did you mean") && error.contains("serve --help"), "{error}");
+    }
     let error = refused("page-size = \"1 parsec\"");
     assert!(error.contains("--page-size") && error.contains("1 parsec"), "{error}");
     assert!(refused("conceal = \"yes\"").contains("true or false"));

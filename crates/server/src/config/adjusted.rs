@@ -70,8 +70,9 @@ pub fn unknown_variables(
         name.starts_with(PREFIX) && !known.contains(name) && !is_of_others
     });
     let warning = |(name, _): (String, String)| {
-        let near = nearest(&name, known.iter().map(String::as_str));
-        let hint = near.map_or_else(String::new, |near| format!("; did you mean {near}?"));
+        let endings = known.iter().filter_map(|known| known.strip_prefix(PREFIX));
+        let near = nearest(&name[PREFIX.len()..], endings);
+        let hint = near.map_or_else(String::new, |near| format!("; did you mean {PREFIX}{near}?"));
         format!("the variable {} has no effect{hint}", name.escape_debug())
     };
     variables.map(warning).collect()

@@ -249,19 +249,30 @@ fn texts(flag: &Arg, value: Value) -> Result<Vec<String>, &'static str> {
 }
 
 fn unknown(path: &Path, key: &str, command: &Command) -> ConfigFileError {
-    let names = flags(command).filter(|flag| flag.get_id() != FLAG).filter_map(Arg::get_long);
-    let synonym = SYNONYMS.iter().find(|(_, others)| others.contains(&key)).map(|(ours, _)| *ours);
-    let hint = match synonym.or_else(|| nearest(&key.replace('_', "-"), names)) {
+    let hint = match suggestion(key, command) {
         Some(name) => format!("; did you mean `{name}`?"),
         None => "; the keys are the flags of `streamkeeper serve --help`, without sections".into(),
     };
     ConfigFileError::Unknown { path: path.to_owned(), key: key.to_owned(), hint }
 }
 
+/// The key that was probably meant: by another server's name, a misspelling, or one of its words.
+fn suggestion<'a>(key: &str, command: &'a Command) -> Option<&'a str> {
+    let key = key.to_lowercase().replace('_', "-");
+    let key = key.strip_prefix("streamkeeper-").unwrap_or(&key);
+    if let Some((ours, _)) = SYNONYMS.iter().find(|(_, others)| others.contains(&key)) {
+        return Some(ours);
+    }
+    let names = || flags(command).filter(|flag| flag.get_id() != FLAG).filter_map(Arg::get_long);
+    nearest(key, names()).or_else(|| names().find(|name| name.split('-').any(|word| word == key)))
+}
+
 /// The known name that is nearest to a misspelt one.
 pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let near = known.map(|known| (strsim::damerau_levenshtein(name, known), known));
-    near.min().filter(|(distance, _)| *distance <= NEAR).map(|(_, known)| known)
+    // Otherwise any short name would be near every other.
+    let limit = NEAR.min(name.len() / 3);
+    near.min().filter(|(distance, _)| *distance <= limit).map(|(_, known)| known)
 }
 
 /// The first paragraph of a clap error.
