@@ -416,6 +416,7 @@ fn a_new_server_warns_about_a_prefix_that_looks_mistaken() {
     let configuration = format!("quota = {quotas:?}\nrestart-policy = 'restarts=9:a%20b/'");
     let machine = Machine::new(&configuration);
     machine.expect_log("--quota streams=1:users/ada%40example.org/ matches no");
+    machine.expect_log("without percent-encoding");
     machine.expect_log("--restart-policy for a%20b/ matches no");
     let report = machine.reload(&configuration);
     assert_eq!(report.matches("matches no").count(), 2, "{report}");

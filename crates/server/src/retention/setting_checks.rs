@@ -35,10 +35,19 @@ impl PrefixSetting {
     /// Whether it is worth a warning on a server without streams, where no prefix can match. A star
     /// inside a prefix needs none, because the flags refuse it.
     fn is_suspect(&self) -> bool {
+        self.can_delete || self.looks_encoded()
+    }
+
+    fn looks_encoded(&self) -> bool {
         let is_escape =
             |text: &[u8]| text[0] == b'%' && text[1..].iter().all(u8::is_ascii_hexdigit);
-        let looks_encoded = self.prefix.as_bytes().windows(3).any(is_escape);
-        self.can_delete || looks_encoded
+        self.prefix.as_bytes().windows(3).any(is_escape)
+    }
+
+    /// The warning for a prefix that matches no stream.
+    fn warning(&self) -> String {
+        let rule = if self.looks_encoded() { "without percent-encoding" } else { "not a pattern" };
+        format!("{} matches no existing stream; a prefix is literal text, {rule}", self.text)
     }
 }
 
@@ -103,10 +112,7 @@ impl PrefixSettings {
         let has_streams = !empty.contains("");
         let checked = self.0.iter().filter(|it| has_streams || it.is_suspect());
         let unmatched = checked.filter(|it| empty.contains(&it.prefix));
-        let warning = |PrefixSetting { text, .. }: &PrefixSetting| {
-            format!("{text} matches no existing stream; a prefix is literal text, not a pattern")
-        };
-        Some(unmatched.map(warning).collect())
+        Some(unmatched.map(PrefixSetting::warning).collect())
     }
 }
 
