@@ -34,7 +34,7 @@ fn step(number: usize) -> Step {
         4 => Step::Quarantine,
         9 => Step::KillNode(
             "retention_supervisor".to_owned(),
-            "rest_for_one also restarts the three workers after it",
+            "rest_for_one also restarts the three children after it",
         ),
         15 => Step::Release,
         19 => Step::KillNode(

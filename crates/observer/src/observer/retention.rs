@@ -50,7 +50,7 @@ async fn content(state: &ObserverState, status: &RetentionStatus) -> Markup {
             div { dt { "Streams with a policy" } dd { (format::count(status.streams as u64)) } }
             div { dt { "Due" } dd { (status.due) } }
             div { dt { "Running" } dd { (status.running.len()) } }
-            div { dt { "Compactions" } dd { (format::count(status.compactions)) } }
+            div { dt { "Tasks that dropped data" } dd { (format::count(status.compactions)) } }
             div { dt { "Dropped" } dd { (format::count(status.dropped_messages)) " messages, " (format::bytes(status.dropped_bytes)) } }
             div { dt { "Streams deleted by rules" } dd { (format::count(status.deleted_streams)) } }
             div { dt { "Failures" } dd { (status.failures) } }
