@@ -32,7 +32,7 @@ const soon =
     ? (Reflect.get(globalThis, "setImmediate") ?? setTimeout)
     : setTimeout
 
-/** @type {{ fetch?: unknown, isOriginal?: boolean }} */
+/** @type {{ fetch?: unknown, isOriginal?: boolean, isOfNext?: boolean }} */
 let known = {}
 
 /** The last URL, parsed. Most requests go to the batch route. */
@@ -48,9 +48,13 @@ const isNext = () => "__nextPatched" in fetch
  * @returns {Dispatcher | undefined}
  */
 function dispatcherFor({ isFrequent }) {
-  if (known.fetch !== fetch)
-    known = { fetch, isOriginal: /internal\/deps\/undici|lazyUndici/.test(String(fetch)) }
-  const mayBypass = known.isOriginal || (isFrequent && isNext())
+  if (known.fetch !== fetch) {
+    const source = String(fetch)
+    const isOriginal = /internal\/deps\/undici|lazyUndici/.test(source)
+    // An application's wrapper may have the mark of Next.js too, but not its code.
+    known = { fetch, isOriginal, isOfNext: isNext() && source.includes("revalidate") }
+  }
+  const mayBypass = known.isOriginal || (isFrequent && known.isOfNext)
   return mayBypass && canShare ? Reflect.get(globalThis, DISPATCHER) : undefined
 }
 

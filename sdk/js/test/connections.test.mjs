@@ -3,6 +3,8 @@
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { randomUUID } from "node:crypto"
+import { once } from "node:events"
+import { connect, createServer } from "node:net"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
 import { createChats, plainText } from "streamkeeper/chats"
@@ -60,6 +62,40 @@ test("a program exits although its connections are idle", async () => {
   assert.match(stdout, /data: 1/)
 })
 
+/** Takes the first turn of a chat to its end. Returns a function that loads the chat. */
+async function takeTurn(origin) {
+  let hasEnded = false
+  const onEnd = () => (hasEnded = true)
+  const chats = createChats({ url: `${origin}/v1/stream`, format: plainText, onEnd })
+  const name = [randomUUID(), "chat"]
+  const message = { id: "q", role: "user", content: "Why?" }
+  const request = new Request("http://localhost/", {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ kind: "ask", tab: "t", message }),
+  })
+  assert.equal((await chats.handle(name, request, () => ReadableStream.from(["So."]))).status, 202)
+  await eventually("the end", () => hasEnded)
+  return () => chats.load(name)
+}
+
+test("a chat's turns close no connection", async (context) => {
+  const sockets = []
+  let heads = 0
+  // An HTTP proxy would add its own headers about the connection.
+  const relay = createServer((socket) => {
+    const upstream = connect(server.port, "127.0.0.1")
+    sockets.push(socket, upstream)
+    socket.on("data", (data) => (heads += `${data}`.startsWith("HEAD ")))
+    socket.pipe(upstream).pipe(socket)
+  })
+  await once(relay.listen(0, "127.0.0.1"), "listening")
+  context.after(() => [relay.close(), sockets.map((socket) => socket.destroy())])
+  for (let turn = 0; turn < 3; turn++) await takeTurn(`http://127.0.0.1:${relay.address().port}`)
+  assert.ok(heads > 0)
+  assert.equal(sockets.filter((socket) => socket.readableEnded).length, 0)
+})
+
 /** Takes a turn and loads the chat. Returns the numbers of requests of both that were fetched. */
 async function fetchedBy(context, replace) {
   const front = await proxy(context, server)
@@ -70,32 +106,32 @@ async function fetchedBy(context, replace) {
   globalThis.fetch = replace((...given) => (fetched++, original(...given)))
   context.after(() => void (globalThis.fetch = original))
 
-  let hasEnded = false
-  const onEnd = () => (hasEnded = true)
-  const chats = createChats({ url: `${front.url}/v1/stream`, format: plainText, onEnd })
-  const name = [randomUUID(), "chat"]
-  const message = { id: "q", role: "user", content: "Why?" }
-  const request = new Request("http://localhost/", {
-    method: "POST",
-    headers: { "Content-Type": "application/json" },
-    body: JSON.stringify({ kind: "ask", tab: "t", message }),
-  })
-  assert.equal((await chats.handle(name, request, () => ReadableStream.from(["So."]))).status, 202)
-  await eventually("the end", () => hasEnded)
+  const load = await takeTurn(front.url)
   const turn = fetched
   const all = front.requests.length
-  assert.equal((await chats.load(name)).length, 2)
+  assert.equal((await load()).length, 2)
   return { turn, all, load: fetched - turn }
 }
 
-const asNext = (wrapper) => Object.assign(wrapper, { __nextPatched: true })
+const asNext = (inner) =>
+  Object.assign((url, init) => (init?.next?.revalidate ? undefined : inner(url, init)), {
+    __nextPatched: true,
+  })
 
 test("a chat's route bypasses the `fetch` of Next.js, but a page's `load` does not", async (context) => {
   const { turn, load } = await fetchedBy(context, asNext)
   assert.deepEqual({ turn, load }, { turn: 0, load: 1 })
 })
 
-test("an application's own `fetch` receives every request of a chat", async (context) => {
-  const { turn, all, load } = await fetchedBy(context, (wrapper) => wrapper)
-  assert.deepEqual({ turn, load }, { turn: all, load: 1 })
-})
+const REPLACEMENTS = {
+  "on its own": (wrapper) => wrapper,
+  "with the properties of Next's": (wrapper) => Object.assign(wrapper, asNext(wrapper)),
+  "as a `Proxy` of Next's": (wrapper) => new Proxy(asNext(wrapper), {}),
+}
+
+for (const [kind, replace] of Object.entries(REPLACEMENTS)) {
+  test(`an application's \`fetch\` receives every request of a chat: ${kind}`, async (context) => {
+    const { turn, all, load } = await fetchedBy(context, replace)
+    assert.deepEqual({ turn, load }, { turn: all, load: 1 })
+  })
+}

@@ -148,6 +148,8 @@ async fn everything_passes(proxy: SocketAddr) {
 async fn the_idle_time_is_announced(proxy: SocketAddr) {
     let response = Connection::open(proxy).await.send(&Request::new("GET", "/v1/stream/")).await;
     assert_eq!(response.header("keep-alive"), Some("timeout=60"), "{response:?}");
+    let response = Connection::open(proxy).await.send(&Request::new("HEAD", "/v1/stream/x")).await;
+    assert_eq!(response.header("connection"), Some("keep-alive"), "{response:?}");
 }
 
 /// Sends the head of a live append that closes its stream.

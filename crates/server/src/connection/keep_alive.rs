@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use http::header::CONNECTION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 const NAME: HeaderName = HeaderName::from_static("keep-alive");
@@ -28,12 +29,16 @@ impl KeepAlive {
     }
 
     /// Adds the header to a response.
-    pub(super) fn announce(self, headers: &mut HeaderMap) {
+    pub(super) fn announce(self, headers: &mut HeaderMap, is_head: bool) {
         let value = match self.0 {
             MAX_SECONDS => MAX_VALUE,
             seconds => format!("timeout={seconds}").try_into().expect("digits are valid"),
         };
         headers.insert(NAME, value);
+        // Without this, Node.js closes the connection after a response to HEAD that has no length.
+        if is_head {
+            headers.insert(CONNECTION, HeaderValue::from_static("keep-alive"));
+        }
     }
 }
 
@@ -45,7 +50,7 @@ mod tests {
     fn the_announced_time_is_below_the_limit_and_at_most_a_minute() {
         let announced = |limit| {
             let mut headers = HeaderMap::new();
-            KeepAlive::below(limit)?.announce(&mut headers);
+            KeepAlive::below(limit)?.announce(&mut headers, false);
             Some(headers[NAME].to_str().unwrap().to_owned())
         };
         for (limit, seconds) in [(4, 3), (10, 8), (74, 59), (75, 60), (600, 60), (u64::MAX, 60)] {
