@@ -87,7 +87,7 @@ class Connection:
         # How a body is split into chunks depends on timing.
         joined = re.sub(rb"(?i)\r\n[1-9a-f][0-9a-f]{0,5}\r\n", b"", self.received)
         # Releases before 0.1.12 do not announce their idle time.
-        joined = re.sub(rb"(?i)keep-alive: timeout=\d+\r\n(connection: keep-alive\r\n)?", b"", joined)
+        joined = re.sub(rb"(?i)keep-alive: timeout=\d+\r\n", b"", joined)
         return VOLATILE.sub(b"", joined) + self.end
 
 

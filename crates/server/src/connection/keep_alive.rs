@@ -4,7 +4,10 @@
 use std::time::Duration;
 
 use http::header::CONNECTION;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Version};
+
+use super::direct::wants_close;
 
 const NAME: HeaderName = HeaderName::from_static("keep-alive");
 
@@ -16,27 +19,34 @@ const MAX_VALUE: HeaderValue = HeaderValue::from_static("timeout=60");
 /// Node.js subtracts up to two seconds, and reuses no connection if nothing remains.
 const MIN_SECONDS: u8 = 3;
 
-/// The announced idle time in seconds.
+/// The headers for one response.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct KeepAlive(u8);
+pub(super) struct KeepAlive {
+    seconds: u8,
+    /// Whether the response repeats the request's `Connection: keep-alive`. Otherwise Node.js closes
+    /// the connection after a response to HEAD that has no length.
+    confirms: bool,
+}
 
 impl KeepAlive {
-    /// Four fifths of the real limit, so that no request meets a connection that is being closed.
-    /// `None` if that is too short to be of use.
-    pub(super) fn below(limit: Duration) -> Option<Self> {
+    /// Announces four fifths of the real limit, so that no request meets a connection that is being
+    /// closed. `None` if that is too short to be of use, or if the connection ends.
+    pub(super) fn for_request(request: &Parts, limit: Duration) -> Option<Self> {
         let seconds = (limit.as_secs().saturating_mul(4) / 5).min(MAX_SECONDS.into()) as u8;
-        (seconds >= MIN_SECONDS).then_some(Self(seconds))
+        let persists = request.version == Version::HTTP_11 && !wants_close(&request.headers);
+        let confirms = request.method == Method::HEAD
+            && request.headers.get(CONNECTION).is_some_and(|value| value == "keep-alive");
+        (persists && seconds >= MIN_SECONDS).then_some(Self { seconds, confirms })
     }
 
-    /// Adds the header to a response.
-    pub(super) fn announce(self, headers: &mut HeaderMap, is_head: bool) {
-        let value = match self.0 {
+    /// Adds the headers to the response.
+    pub(super) fn announce(self, headers: &mut HeaderMap) {
+        let value = match self.seconds {
             MAX_SECONDS => MAX_VALUE,
             seconds => format!("timeout={seconds}").try_into().expect("digits are valid"),
         };
         headers.insert(NAME, value);
-        // Without this, Node.js closes the connection after a response to HEAD that has no length.
-        if is_head {
+        if self.confirms {
             headers.insert(CONNECTION, HeaderValue::from_static("keep-alive"));
         }
     }
@@ -50,7 +60,8 @@ mod tests {
     fn the_announced_time_is_below_the_limit_and_at_most_a_minute() {
         let announced = |limit| {
             let mut headers = HeaderMap::new();
-            KeepAlive::below(limit)?.announce(&mut headers, false);
+            let (request, ()) = http::Request::new(()).into_parts();
+            KeepAlive::for_request(&request, limit)?.announce(&mut headers);
             Some(headers[NAME].to_str().unwrap().to_owned())
         };
         for (limit, seconds) in [(4, 3), (10, 8), (74, 59), (75, 60), (600, 60), (u64::MAX, 60)] {
