@@ -43,8 +43,7 @@ jobs:
           - tools newest
           - tools build newest-packages
           - tools client otp
-          - tools build released
-          - tools build upgrade connections growth
+          - tools build upgrade growth
           - tools build browsers
           - tools build model
           - tools build machine

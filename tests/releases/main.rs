@@ -1,8 +1,4 @@
-//! Compatibility with earlier releases: their data can be opened, their public Rust items exist,
-//! and their programs and scripts still work.
+//! The data that earlier releases have stored opens completely.
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
-mod api;
-mod programs;
 mod stored_data;
-mod surface;

@@ -16,10 +16,7 @@ fn every_dependency_is_used() {
     for package in ours {
         let manifest = package["manifest_path"].as_str().expect("a path");
         let folder = manifest.strip_suffix("/Cargo.toml").expect("a manifest");
-        let mut code: String = sources(folder).iter().map(|file| read(file)).collect();
-        if package["name"] == "streamkeeper-tests" {
-            code += &read("tests/releases/api/items.txt");
-        }
+        let code: String = sources(folder).iter().map(|file| read(file)).collect();
         let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
         let words: BTreeSet<&str> = code.split(|letter| !is_word(letter)).collect();
         for dependency in package["dependencies"].as_array().expect("dependencies") {

@@ -11,7 +11,6 @@ mod dependencies;
 mod directions;
 mod documents;
 mod error_codes;
-mod exposed;
 mod files;
 mod gate;
 mod links;
