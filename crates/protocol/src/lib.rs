@@ -18,6 +18,7 @@ pub mod header_name;
 pub mod json;
 mod name;
 mod offset;
+mod prefix;
 mod prefix_map;
 mod splitter;
 pub mod sse;
@@ -36,6 +37,7 @@ pub use header::{IfMatch, MaxAge, Producer, ProducerId, StreamSeq, SubOffset, Tt
 pub use json::Fold;
 pub use name::{InvalidName, MAX_NAME_BYTES, RESERVED_SEGMENT, StreamName};
 pub use offset::{InvalidOffset, Offset, ReadFrom};
+pub use prefix::{InvalidPrefix, Prefix};
 #[doc(hidden)]
 pub use prefix_map::PrefixMap;
 pub use splitter::{MessageSplitter, MessageTooLarge};
