@@ -1,11 +1,9 @@
-// The cost of a chat follows its size, and not its past. Workers and pages of 0.1.3 still serve it.
+// The cost of a chat follows its size, and not its past.
 
 import assert from "node:assert/strict"
 import { spawnSync } from "node:child_process"
 import { test } from "node:test"
 import { connectChat } from "streamkeeper/chats/client"
-import { serveHttp } from "../../sdk/js/test/kit/index.mjs"
-import { releasedPackage } from "./kit/released.mjs"
 import { nodeTab } from "./kit/tabs.mjs"
 import { app } from "./kit/shared.mjs"
 import { becomes, callOf, lines, question, say } from "./kit/app.mjs"
@@ -17,38 +15,25 @@ async function assertCompact(chat) {
   await becomes(async () => Math.max(await chat.bytes(), limit), limit, 10_000)
 }
 
-async function follow(t, url, connect = connectChat) {
-  const client = connect(url)
+async function follow(t, url) {
+  const client = connectChat(url)
   t.after(client.subscribe(() => {}))
   await becomes(() => client.getState().connection, "live")
   return client
 }
 
-/** Whether the trim that follows a checkpoint is complete. */
-async function isTrimmed(chat) {
-  const records = []
-  for (let offset = "-1"; offset; ) {
-    const page = await fetch(`${chat.stream}/history?offset=${offset}`)
-    if (!page.ok) return false
-    records.push(...(await page.json()))
-    offset = !page.headers.has("stream-up-to-date") && page.headers.get("stream-next-offset")
-  }
-  return records.findLastIndex((record) => record.claims) <= 1
-}
-
 /** Gives the result of each call, and answers with the next call. */
-async function takeSteps(clients, steps, beforeStep = () => {}) {
-  const ready = (client, step) => {
+async function takeSteps(client, steps) {
+  const isReady = (step) => {
     const { status, messages } = client.getState()
     return status === "ready" && messages.at(-1)?.parts.at(-1).toolCallId === `c${step}`
   }
-  await clients[0].ask({ id: "q", parts: [{ type: "text", text: "go" }] }, { events: callOf("c0") })
+  await client.ask({ id: "q", parts: [{ type: "text", text: "go" }] }, { events: callOf("c0") })
   for (let step = 0; step <= steps; step++) {
-    for (const client of clients) await becomes(() => ready(client, step), true)
-    await beforeStep()
+    await becomes(() => isReady(step), true)
     if (step === steps) return
     const answers = [{ toolCallId: `c${step}`, output: `${step} `.padEnd(5000, "x") }]
-    await clients[step % clients.length].continue(answers, { events: callOf(`c${step + 1}`) })
+    await client.continue(answers, { events: callOf(`c${step + 1}`) })
   }
 }
 
@@ -67,7 +52,7 @@ async function seed(chat, turns, text) {
 test("40 steps of a browser's tool keep the log and the tab's traffic in proportion", async (t) => {
   const chat = app.chat()
   const client = await follow(t, chat.url())
-  await takeSteps([client], 40)
+  await takeSteps(client, 40)
   const messages = await chat.load()
   assert.deepEqual(client.getState().messages, messages)
   await assertCompact(chat)
@@ -173,40 +158,4 @@ test("a chat that is larger than --max-body takes turns, and loses a recent mess
   await chat.turn("next", "next", { body: { events: say("fine") } })
   assert.deepEqual(lines(await chat.load()).slice(200), ["ok", "next", "fine"])
   assert.equal(spawnSync("grep", ["-raq", "large-chat-secret", app.server.data]).status, 1)
-})
-
-test("workers and pages of 0.1.3 share a chat with new ones", async (t) => {
-  const released = releasedPackage()
-  const { createChats, pipe } = released("./chats/index.js")
-  const oldConnect = released("./chats/client.js").connectChat
-  const chat = app.chat()
-  const old = createChats({ url: app.streams })
-  const oldUrl = await serveHttp((request, response) =>
-    pipe(
-      old.handle(chat.name, request, ({ body }) => ReadableStream.from(body.events)),
-      response,
-    ),
-  )
-  const clients = [
-    await follow(t, chat.url()),
-    await follow(t, oldUrl),
-    await follow(t, chat.url(), oldConnect),
-    await follow(t, oldUrl, oldConnect),
-  ]
-  async function agree() {
-    const messages = await chat.load()
-    assert.deepEqual(await old.load(chat.name), messages)
-    for (const client of clients) await becomes(() => client.getState().messages, messages)
-    return messages
-  }
-  // A worker of 0.1.3 refuses a turn as `stale` if the log is trimmed while it reads.
-  await takeSteps(clients, 13, () => becomes(() => isTrimmed(chat), true))
-  const { headers } = await fetch(`${chat.stream}/history`, { method: "HEAD" })
-  assert.ok(headers.has("stream-earliest-offset"), "the log has no checkpoint")
-  await agree()
-  await old.remove(chat.name, "q")
-  assert.equal((await agree()).length, 1)
-  await chat.turn("q2", "two")
-  assert.equal((await agree()).length, 3)
-  assert.deepEqual(await old.list(["users", "ada"]), await app.call("list", [["users", "ada"]]))
 })

@@ -4,7 +4,6 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { IS_LONG, randomOf } from "../../sdk/js/test/kit/index.mjs"
-import { releasedPackage } from "./kit/released.mjs"
 import { app } from "./kit/shared.mjs"
 import { put, question, say } from "./kit/app.mjs"
 
@@ -13,6 +12,11 @@ const CHATS = IS_LONG ? 5000 : 1000
 const change = (type, key, value) => ({ type, key, value, headers: { operation: "upsert" } })
 const newestFirst = (a, b) => b.at - a.at || (a.id < b.id ? 1 : -1)
 const cursorOf = ({ id, at }) => `${String(at).padStart(15, "0")} ${id}`
+
+async function append(url, changes) {
+  const headers = { "Content-Type": "application/json" }
+  assert.ok((await fetch(url, { method: "POST", headers, body: JSON.stringify(changes) })).ok)
+}
 
 /** An owner, with the list that its calls must lead to. */
 class Owner {
@@ -31,7 +35,7 @@ class Owner {
     return rows.map((row) => ({ ...row, title: this.#titles.get(row.id) ?? row.title }))
   }
 
-  /** Stores rows without an order, as 0.1.3 does. `setTitle` is that of `rename`. */
+  /** Stores rows without an order. `setTitle` is that of `rename`. */
   async seed(rows) {
     const changes = []
     for (const { id, at, setTitle } of rows) {
@@ -51,17 +55,18 @@ class Owner {
     if (title) this.#titles.set(id, title)
   }
 
-  async addByRelease(old, id, at) {
+  /** Appends a row without sorting the table afterwards, like a worker that dies. */
+  async addUnsorted(id, at) {
     const history = `${app.streams}/users/${this.user}/${encodeURIComponent(id)}/history`
     await put(history, { from: 0, messages: [question("q", "Hi")] })
-    await old.touch([...this.name, id], at)
+    await append(this.table, change("chat", id, { title: "Hi", at }))
     this.#rows.set(id, { id, title: "Hi", at })
   }
 
-  async delete(id, old) {
-    await (old ? old.delete([...this.name, id]) : app.call("delete", [[...this.name, id]]))
+  async delete(id) {
+    await app.call("delete", [[...this.name, id]])
     this.#rows.delete(id)
-    if (!old) this.#titles.delete(id)
+    this.#titles.delete(id)
   }
 
   /** Checks the page from this index on. Returns the ratio of the bytes read to those returned. */
@@ -102,14 +107,12 @@ test(`at ${CHATS} chats, a page reads at most ten times what it returns`, async 
     assert.ok(Math.max(...ratios) <= 10, `${situation}: ${ratios}`)
   }
 
-  assert.ok((await owner.checkPage(100)) > 10, "the rows of 0.1.3 are read whole")
+  assert.ok((await owner.checkPage(100)) > 10, "rows without an order are read whole")
   await owner.add("c1", start + 5000)
   await checkPages("after one write")
 
   const turn = change("chat", "c1", { title: "Hi", at: start + 5000 })
-  const headers = { "Content-Type": "application/json" }
-  const body = JSON.stringify(Array(CHATS / 5).fill(turn))
-  await fetch(owner.table, { method: "POST", headers, body })
+  await append(owner.table, Array(CHATS / 5).fill(turn))
   await app.chat(owner.user, "c1").turn("q2", "more", { body: { events: say("ok") } })
   await owner.add("c1", start + 5001)
   await checkPages("after many turns in one chat")
@@ -127,8 +130,7 @@ test(`at ${CHATS} chats, a page reads at most ten times what it returns`, async 
   await checkPages("after a parallel import")
 })
 
-test("all pages are right after random changes by new workers and those of 0.1.3", async () => {
-  const old = releasedPackage()("./chats/index.js").createChats({ url: app.streams })
+test("all pages are right after random changes", async () => {
   const random = randomOf("list")
   const owner = new Owner("mixed")
   // Some ids need quotes in a filter, and the last one fits no filter.
@@ -145,17 +147,14 @@ test("all pages are right after random changes by new workers and those of 0.1.3
     await [
       () => owner.add(id, at),
       () => owner.add(id, at, { title: `Title ${step}` }),
-      () => owner.addByRelease(old, id, at),
+      () => owner.addUnsorted(id, at),
       () => owner.delete(id),
-      () => owner.delete(id, old),
-    ][random(5)]()
+    ][random(4)]()
     if (step % 20) continue
     const { expected } = owner
     const limit = 20 + random(60)
     for (let index = 0; index < expected.length; index += limit) await owner.checkPage(index, limit)
     await owner.checkPage(random(expected.length), 1)
-    const { chats } = await old.list(owner.name, { limit: 1000 })
-    assert.deepEqual(chats.map(cursorOf), expected.map(cursorOf))
   }
 })
 
@@ -176,4 +175,8 @@ test("the stored sample of a sorted list opens without its older rows", async ()
   assert.deepEqual(await app.call("list", [["users", "sampler3"], { limit: 3 }]), sample.page)
   const reads = app.back.requests.filter(({ url }) => url.includes("/sampler3/"))
   assert.ok(reads.reduce((sum, { bytes }) => sum + bytes, 0) < 2000)
+
+  // Version 0.1.3 has stored these changes. It does not delete the title of a deleted chat.
+  await append(`${app.streams}/users/sampler3/.chats`, sample.laterChanges)
+  assert.deepEqual(await app.call("list", [["users", "sampler3"], { limit: 4 }]), sample.laterPage)
 })

@@ -7,7 +7,7 @@ import { after, test } from "node:test"
 import { DurableStreamTestServer } from "streamkeeper"
 import { lastMessage, serve, textOf } from "./kit.mjs"
 
-const example = new URL("answers/apps/released/", import.meta.url)
+const example = new URL("answers/apps/minimal/", import.meta.url)
 // The example has a later version than the adapters need.
 const { DefaultChatTransport, readUIMessageStream } = await import(createRequire(example).resolve("ai"))
 

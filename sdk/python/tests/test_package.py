@@ -20,7 +20,7 @@ def run(*command, cwd):
 
 @pytest.fixture
 def clone(tmp_path):
-    """The package and its released link, without the rest of the repository."""
+    """The package and its link in `deploy`, without the rest of the repository."""
     clone = tmp_path / "clone"
     shutil.copytree(
         ROOT / "sdk/python", clone / "sdk/python", ignore=shutil.ignore_patterns(".*", "tests")
@@ -37,7 +37,7 @@ def test_version_and_licence_are_those_of_the_server():
 
 
 @pytest.mark.parametrize("way", ["path", "git", "requirement", "editable", "sdist"])
-def test_the_package_installs_through_the_released_path(clone, tmp_path, way):
+def test_the_package_installs_through_its_link(clone, tmp_path, way):
     source = clone / "deploy/python"
     if way == "git":
         for command in (

@@ -1,4 +1,4 @@
-// The page of the example of 0.1.2 in Chromium, with `useChat`. Any application with the routes of that page can be
+// The page of apps/minimal in Chromium, with `useChat`. Any application with the routes of that page can be
 // tested.
 
 import assert from "node:assert/strict"

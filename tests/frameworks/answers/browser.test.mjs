@@ -1,4 +1,4 @@
-// The example of 0.1.2 in Chromium.
+// apps/minimal in Chromium.
 
 import assert from "node:assert/strict"
 import { test } from "node:test"

@@ -1,4 +1,4 @@
-// The errors that the example of 0.1.2 shows and logs. sdk/suite checks reloads, stops, kills and proxies.
+// The errors that apps/minimal shows and logs. sdk/suite checks reloads, stops, kills and proxies.
 
 import assert from "node:assert/strict"
 import { join } from "node:path"

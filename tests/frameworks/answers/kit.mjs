@@ -1,4 +1,4 @@
-// Shared by the tests of answers: the example of 0.1.2 as a process, and a client of its routes that notes all that it
+// Shared by the tests of answers: apps/minimal as a process, and a client of its routes that notes all that it
 // gets.
 
 import assert from "node:assert/strict"
@@ -7,7 +7,7 @@ import { cpSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import { IS_LONG, Program, eventually } from "../../../sdk/js/test/kit/index.mjs"
 
-export const example = join(import.meta.dirname, "apps/released")
+export const example = join(import.meta.dirname, "apps/minimal")
 
 /** With `STREAMKEEPER_LONG` the tests use the default times of the packages, and take minutes. */
 export const TIMES = IS_LONG ? {} : { HEARTBEAT: "0.5", DEAD_AFTER: "4" }

@@ -33,7 +33,7 @@ export const model = {
 }
 
 /**
- * Like `model`, but refuses the prompts that providers refuse. The released examples send those, so they use `model`.
+ * Like `model`, but refuses the prompts that providers refuse. apps/minimal sends those, so it uses `model`.
  */
 export const strictModel = {
   ...model,

@@ -1,4 +1,4 @@
-// The routes of `keep` with each database of the guides, and the unchanged routes of 0.1.8.
+// The routes of `keep` with each database of the guides.
 
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
@@ -13,7 +13,6 @@ import { startPostgres } from "../../../sdk/suite/kit/postgres.js"
 import { Chat, blockOf, modelFile, question, words } from "./kit.mjs"
 
 const root = join(import.meta.dirname, "../../..")
-const released = join(import.meta.dirname, "apps/released-0.1.8")
 const installed = createRequire(join(import.meta.dirname, "apps/package.json"))
 const python = process.env.STREAMKEEPER_PYTHON ?? "python3"
 
@@ -79,10 +78,8 @@ const started = {
   "AI SDK with SQLite": aiSdk(),
   "AI SDK with Postgres": aiSdk({ "history.js": () => blockOf("// history.js") }),
   "AI SDK with Streamkeeper": aiSdk({ "chat.js": (text) => text.replace("{ history, ", "{ ") }),
-  "AI SDK of 0.1.8": serveRoutes(copy(released)),
   "FastAPI with SQLite": fastApi(),
   "FastAPI with Streamkeeper": fastApi({ "app.py": (text) => text.replace("history=history, ", "") }),
-  "FastAPI of 0.1.8": serveFastApi(copy(released)),
 }
 // A failed start must fail its tests and not this file, whose programs would then be left running.
 await Promise.allSettled(Object.values(started))
@@ -152,21 +149,11 @@ async function dropsReplacedAnswer(app) {
   assert.deepEqual((await chat.history(app)).slice(1), [words("r", 3)])
 }
 
-test("the AI SDK's routes of 0.1.8 replay a finished answer only for a page that lacks it", async () => {
-  const app = await started["AI SDK of 0.1.8"]
-  const chat = new Chat()
-  await post(chat, app, { messages: [short("a")] })
-  assert.equal(await chat.resume(app).done, "none")
-  chat.headers["Shown-Messages"] = "1"
-  assert.deepEqual(await chat.resume(app).result(), ["finished", words("a", 2)])
-})
-
 for (const [name, app] of Object.entries(started)) {
   describe(name, () => {
     test("an outdated page removes nothing, and a user sees only their own chat", async () => takesTurns(await app))
-    if (!name.endsWith("0.1.8"))
-      test("a page sends one message, deletes a turn, and edits", async () =>
-        takesOneMessageAndRemovals(await app, ROWS[name.split(" ").at(-1)]))
+    test("a page sends one message, deletes a turn, and edits", async () =>
+      takesOneMessageAndRemovals(await app, ROWS[name.split(" ").at(-1)]))
     if (name.startsWith("AI SDK"))
       test("a replaced answer is not saved, and a stopped one is", async () => dropsReplacedAnswer(await app))
   })

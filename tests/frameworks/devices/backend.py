@@ -14,7 +14,6 @@ Messages = list[dict[str, Any]]
 Chunks = AsyncIterator[dict[str, Any]]
 
 PAUSE_SECONDS = 0.4
-IS_RELEASED = not hasattr(example, "chunks_of")
 
 written: dict[str, list[Messages]] = defaultdict(list)
 tardy: set[str] = set()
@@ -24,7 +23,7 @@ async def model(messages: list[dict[str, Any]]) -> AsyncIterator[str]:
     texts = ["".join(part.get("text", "") for part in message["parts"]) for message in messages]
     kind = texts[-1].split()[-1]
     alternates = all(one["role"] != other["role"] for one, other in pairwise(messages))
-    if not all(texts) or not (alternates or IS_RELEASED) or kind == "refuse":
+    if not all(texts) or not alternates or kind == "refuse":
         raise RuntimeError("400")
     await asyncio.sleep(PAUSE_SECONDS if kind == "late" else 0)
     question = messages[-1]["parts"][-1]["text"]
@@ -72,9 +71,8 @@ async def versions(chat: str) -> list[Messages]:
     return written[chat]
 
 
-if not IS_RELEASED:
-    example.history.update = observed(example.history.update)
-    example.chunks_of = with_token_limit(example.chunks_of)
+example.history.update = observed(example.history.update)
+example.chunks_of = with_token_limit(example.chunks_of)
 logging.getLogger("streamkeeper").disabled = True
 example.model = model
 app = example.app

@@ -9,7 +9,7 @@ import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Program, newFolder } from "../../../sdk/js/test/kit/index.mjs"
 import { checkPrompt } from "../../chats/kit/strict.mjs"
-import { RELEASED, compile, installed, root, source } from "./modules.mjs"
+import { compile, installed, root, source } from "./modules.mjs"
 
 const ai = installed("ai")
 
@@ -53,14 +53,6 @@ const inputSchema = ai.jsonSchema({ type: "object" })
 const pay = (_, { abortSignal }) => sleep(PAUSE_MS / 4, "paid", { signal: abortSignal })
 const tools = { pay: { inputSchema, execute: pay }, locate: { inputSchema } }
 
-/** The examples of 0.1.8 keep the history in Streamkeeper, as records of its changes. */
-async function versionsInStreamkeeper(user, chat) {
-  const response = await fetch(`${process.env.STREAM_URL}/users/${user}/${chat}/history`)
-  const body = await response.json()
-  let messages = []
-  return (response.ok ? body : []).map((record) => (messages = [...messages.slice(0, record.from), ...record.messages]))
-}
-
 /** Adds late saves and `versions` to the example's history.js. */
 function observed({ load, update }) {
   const written = new Map()
@@ -79,28 +71,21 @@ function observed({ load, update }) {
   return { history: { load, update: observedUpdate }, versions }
 }
 
-export function aiSdk({ isReleased = false } = {}) {
+export function aiSdk() {
   const streamText = (options) =>
     ai.streamText({ ...options, tools, toolApproval: { pay: "user-approval" }, onError() {} })
-  // In the example of 0.1.8, roles do not always alternate.
   const strictly = async (call) => (checkPrompt(call.prompt), doStream(call))
   const model = {
     specificationVersion: "v4",
     provider: "tests",
     modelId: "strict",
     supportedUrls: {},
-    doStream: isReleased ? doStream : strictly,
+    doStream: strictly,
   }
-  const example = (file) => compile(source(`${isReleased ? RELEASED : "examples/answers-aisdk"}/${file}`))
+  const example = (file) => compile(source(`examples/answers-aisdk/${file}`))
   const user = "ada"
-  const { history, versions } = isReleased
-    ? { versions: (chat) => versionsInStreamkeeper(user, chat) }
-    : observed(example("history.js")({}, { process: { env: { DATABASE: ":memory:" } } }))
-  const files = {
-    "./model.js": { model },
-    "./history.js": history,
-    "./partial.js": isReleased && example("partial.js")({}),
-  }
+  const { history, versions } = observed(example("history.js")({}, { process: { env: { DATABASE: ":memory:" } } }))
+  const files = { "./model.js": { model }, "./history.js": history }
   const routes = example("chat.js")({ ai: { ...ai, streamText }, ...files })
   function route(path, init) {
     const url = new URL(path, "http://127.0.0.1")
@@ -109,22 +94,21 @@ export function aiSdk({ isReleased = false } = {}) {
     if (verb === "stop") return routes.stop(id, user, url.searchParams.get("answer"))
     return verb ? routes.resume(id, user, new Request(url, init)) : routes.load(id, user)
   }
-  return { fetch: route, user, versions, isReleased, kinds: [...KINDS, "pay", "pay", "locate"] }
+  return { fetch: route, user, versions, kinds: [...KINDS, "pay", "pay", "locate"] }
 }
 
-export async function fastApi({ isReleased = false } = {}) {
+export async function fastApi() {
   const python = [
     process.env.STREAMKEEPER_PYTHON ?? "python3",
     join(import.meta.dirname, "../../chats/python/serve.py"),
   ]
   const folder = newFolder()
-  const example = join(root, isReleased ? RELEASED : "examples/answers-fastapi")
+  const example = join(root, "examples/answers-fastapi")
   const env = { ...process.env, PYTHONPATH: `${root}/sdk/python:${example}`, DATABASE: `${folder}/chats.db` }
   const { url } = await new Program([...python, join(import.meta.dirname, "backend.py")], { env }).start()
   const send = (path, init) =>
     fetch(url + path, { ...init, headers: [...new Headers(init?.headers), ["cookie", "session=ada"]] })
   const user = createHash("sha256").update("ada").digest("hex").slice(0, 32)
-  const versions = async (chat) =>
-    isReleased ? versionsInStreamkeeper(user, chat) : (await send(`/versions/${chat}`)).json()
-  return { fetch: send, user, versions, isReleased, kinds: KINDS }
+  const versions = async (chat) => (await send(`/versions/${chat}`)).json()
+  return { fetch: send, user, versions, kinds: KINDS }
 }

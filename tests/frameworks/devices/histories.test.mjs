@@ -1,8 +1,7 @@
 // Two or three devices use one chat of an example of `keep` at random. The seed chooses their actions, and the
 // interleaving depends on the machine. The versions of the history are checked without the code under test.
 //
-// STREAMKEEPER_DEVICE_HISTORIES sets the number of histories for each example. Each combination of an example with the
-// pages or routes of 0.1.8 runs a quarter of that number.
+// STREAMKEEPER_DEVICE_HISTORIES sets the number of histories for each example.
 
 import assert from "node:assert/strict"
 import { once } from "node:events"
@@ -11,7 +10,7 @@ import { setImmediate as turn, setTimeout as sleep } from "node:timers/promises"
 import { isDeepStrictEqual } from "node:util"
 import { IS_LONG, Program, checkCases, eventually } from "../../../sdk/js/test/kit/index.mjs"
 import { aiSdk, fastApi } from "./backends.mjs"
-import { plainPage, reactPage, releasedPlainPage, releasedReactPage, wholeChatPage } from "./pages.mjs"
+import { plainPage, reactPage, wholeChatPage } from "./pages.mjs"
 import { Tab } from "./tab.mjs"
 
 const HISTORIES = Number(process.env.STREAMKEEPER_DEVICE_HISTORIES ?? (IS_LONG ? 1000 : 12))
@@ -38,8 +37,6 @@ class History {
   #changers = new Set()
   /** The page that has asked each question, by its text. */
   #askers = new Map()
-  /** The text that users of 0.1.8 have found in their input, before they typed over it. */
-  #returned = ""
   #pending = 0
   /** The bodies of the questions that wait for their responses. */
   #asking = new Set()
@@ -77,7 +74,7 @@ class History {
     const refused = refusals.flatMap(({ messages }) => messages.map(textOf))
     for (const [text, page] of this.#askers) {
       const isOpen = this.tabs.some((tab) => tab.page === page)
-      const kept = JSON.stringify(versions) + (page.isReleased ? this.#returned + page.input.value : "")
+      const kept = JSON.stringify(versions)
       assert.ok(!isOpen || refused.includes(text) || kept.includes(text), `${text} is lost`)
     }
     this.#checkVersions(versions)
@@ -120,11 +117,9 @@ class History {
     await this.#loaded()
     const index = this.random(this.tabs.length)
     const tab = this.tabs[index]
-    // Version 0.1.8 takes a cut answer for a complete one.
-    const hasReleased = this.tabs.some(({ page }) => page.isReleased)
-    const text = `q${step} ${this.pick([...this.example.kinds, ...(hasReleased ? [] : ["cut"])])}`
+    const text = `q${step} ${this.pick([...this.example.kinds, "cut"])}`
     const pace = this.pick(["at once", "begun", "begun", "quiet", "quiet"])
-    const refusal = this.random(4) ? undefined : this.pick([...TEMPORARY, ...(tab.page.isReleased ? [] : FINAL)])
+    const refusal = this.random(4) ? undefined : this.pick([...TEMPORARY, ...FINAL])
     const isCalm = pace === "quiet" && tab.isOnline && (await this.#isCurrent(tab)) && !refusal
     const action = this.pick(this.#possible(tab))
     this.steps.push(`${index} ${action} (${text}; ${pace}${refusal ? `; ${refusal}` : ""})`)
@@ -153,9 +148,7 @@ class History {
     if (canRetry) actions.push(...Array(8).fill("retry"))
     if (page.edit && page.messages().some(isQuestion) && messages.length) {
       actions.push("edit", "regenerate", "regenerate")
-      // Routes of 0.1.8 in Python do not pass on what a page has removed.
-      if (page.setMessages && !this.example.isReleased)
-        actions.push("rewrite", "branch", "amend", "delete", "delete and ask")
+      if (page.setMessages) actions.push("rewrite", "branch", "amend", "delete", "delete and ask")
     }
     if (!isBusy && approvalOf(page)) actions.push(...Array(12).fill("approve"))
     return actions
@@ -198,7 +191,6 @@ class History {
   }
 
   #ask(page, text) {
-    this.#returned += page.input.value
     this.#askers.set(text, page)
     page.input.value = text
     page.submit()
@@ -272,7 +264,6 @@ class History {
   async #isCurrent({ page }) {
     if (!this.#isQuiet() || !(await this.#hasEnded())) return false
     const stored = await this.#stored()
-    if (page.isRendered?.() === false) return false
     const essence = (messages) => [
       idsOf(messages),
       outline(messages),
@@ -310,7 +301,7 @@ class History {
       const history = await this.#stored()
       const stored = outline(history)
       for (const [index, { page }] of this.tabs.entries()) {
-        const difference = page.isReleased ? "nothing" : allowed(page)
+        const difference = allowed(page)
         if (difference === "anything") continue
         const { messages, canRetry, error } = page.view()
         const mayHaveUnsent = difference === "unsent" && canRetry && error
@@ -435,26 +426,13 @@ const examples = {
   "answers-aisdk": () => playAll("aisdk", HISTORIES, current.aiSdk, [reactPage, reactPage, wholeChatPage]),
   "answers-fastapi": () => playAll("fastapi", HISTORIES, current.fastApi, [plainPage, reactPage]),
 }
-const few = Math.ceil(HISTORIES / 4)
-const mixed = {
-  "answers-aisdk with its page of 0.1.8": () =>
-    playAll("aisdk-page", few, current.aiSdk, [releasedReactPage, reactPage]),
-  "answers-fastapi with its page of 0.1.8": () =>
-    playAll("fastapi-page", few, current.fastApi, [releasedPlainPage, plainPage]),
-  "answers-aisdk of 0.1.8": () =>
-    playAll("aisdk-routes", few, aiSdk({ isReleased: true }), [releasedReactPage, reactPage]),
-  "answers-fastapi of 0.1.8": () =>
-    playAll("fastapi-routes", few, fastApi({ isReleased: true }), [releasedPlainPage, plainPage]),
-}
 const outcomes = {}
-async function playGroups() {
-  for (const group of [examples, mixed]) {
-    for (const [name, play] of Object.entries(group)) outcomes[name] = play()
-    await Promise.allSettled(Object.values(outcomes))
-  }
+async function playExamples() {
+  for (const [name, play] of Object.entries(examples)) outcomes[name] = play()
+  await Promise.allSettled(Object.values(outcomes))
 }
 const crash = once(process, "uncaughtException").then(([error]) => Promise.reject(error))
-await Promise.race([playGroups(), crash]).finally(Program.endAll)
+await Promise.race([playExamples(), crash]).finally(Program.endAll)
 
 for (const [name, outcome] of Object.entries(outcomes))
   test(`in generated histories of ${name}, no turn is lost, and all devices agree`, () => outcome)

@@ -11,9 +11,6 @@ export const source = (path) => readFileSync(join(root, path), "utf8")
 process.env.NODE_ENV = "production"
 export const installed = createRequire(join(import.meta.dirname, "../answers/apps/package.json"))
 
-/** The examples of 0.1.8, whose pages contain their own logic. */
-export const RELEASED = "tests/frameworks/answers/apps/released-0.1.8"
-
 /** A module of the npm package with all its imports, so that each tab can have its own instance. */
 export function bundled(path) {
   const options = { entryPoints: [join(root, path)], bundle: true, format: "cjs", external: ["react"], write: false }

@@ -2,8 +2,7 @@
 //
 // Each page has `view()`, which returns what the user sees, and a function for each of its controls.
 
-import { isDeepStrictEqual } from "node:util"
-import { RELEASED, bundled, compile, installed, source } from "./modules.mjs"
+import { bundled, compile, installed, source } from "./modules.mjs"
 import { LOGIN } from "./tab.mjs"
 
 const ai = installed("ai")
@@ -13,7 +12,6 @@ const { createRoot } = installed("react-dom/client")
 // React asks for the current event and the focus.
 globalThis.window = { HTMLIFrameElement: class {} }
 
-const makeClient = compile(source("sdk/js/answers/client.mjs"))
 const makeHook = compile(bundled("sdk/js/answers/react.js"))
 const makeTransport = compile(source("sdk/python/streamkeeper/static/answer-transport.js"))
 
@@ -26,13 +24,6 @@ function scriptOf(path, list) {
 /** A tab gives up after 40 ms, instead of the default minute. */
 const TIMES = { retryTimeout: 0.04, silenceTimeout: 60 }
 const CHECK_MS = 4000
-
-/** The client for a page of 0.1.8. Such a page has its login in a cookie, which the browser adds. */
-function clientOf(tab) {
-  tab.hasCookie = true
-  const client = makeClient({}, { globalThis: { document: tab.document }, fetch: tab.fetch, console: { warn() {} } })
-  return { ...client, resumableFetch: (url) => client.resumableFetch(url, TIMES) }
-}
 
 /**
  * A module with `answerTransport`, whose login is a header. A page that waits for the end of an answer checks more
@@ -70,7 +61,7 @@ function flatten(node) {
 }
 
 /** page.jsx with React and `useChat`. It gains edits and tools, as an application would add them. */
-function mountReact(makePage, tab, isReleased) {
+function mountReact(makePage, tab) {
   const input = { value: "" }
   const toolRuns = []
   let elements = []
@@ -100,12 +91,8 @@ function mountReact(makePage, tab, isReleased) {
     "@ai-sdk/react": { useChat: (options) => (chat = useChat({ ...options, onToolCall, sendAutomaticallyWhen })) },
     "react/jsx-runtime": { ...runtime, jsx, jsxs: jsx },
   }
-  if (isReleased) {
-    imports["streamkeeper/answers/client"] = clientOf(tab)
-  } else {
-    const hook = withLogin(makeHook, tab)
-    imports["streamkeeper/answers/react"] = { ...hook, useAnswers: (...given) => (chat = hook.useAnswers(...given)) }
-  }
+  const hook = withLogin(makeHook, tab)
+  imports["streamkeeper/answers/react"] = { ...hook, useAnswers: (...given) => (chat = hook.useAnswers(...given)) }
   const mounted = createRoot({ nodeType: 1, tagName: "main", ownerDocument: null, addEventListener() {} })
   mounted.render(jsx(makePage(imports, globalsOf(tab)).default, { id: tab.id }))
 
@@ -121,9 +108,6 @@ function mountReact(makePage, tab, isReleased) {
     input,
     toolRuns,
     messages,
-    isReleased,
-    // The page of 0.1.8 takes `seen` from its last render, which may be older than the SDK's list.
-    isRendered: () => isDeepStrictEqual(chat.messages, messages()),
     parts: () => chat.messages.at(-1)?.parts ?? [],
     view: () => ({
       isLoaded: elements[0]?.tag === "form",
@@ -137,15 +121,15 @@ function mountReact(makePage, tab, isReleased) {
     stop: () => button("Stop").onClick(),
     regenerate: () => (button("Regenerate") ?? button("Retry")).onClick(),
     retry: () => button("Retry").onClick(),
-    edit: isReleased ? (...given) => chat.stop().then(() => edit(...given)) : edit,
-    setMessages: isReleased ? undefined : (list) => chat.setMessages(list),
+    edit,
+    setMessages: (list) => chat.setMessages(list),
     approve: (id) => chat.addToolApprovalResponse({ id, approved: true }),
     close: () => mounted.unmount(),
   }
 }
 
 /** The script of page.html. Its first button sends or stops. */
-function mountPlain(makePage, tab, isReleased) {
+function mountPlain(makePage, tab) {
   const input = { value: "", focus() {} }
   let elements = []
   const main = { replaceChildren: (...children) => (elements = children) }
@@ -155,15 +139,12 @@ function mountPlain(makePage, tab, isReleased) {
   const notice = {}
   tab.document.querySelector = (selector) => ({ main, form, button })[selector] ?? notice
   tab.document.createElement = (tag) => ({ tag })
-  const imports = isReleased
-    ? { "/static/streamkeeper.js": clientOf(tab) }
-    : { "/static/answer-transport.js": withLogin(makeTransport, tab) }
+  const imports = { "/static/answer-transport.js": withLogin(makeTransport, tab) }
   const { messages } = makePage(imports, globalsOf(tab))
   const submit = () => form.onsubmit({ preventDefault() {} })
   return {
     input,
     messages,
-    isReleased,
     view: () => ({
       isLoaded: !form.hidden,
       isBusy: button.textContent === "Stop",
@@ -178,17 +159,14 @@ function mountPlain(makePage, tab, isReleased) {
   }
 }
 
-function pageOf(mount, text, isReleased) {
+function pageOf(mount, text) {
   const makePage = compile(text)
-  return (tab) => mount(makePage, tab, isReleased)
+  return (tab) => mount(makePage, tab)
 }
 
-export const reactPage = pageOf(mountReact, source("examples/answers-aisdk/page.jsx"), false)
+export const reactPage = pageOf(mountReact, source("examples/answers-aisdk/page.jsx"))
 export const wholeChatPage = pageOf(
   mountReact,
   source("examples/answers-aisdk/page.jsx").replace(", { onlyChanges: true }", ""),
-  false,
 )
-export const plainPage = pageOf(mountPlain, scriptOf("examples/answers-fastapi/page.html", "chat.messages"), false)
-export const releasedReactPage = pageOf(mountReact, source(`${RELEASED}/page.jsx`), true)
-export const releasedPlainPage = pageOf(mountPlain, scriptOf(`${RELEASED}/page.html`, "messages"), true)
+export const plainPage = pageOf(mountPlain, scriptOf("examples/answers-fastapi/page.html", "chat.messages"))

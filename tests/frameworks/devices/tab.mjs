@@ -7,8 +7,6 @@ export const LOGIN = "Bearer ada"
 export class Tab {
   document = Object.assign(new EventTarget(), { visibilityState: "visible", defaultView: new EventTarget() })
   isOnline = true
-  /** Whether the browser adds the login by itself. */
-  hasCookie = false
   /** The status with which the next question is refused before it reaches `keep`, if any. */
   refusal
   /** The body of each question, with its `refusal`. */
@@ -54,7 +52,7 @@ export class Tab {
   fetch = async (path, { signal, ...init } = {}) => {
     signal?.throwIfAborted()
     if (!this.isOnline) throw new TypeError("Failed to fetch")
-    if (!this.hasCookie && new Headers(init.headers).get("authorization") !== LOGIN) {
+    if (new Headers(init.headers).get("authorization") !== LOGIN) {
       this.anonymous.push(path)
       return new Response("Log in.", { status: 401 })
     }

@@ -1,11 +1,9 @@
-"""The example `chat-fastapi` of 0.1.2 with the scripted model. `PAGE` names a folder with another
-page for it.
-"""
+"""`minimal.py` with the scripted model. `PAGE` names a folder with another page for it."""
 
 import os
 from pathlib import Path
 
-import app as example
+import minimal as example
 import script
 from fastapi import Request
 from fastapi.responses import FileResponse, StreamingResponse

@@ -13,7 +13,7 @@ from pathlib import Path
 import uvicorn
 
 TESTS = Path(__file__).resolve().parents[1]
-sys.path[1:1] = [str(TESTS.parent), str(TESTS / "released")]
+sys.path.insert(1, str(TESTS.parent))
 
 
 def end_with(parent):

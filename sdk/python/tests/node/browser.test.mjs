@@ -1,4 +1,4 @@
-// The example `chat-fastapi` of 0.1.2 in Chromium: with `useChat`, and with its own page.
+// `apps/minimal.py` in Chromium: with `useChat`, and with its own page.
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-"""A chat whose answers survive reloads and restarts. Its routes and events are those of the AI SDK's `useChat`."""
+"""A chat that saves its history with `run.save`. Its routes and events are those of `useChat`."""
 
 import asyncio
 import hashlib
@@ -20,8 +20,9 @@ app.add_middleware(streamkeeper.ResumableMiddleware)
 answers = streamkeeper.Answers(format="ai-sdk")
 
 SCRIPT = (
-    "A script writes this, word by word. Reload the page, open a second tab, or close this one and come back: "
-    "the answer continues, and nothing is shown twice. The button stops it for every tab."
+    "A script writes this, word by word. Reload the page, open a second tab, or close this one and "
+    "come back: the answer continues, and nothing is shown twice. The button stops it for every "
+    "tab."
 )
 
 
@@ -52,18 +53,27 @@ def event(**data: str) -> str:
 
 
 @app.post("/api/chat")
-async def ask(request: Request, question: Question, user: User, afterwards: BackgroundTasks) -> Response:
+async def ask(
+    request: Request, question: Question, user: User, afterwards: BackgroundTasks
+) -> Response:
     run = await answers.keep(request, ["users", user, question.id])
     await run.save(question.messages)
-    reply_id, text = secrets.token_hex(8), {"type": "text", "text": ""}
-    afterwards.add_task(run.save, [*question.messages, {"id": reply_id, "role": "assistant", "parts": [text]}])
+    reply_id = secrets.token_hex(8)
+    text = {"type": "text", "text": ""}
+    afterwards.add_task(
+        run.save, [*question.messages, {"id": reply_id, "role": "assistant", "parts": [text]}]
+    )
 
     async def events() -> AsyncIterator[str]:
         yield event(type="start", messageId=reply_id) + event(type="text-start", id="0")
         async for delta in model(question.messages):
             text["text"] += delta
             yield event(type="text-delta", id="0", delta=delta)
-        yield event(type="text-end", id="0") + event(type="finish", finishReason="stop") + "data: [DONE]\n\n"
+        yield (
+            event(type="text-end", id="0")
+            + event(type="finish", finishReason="stop")
+            + "data: [DONE]\n\n"
+        )
 
     return StreamingResponse(events(), media_type="text/event-stream")
 
@@ -87,7 +97,9 @@ async def history(chat: str, user: User) -> list[Any]:
 async def report(request: Request, error: streamkeeper.AnswerError) -> Response:
     logging.error("%s", error)
     status = 400 if error.code == "invalid_name" else 503
-    return PlainTextResponse(f"Streamkeeper cannot keep this chat: {error.code}. See the log.", status)
+    return PlainTextResponse(
+        f"Streamkeeper cannot keep this chat: {error.code}. See the log.", status
+    )
 
 
 @app.get("/")
@@ -98,5 +110,7 @@ async def new_chat() -> Response:
 @app.get("/{chat}")
 async def page(session: Annotated[str | None, Cookie()] = None) -> Response:
     response = FileResponse(Path(__file__).with_name("page.html"))
-    response.set_cookie("session", session or secrets.token_hex(16), max_age=365 * 86400, httponly=True)
+    response.set_cookie(
+        "session", session or secrets.token_hex(16), max_age=365 * 86400, httponly=True
+    )
     return response

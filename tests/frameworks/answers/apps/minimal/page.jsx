@@ -26,13 +26,21 @@ function Chat() {
 
   return (
     <form onSubmit={submit}>
-      {chat.messages.map(({ id, role, parts }) => <p key={id} className={role}>{parts.map((part) => part.text)}</p>)}
+      {chat.messages.map(({ id, role, parts }) => (
+        <p key={id} className={role}>
+          {parts.map((part) => part.text)}
+        </p>
+      ))}
       <p role="status">{isBusy ? "Writing" : isStopped && "Stopped"}</p>
       <p role="alert">{chat.error?.message}</p>
       <input name="text" aria-label="Your message" autoFocus required />
       <button>Send</button>
-      <button type="button" onClick={stop} disabled={!isBusy}>Stop</button>
-      <button type="button" onClick={regenerate} disabled={!chat.messages.length}>Regenerate</button>
+      <button type="button" onClick={stop} disabled={!isBusy}>
+        Stop
+      </button>
+      <button type="button" onClick={regenerate} disabled={!chat.messages.length}>
+        Regenerate
+      </button>
     </form>
   )
 }

@@ -14,7 +14,11 @@ export async function send(request) {
   const { id, messages } = await request.json()
   const stopped = new AbortController()
   running.set(id, stopped)
-  const { stream } = streamText({ model, messages: await convertToModelMessages(messages), abortSignal: stopped.signal })
+  const { stream } = streamText({
+    model,
+    messages: await convertToModelMessages(messages),
+    abortSignal: stopped.signal,
+  })
   return createUIMessageStreamResponse({
     stream: toUIMessageStream({ stream, originalMessages: messages, generateMessageId: generateId }),
     consumeSseStream: ({ stream }) => context.createNewResumableStream(id, () => stream).catch(console.error),

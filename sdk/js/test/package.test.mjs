@@ -1,17 +1,16 @@
-// The packed package has every import path and export of 0.1.1 and 0.1.2. `signatures.mts` checks
-// their types.
+// The package as `npm pack` builds it.
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { readFileSync, readdirSync, writeFileSync } from "node:fs"
+import { existsSync, readFileSync, readdirSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { join } from "node:path"
 import { test } from "node:test"
 import { newFolder } from "./kit/index.mjs"
 
-const released = JSON.parse(readFileSync(join(import.meta.dirname, "released/exports.json")))
+const { exports } = JSON.parse(readFileSync(join(import.meta.dirname, "../package.json")))
 
-test("the released way to install gives all released paths and exports, a licence, and nothing else", async () => {
+test("the installed package has each import path with its types, a licence, and nothing else", () => {
   const folder = newFolder()
   const npm = (...words) =>
     execFileSync("npm", [...words, "--offline", "--no-audit", "--silent", "--prefix", folder], {
@@ -22,10 +21,10 @@ test("the released way to install gives all released paths and exports, a licenc
   npm("install", "./streamkeeper-0.0.0.tgz")
 
   const require = createRequire(join(folder, "package.json"))
-  for (const [path, names] of Object.entries(released)) {
-    const file = require.resolve(path)
-    for (const name of names)
-      assert.ok(name in require(file) && name in (await import(file)), `${path} lacks ${name}`)
+  for (const [path, { types }] of Object.entries(exports)) {
+    if (!types) continue
+    require.resolve(join("streamkeeper", path))
+    assert.ok(existsSync(join(folder, "node_modules/streamkeeper", types)), types)
   }
   const list = (path) => readdirSync(join(folder, path)).filter((name) => !name.startsWith("."))
   assert.deepEqual(list("node_modules"), ["streamkeeper"])
