@@ -20,6 +20,8 @@ const CODES = new Map([
 /** The longest part of a response that a message quotes. */
 const QUOTED_CHARACTERS = 300
 
+const QUERY_ADVICE = "Check that each proxy forwards the query unchanged"
+
 class StreamError extends Error {
   /**
    * @param {Code} code
@@ -80,4 +82,4 @@ function codeOf(status, problem) {
   return status < 400 || status >= 500 || [408, 429].includes(status) ? "unavailable" : "refused"
 }
 
-module.exports = { Detour, StreamError, errorOf }
+module.exports = { Detour, QUERY_ADVICE, StreamError, errorOf }

@@ -153,7 +153,7 @@ export interface Updates<Message = unknown> {
  * * `trimmed`: the data at the offset was removed. You can continue at `earliestOffset`.
  * * `unauthorized`: the server has refused two credentials in a row with 401.
  * * `forbidden`: the credential does not allow this read.
- * * `refused`: the request is invalid, for example its offset or filter.
+ * * `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
  * * `unavailable`: any other failure. It is only reported to `onStatus`, and never thrown.
  */
 export type StreamErrorCode =

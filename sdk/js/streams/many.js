@@ -3,6 +3,7 @@
 "use strict"
 
 const content = require("./content.js")
+const { QUERY_ADVICE, StreamError } = require("./error.js")
 const { hasEvents } = require("./events.js")
 
 const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = content
@@ -14,9 +15,22 @@ const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = content
  *   { messages?: unknown[], text?: string, base64?: string }} SentUpdate
  */
 
+/**
+ * Returns whether a query asks for a stream.
+ * @param {URLSearchParams} query
+ * @returns {(name: string) => boolean}
+ */
+function selection(query) {
+  const names = new Set(query.getAll("stream"))
+  const prefix = query.get("prefix") ?? (names.size ? undefined : "")
+  return (name) => names.has(name) || (prefix !== undefined && name.startsWith(prefix))
+}
+
 class ManyStreams {
   #prefix
   #streams
+  /** Whether the last request has asked for a stream. */
+  #isAskedFor = selection(new URLSearchParams())
   #hasToldUpToDate = false
   #hasEvent = false
   #mayBeBuffered = false
@@ -46,6 +60,7 @@ class ManyStreams {
     if (this.#prefix !== undefined) query.set("prefix", this.#prefix)
     const named = query.getAll("stream")
     for (const name of this.#streams) if (!named.includes(name)) query.append("stream", name)
+    this.#isAskedFor = selection(query)
     this.#hasEvent = false
     this.#lateAt = performance.now() + idleMs / 2
     // There are no long-polls. A proxy that buffers passes the events on when the server ends the
@@ -74,6 +89,9 @@ class ManyStreams {
     /** @type {{ updates: SentUpdate[], upToDate?: boolean, deleted?: { except: string[] } }} */
     const { updates: sent, upToDate = false, deleted } = JSON.parse(data)
     if (!id || !Array.isArray(sent)) throw new Error("an event has no id or no updates")
+    const names = [...sent.map(({ stream }) => stream), ...(deleted?.except ?? [])]
+    if (!names.every(this.#isAskedFor))
+      throw new StreamError("refused", `the response contains other streams. ${QUERY_ADVICE}`)
     const updates = deleted ? this.#deleteAllExcept(deleted.except) : []
     /** @type {{ messages: unknown[] }[] | undefined} */
     let marked

@@ -10,12 +10,12 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
-from urllib.parse import urlsplit
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 
 class Gateway(ThreadingHTTPServer):
     """`fault(request)` returns None, a status, a status with headers, the body of a server's error,
-    or the name of a fault in `Handler`.
+    or the name of a fault in `Handler`. It may change the request's `path`.
     """
 
     request_queue_size = 256
@@ -38,6 +38,17 @@ class Gateway(ThreadingHTTPServer):
     def __exit__(self, *_):
         self.shutdown()
         self.server_close()
+
+
+def forwarding(*names):
+    """A `fault` that forwards only these parameters, as some gateways do."""
+
+    def fault(request):
+        path, _, query = request.path.partition("?")
+        kept = [pair for pair in parse_qsl(query) if pair[0] in names]
+        request.path = f"{path}?{urlencode(kept)}"
+
+    return fault
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -75,7 +86,10 @@ class Handler(BaseHTTPRequestHandler):
             http.client.HTTPConnection(self.server.target, timeout=60)
         ) as upstream:
             upstream.request(
-                self.command, self.path[self.path.index("/v1/") :], body or None, dict(self.headers)
+                self.command,
+                request.path[request.path.index("/v1/") :],
+                body or None,
+                dict(self.headers),
             )
             response = upstream.getresponse()
             if fault == "lost":

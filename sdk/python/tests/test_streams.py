@@ -14,6 +14,7 @@ import httpx
 import pytest
 
 import streamkeeper
+from gateway import Gateway, forwarding
 from kit import HERE, install
 from streamkeeper.streams import StreamError, follow, follow_many
 
@@ -207,3 +208,13 @@ def test_many_streams_report_a_deletion_between_two_loops(server, url, name):
     second = next(iter(follow_many(server.url, prefix=name, offset=first.offset)))
     assert second.deleted_except == [f"{name}/kept"]
     assert list(follow_many(server.url, streams=[])) == []
+
+
+def test_follow_many_refuses_the_other_streams_of_a_filtered_query(server, url, name):
+    for last in ("wanted", "other"):
+        send("PUT", f"{url}/{last}", "1")
+    with Gateway(server.url, forwarding("offset", "live")) as gateway:
+        for options in ({"prefix": f"{name}/w"}, {"streams": [f"{name}/wanted"]}):
+            with pytest.raises(StreamError, match="forwards the query") as caught:
+                next(iter(follow_many(gateway.url, **options)))
+            assert caught.value.code == "refused"

@@ -8,7 +8,8 @@ import { serveHttp } from "./ports.mjs"
  * @import { IncomingMessage, ServerResponse } from "node:http"
  * @typedef {Awaited<ReturnType<typeof receive>>} Received
  * @typedef {(request: Received, response: ServerResponse) => unknown} Intercept returns a false
- *   value to pass the request on, "lose" to drop its response, or another value if it has handled it
+ *   value to pass the request on, "lose" to drop its response, or another value if it has handled
+ *   it. It may change the request's `url`
  */
 
 /**
@@ -21,12 +22,22 @@ async function receive(incoming, targetOf) {
   /** @type {(signal?: AbortSignal) => Promise<IncomingMessage>} */
   const forward = (signal) =>
     new Promise((resolve, reject) => {
-      const options = { path: url, method, headers, signal }
+      const options = { path: request.url, method, headers, signal }
       send(targetOf(url), options, resolve).on("error", reject).end(body)
     })
   const isBatch = url.endsWith("/__ds/batch")
   // `bytes` counts the data of the response, and `isMuted` drops it.
-  return { method, url, headers, body: String(body), isBatch, forward, bytes: 0, isMuted: false }
+  const request = {
+    method,
+    url,
+    headers,
+    body: String(body),
+    isBatch,
+    forward,
+    bytes: 0,
+    isMuted: false,
+  }
+  return request
 }
 
 export class FaultyProxy {
@@ -66,6 +77,19 @@ export class FaultyProxy {
     reply.on("end", () => request.isMuted || response.end()).on("error", cut)
   }
 }
+
+/**
+ * Forwards only these parameters, as some gateways do.
+ * @param {string[]} names
+ * @returns {Intercept}
+ */
+export const forwarding =
+  (...names) =>
+  (request) => {
+    const [path, query] = request.url.split("?")
+    const kept = [...new URLSearchParams(query)].filter(([name]) => names.includes(name))
+    request.url = `${path}?${new URLSearchParams(kept)}`
+  }
 
 /**
  * Starts a proxy for the time of a test.

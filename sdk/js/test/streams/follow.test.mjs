@@ -10,7 +10,15 @@ import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import { StreamError, follow, followMany } from "streamkeeper/streams"
-import { Program, ROOT, eventually, newFolder, proxy, serveHttp } from "../kit/index.mjs"
+import {
+  Program,
+  ROOT,
+  eventually,
+  forwarding,
+  newFolder,
+  proxy,
+  serveHttp,
+} from "../kit/index.mjs"
 
 const server = await Program.server("--sse-lifetime", "1s").start()
 after(() => Program.endAll())
@@ -241,6 +249,17 @@ test("many streams report a deletion between two connections", async (context) =
     assert.deepEqual(updates, [[`${prefix}gone`, "deleted"]])
     assert.deepEqual(batch.deletedExcept, [`${prefix}kept`])
     break
+  }
+})
+
+test("`followMany` delivers no other streams behind a proxy that filters the query", async (context) => {
+  const prefix = `${randomUUID()}/`
+  await newStream("text/plain", "a", `${prefix}wanted`)
+  await newStream("text/plain", "b", `${prefix}other`)
+  const front = await proxy(context, server, forwarding("offset", "live"))
+  for (const options of [{ prefix: `${prefix}w` }, { streams: [`${prefix}wanted`] }]) {
+    const batches = followMany(`${front.url}/v1/stream`, options)
+    await assert.rejects(batches.next(), { code: "refused", message: /forwards the query/ })
   }
 })
 

@@ -26,7 +26,7 @@ StreamErrorCode = Literal[
 * `trimmed`: the data at the offset was removed. You can continue at `earliest_offset`.
 * `unauthorized`: the server has refused two credentials in a row with 401.
 * `forbidden`: the credential does not allow this read.
-* `refused`: the request is invalid, for example its offset or filter.
+* `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
 * `unavailable`: any other failure. It is only reported to `on_status`, and never raised.
 """
 
@@ -39,6 +39,8 @@ _CODES: dict[str, StreamErrorCode] = {
 """The refusals that concern the stream, by the server's error code."""
 
 _QUOTED_CHARACTERS = 300
+
+QUERY_ADVICE = "Check that each proxy forwards the query unchanged"
 
 
 class StreamError(Exception):

@@ -6,12 +6,12 @@ import json
 import time
 from base64 import b64decode
 from codecs import IncrementalDecoder
-from typing import Any, Sequence
+from typing import Any, Callable, Sequence
 
 import httpx
 
 from ._content import parse_marked, text_decoder, without_blanks
-from ._errors import Detour, StreamError
+from ._errors import QUERY_ADVICE, Detour, StreamError
 from ._events import Event, has_events
 from ._reader import Form, Plan, Verdict
 from ._types import Update, Updates
@@ -24,6 +24,7 @@ class ManyStreams:
         self.is_finished = streams is not None and not streams and prefix is None
         self._prefix = prefix
         self._streams = streams or ()
+        self._is_asked_for = _selection(httpx.QueryParams())
         self._has_told_up_to_date = False
         self._has_event = False
         self._may_be_buffered = False
@@ -42,6 +43,7 @@ class ManyStreams:
         if self._streams:
             names = dict.fromkeys([*query.get_list("stream"), *self._streams])
             query = query.merge({"stream": list(names)})
+        self._is_asked_for = _selection(query)
         self._has_event = False
         self._late_at = time.monotonic() + idle_seconds / 2
         # There are no long-polls. A proxy that buffers passes the events on when the server ends
@@ -69,6 +71,9 @@ class ManyStreams:
             raise ValueError("an event has no id")
         sent = json.loads(event.data.decode())
         remaining = sent["deleted"]["except"] if "deleted" in sent else None
+        names = [update["stream"] for update in sent["updates"]] + (remaining or [])
+        if not all(map(self._is_asked_for, names)):
+            raise StreamError("refused", f"the response contains other streams. {QUERY_ADVICE}")
         updates = [] if remaining is None else self._delete_all_except(set(remaining))
         updates += map(self._take, sent["updates"], _messages_of(sent["updates"], event.data))
         self.offset = event.id.decode()
@@ -107,6 +112,13 @@ class ManyStreams:
         elif "offset" in sent:
             self._known[stream] = None if is_whole else decoder
         return Update(stream, sent.get("offset"), status, messages, text, data)
+
+
+def _selection(query: httpx.QueryParams) -> Callable[[str], bool]:
+    """Returns whether a query asks for a stream."""
+    names = set(query.get_list("stream"))
+    prefix = query.get("prefix", None if names else "")
+    return lambda name: name in names or (prefix is not None and name.startswith(prefix))
 
 
 def _messages_of(updates: list[Any], text: bytes) -> list[list[Any]]:
