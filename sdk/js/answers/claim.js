@@ -328,13 +328,10 @@ function outcome(action, state) {
   return { incarnation: isOpen ? answer.handle : undefined, ending: ENDINGS[action] }
 }
 
-/**
- * Servers before 0.1.2 do not name the incarnation in each response.
- * @param {Incarnation} incarnation
- */
+/** @param {Incarnation} incarnation */
 async function stillExists({ stream, id }) {
   const current = await find(stream)
-  return Boolean(current && (!current.id || !id || current.id === id))
+  return Boolean(current && (!id || current.id === id))
 }
 
 module.exports = { Claim }

@@ -88,13 +88,10 @@ class Connection {
     return hasAll ? /** @type {import("./client").ResumeErrorCode} */ (ending) : undefined
   }
 
-  /**
-   * Whether the header of this continuation shows that the page has the whole body. Version 0.1.6
-   * states no total, so each normal end counts there.
-   */
+  /** Whether the header of this continuation shows that the page has the whole body. */
   get confirmsEnd() {
     const [, ending, total] = this.#fields
-    return total === undefined || (!ending && Number(total) === this.#total)
+    return !ending && Number(total) === this.#total
   }
 
   /**
@@ -190,7 +187,7 @@ class Connection {
     const message = `The resume route did not continue the answer (status ${status}).`
     if (isTemporary(status)) return new Error(message)
     if (status >= 400) return disconnected("refused", message)
-    // The response may be from a proxy, or from a worker of an earlier version.
+    // The response may be from a proxy.
     return new Error(`${message} Pass the request to \`resume\`.`)
   }
 }

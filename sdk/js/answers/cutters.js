@@ -4,7 +4,7 @@
 "use strict"
 
 const { AnswerError } = require("../client/error.js")
-const { Decoder, byteLength } = require("../client/text.js")
+const { byteLength, newDecoder } = require("../client/text.js")
 const { wrap } = require("./blocks.js")
 const { Splitter, kindOf } = require("./events.js")
 
@@ -52,7 +52,7 @@ class ExactSplitter {
 }
 
 class Cutter {
-  #decoder = new Decoder()
+  #decoder = newDecoder()
   #splitter
   #dropsMark
   #hasBlock = false
@@ -74,10 +74,8 @@ class Cutter {
    * @param {(block: string) => void} emit
    */
   push(piece, emit) {
-    let text =
-      typeof piece === "string"
-        ? this.#decoder.push(new TextEncoder().encode(piece))
-        : this.#decoder.push(piece)
+    const bytes = typeof piece === "string" ? new TextEncoder().encode(piece) : piece
+    let text = this.#decoder.decode(bytes, { stream: true })
     if (this.#dropsMark && text) [text, this.#dropsMark] = [text.replace(/^\ufeff/, ""), false]
     const blocks = this.#splitter.push(text)
     // An event that is too large has its own error.
@@ -88,7 +86,7 @@ class Cutter {
 
   /** @param {(block: string) => void} emit */
   end(emit) {
-    this.push(this.#decoder.end(), emit)
+    this.push(this.#decoder.decode(), emit)
     const isCut = this.#splitter instanceof Splitter && this.#splitter.isCut
     this.#hasBlock = true
     const blocks = this.#splitter.end().map(checked)

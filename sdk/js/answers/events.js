@@ -112,4 +112,4 @@ function kindOf(contentType) {
   return /^text\/plain\s*(;|$)/i.test(contentType) ? "text" : undefined
 }
 
-module.exports = { Splitter, dataOf, hasId, idOf, isEvent, isEventStream, kindOf }
+module.exports = { Splitter, dataOf, hasId, idOf, isEvent, isEventStream, kindOf, values }

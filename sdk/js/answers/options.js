@@ -5,7 +5,6 @@
 const { allHeaders, environment } = require("../client/environment.js")
 const { AnswerError, guarded, guardedOnError } = require("../client/error.js")
 const { FORMATS, MESSAGES } = require("./endings.js")
-const { locate } = require("./names.js")
 
 /** @typedef {ReturnType<typeof settle>} Settings */
 
@@ -177,5 +176,4 @@ function baseUrl(text) {
   )
 }
 
-// `locate` is a released export of this file.
-module.exports = { check, keepOptions, locate, milliseconds, settle }
+module.exports = { check, keepOptions, milliseconds, settle }

@@ -147,8 +147,7 @@ class Recording {
         open(incarnation.stream, {}, incarnation.offset),
         writer.open(OPENER, condition),
       ])
-      // Servers before 0.1.2 name an incarnation only in a read.
-      this.incarnation = incarnation.id ? incarnation : stored?.incarnation
+      this.incarnation = incarnation
       if (stored && !stored.page.isClosed && writer.isOpen && this.#state === "starting")
         this.#state = "running"
       if (this.#state === "running") writer.prove()

@@ -134,20 +134,19 @@ class Watcher {
    */
   async #look(onChange, signal) {
     const { status, headers, body } = await this.#check(signal)
-    // A worker before 0.1.8 sends the answer with its position, or 204 without the header.
     body?.cancel().catch(() => {})
-    const [answer, state] = (headers.get(HEADER) ?? "").split(/[ :]/)
-    if (signal.aborted || (!answer && status !== 204)) {
+    if (signal.aborted || status !== 204) {
       const code = isTemporary(status) ? "unavailable" : "refused"
       throw new ResumeError(code, `The check for new answers has failed (status ${status}).`)
     }
-    const isNew = answer ? answer !== this.#received : !this.#received
-    const isRunning = state === "running" || (status === 200 && isNew)
+    // The application may respond with its own 204, without calling `resume`.
+    const [answer, state] = (headers.get(HEADER) ?? "none ended").split(" ")
+    const isNew = answer !== this.#received
+    const isRunning = state === "running"
     const report = `${answer} ${isRunning}`
     // While the page was hidden or asleep, an answer may have begun and expired.
     const mayHaveMissed =
-      (!answer || answer === "none") &&
-      Date.now() - this.#checkedAt > Math.max(2 * this.#periodMs, LONGEST_MS)
+      answer === "none" && Date.now() - this.#checkedAt > Math.max(2 * this.#periodMs, LONGEST_MS)
     this.#checkedAt = Date.now()
     const isKnown = report === this.#reported && !mayHaveMissed
     if ((isKnown && !this.#repeats) || (isRunning && !isNew)) return

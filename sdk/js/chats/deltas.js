@@ -1,7 +1,7 @@
 // @ts-check
-// Keeps records short on their way to a tab. A continuation stores its whole message, because
-// workers of 0.1.3 read only whole messages. Its writer notes which part of the record is unchanged,
-// so any worker can omit that part without reading the history.
+// Keeps records short on their way to a tab. A continuation stores its whole message. Its writer
+// notes which part of the record is unchanged, so any worker can omit that part without reading the
+// history.
 "use strict"
 
 const { isEqual, omit } = require("./json.js")
@@ -60,7 +60,7 @@ function withOverlap(record, known) {
  */
 function shorten(record) {
   const { same } = record
-  // A removal by 0.1.3 copies `same` from the previous record, and shortens the chat.
+  // A stored removal may have the `same` of the previous record, although it shortens the chat.
   if (same?.length !== lengthAfter(record)) return record
   const messages = record.messages
     .slice(same.messages)

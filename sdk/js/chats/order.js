@@ -24,7 +24,7 @@ const STRIDE = 64
 const cursorOf = ({ key, value }) => `${String(value.at).padStart(15, "0")} ${key}`
 
 /**
- * A chat's id in a filter. Without quotes it also matches a key that 0.1.4 has stored as a number.
+ * A chat's id in a filter. Without quotes it also matches a key that is stored as a number.
  * @param {string} id
  */
 const filterValueOf = (id) => (/^(0|-?[1-9]\d{0,15})$/.test(id) ? id : JSON.stringify(id))

@@ -59,7 +59,7 @@ const REQUEST_LENGTH = 1 << 18
  */
 const ENTRY_LENGTH = 270
 
-/** Time with single appends after the batch route was refused, as by a gateway or an older node. */
+/** Time with single appends after the batch route was refused, as by a gateway. */
 const SINGLE_MS = 5000
 
 /** Time for which credentials remain proven after their last writer has ended. */

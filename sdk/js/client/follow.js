@@ -4,9 +4,10 @@
 // finds out why.
 "use strict"
 
+const { EventParser } = require("./events.js")
 const { Feed } = require("./feed.js")
 const { readPage } = require("./pages.js")
-const { Decoder, parseObject } = require("./text.js")
+const { parseObject } = require("./text.js")
 const { deferred } = require("./time.js")
 const { exchange } = require("./transport.js")
 
@@ -215,12 +216,9 @@ class Follower {
 
 /** Decodes a live read. Data counts only with the control event after it, which has its offset. */
 class Events {
-  #decoder = new Decoder()
+  #parser = new EventParser()
   #onPage
-  #line = ""
-  #isControl = false
-  /** @type {string | undefined} */
-  #data
+  #data = ""
 
   /** @param {(text: string, offset: string, isClosed: boolean) => void} onPage */
   constructor(onPage) {
@@ -229,23 +227,17 @@ class Events {
 
   /** @param {Uint8Array} bytes */
   push(bytes) {
-    const lines = this.#decoder.push(bytes).split("\n")
-    lines[0] = this.#line + lines[0]
-    this.#line = lines.pop() ?? ""
-    for (const line of lines) {
-      if (line.startsWith("event:")) this.#isControl = !line.endsWith("data")
-      if (!line.startsWith("data:")) continue
-      const value = line.slice(line[5] === " " ? 6 : 5)
-      if (this.#isControl) this.#control(parseObject(value) ?? {})
-      else this.#data = this.#data === undefined ? value : `${this.#data}\n${value}`
+    for (const { name, data } of this.#parser.push(bytes)) {
+      if (name === "data") this.#data += data
+      if (name === "control") this.#control(parseObject(data) ?? {})
     }
   }
 
   /** @param {Record<string, unknown>} control */
   #control({ streamNextOffset, streamClosed }) {
     if (typeof streamNextOffset !== "string") return
-    this.#onPage(this.#data ?? "", streamNextOffset, streamClosed === true)
-    this.#data = undefined
+    this.#onPage(this.#data, streamNextOffset, streamClosed === true)
+    this.#data = ""
   }
 }
 

@@ -156,7 +156,4 @@ async function replace(stream, settings) {
 const uniqueId = () =>
   Array.from({ length: 3 }, () => Math.random().toString(36).slice(2, 10)).join("")
 
-/** @deprecated The name of `Incarnation` in earlier releases. */
-const Life = Incarnation
-
-module.exports = { GONE, Incarnation, Life, create, find, replace, uniqueId }
+module.exports = { GONE, Incarnation, create, find, replace, uniqueId }

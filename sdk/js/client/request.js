@@ -3,7 +3,7 @@
 "use strict"
 
 const { AnswerError } = require("./error.js")
-const { Decoder, parseObject } = require("./text.js")
+const { newDecoder, parseObject } = require("./text.js")
 const { Backoff, sleep } = require("./time.js")
 const { exchange } = require("./transport.js")
 
@@ -153,14 +153,14 @@ const withoutCredentials = (headers) =>
 function receive(url, headers, { method, body, isFrequent, waitMs = 0, signal }) {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) throw signal.reason
-    const decoder = new Decoder()
+    const decoder = newDecoder()
     /** @type {Reply} */
     let reply
     /** @type {import("./transport.js").Receiver} */
     const receiver = {
       onHead: (status, headers) =>
         (reply = { ok: status >= 200 && status < 300, status, headers, text: "" }),
-      onData: (bytes) => (reply.text += decoder.push(bytes)),
+      onData: (bytes) => (reply.text += decoder.decode(bytes, { stream: true })),
       onEnd(error) {
         clearTimeout(timer)
         signal?.removeEventListener("abort", giveUp)

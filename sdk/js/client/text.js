@@ -30,32 +30,12 @@ function parseObject(text) {
 }
 
 const encoder = new TextEncoder()
-const wholeDecoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 /** @param {string} text */
 const byteLength = (text) =>
   /[\u0080-\uffff]/.test(text) ? encoder.encode(text).length : text.length
 
-/**
- * Decodes UTF-8 in pieces. A streaming `TextDecoder` is slow, so it is made only when a piece may
- * end inside a character.
- */
-class Decoder {
-  /** @type {TextDecoder | undefined} */
-  #streaming
+/** Returns a decoder of UTF-8 that keeps a byte order mark. */
+const newDecoder = () => new TextDecoder("utf-8", { ignoreBOM: true })
 
-  /** @param {Uint8Array} bytes */
-  push(bytes) {
-    if (!this.#streaming && (bytes.length === 0 || bytes[bytes.length - 1] < 0x80))
-      return wholeDecoder.decode(bytes)
-    return (this.#streaming ??= new TextDecoder("utf-8", { ignoreBOM: true })).decode(bytes, {
-      stream: true,
-    })
-  }
-
-  end() {
-    return this.#streaming?.decode() ?? ""
-  }
-}
-
-module.exports = { Decoder, byteLength, parseObject, toJson }
+module.exports = { byteLength, newDecoder, parseObject, toJson }

@@ -93,11 +93,7 @@ class Content {
    * @param {boolean} isLast
    */
   decode(bytes, isLast) {
-    if (this.#decoder) {
-      // The option `stream` is slow, and not needed after a whole character.
-      const isWhole = this.#decoder.encoding === "utf-8" && bytes[bytes.length - 1] < 0x80
-      return dataOf({ text: this.#decoder.decode(bytes, { stream: !isLast && !isWhole }) })
-    }
+    if (this.#decoder) return dataOf({ text: this.#decoder.decode(bytes, { stream: !isLast }) })
     if (!this.isJson) return dataOf({ bytes })
     return dataOf({ messages: bytes.length ? parseMessages(utf8.decode(bytes)) : [] })
   }

@@ -4,7 +4,7 @@
 
 const content = require("./content.js")
 const { QUERY_ADVICE, StreamError } = require("./error.js")
-const { hasEvents } = require("./events.js")
+const { hasEvents } = require("../client/events.js")
 
 const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = content
 

@@ -5,7 +5,7 @@
 
 const { Content, dataOf, fromBase64, isEmpty, join, parseMessages } = require("./content.js")
 const { Detour, StreamError } = require("./error.js")
-const { hasEvents } = require("./events.js")
+const { hasEvents } = require("../client/events.js")
 
 /** @typedef {import("./index").Batch<any>} Batch */
 /** @typedef {{ offset: string, cursor?: string | null, isUpToDate: boolean, isClosed: boolean }} Position */

@@ -5,7 +5,7 @@
 const { sleep } = require("../client/time.js")
 const { Connection } = require("./connection.js")
 const { Detour, StreamError, errorOf } = require("./error.js")
-const { EventParser } = require("./events.js")
+const { EventParser } = require("../client/events.js")
 const { Retries, retryAfterMs } = require("./retries.js")
 
 /** @typedef {import("./index").ReadOptions} Options */
@@ -23,7 +23,7 @@ const { Retries, retryAfterMs } = require("./retries.js")
  * @property {(response: Response) => "page" | "events" | undefined} formOf nothing if a successful
  *   response is not the server's
  * @property {(headers: Headers, body: Uint8Array) => Batch | undefined} takePage
- * @property {(event: import("./events.js").ServerEvent) => Batch | undefined} takeEvent
+ * @property {(event: import("../client/events.js").ServerEvent) => Batch | undefined} takeEvent
  * @property {(failure: Failure, hasResponse: boolean, isInsideEvent: boolean) =>
  *   { failure: Failure, mayRetry?: boolean }} end learns how a request has ended, and interprets it
  */

@@ -17,8 +17,8 @@ function show(visibilityState) {
 }
 
 /**
- * A response of the package. After its text, it does what `then` says. Version 0.1.6 has no `fields`
- * after the position.
+ * A response of the package. After its text, it does what `then` says. `fields` follow the
+ * position.
  */
 const reply =
   (text, then = "close", fields = "") =>
@@ -37,7 +37,7 @@ const reply =
 const offline = () => Promise.reject(new TypeError("no network"))
 const status = (status, headers) => () => new Response(null, { status, headers })
 const BROKEN = reply("data: 1\n\ndata: ", "break")
-const REST = reply("data: 2\n\n")
+const REST = reply("data: 2\n\n", "close", "  1099")
 const WHOLE = "data: 1\n\ndata: 2\n\n"
 
 /** Asks a question. The last response of the script is repeated. */
@@ -170,7 +170,6 @@ const replaced = (body) => () =>
 for (const [title, check, expected] of [
   ["confirms it", reply("", "hang", "  549"), "data: 1\n\n"],
   ["has more", reply("data: 2\n\n", "close", "  1099"), WHOLE],
-  ["runs version 0.1.6", reply("", "hang"), "data: 1\n\n"],
   ["is unreachable", offline, "data: 1\n\n"],
   ["has a bad gateway", status(502), "data: 1\n\n"],
   ["does not respond", () => new Promise(() => {}), "data: 1\n\n"],

@@ -26,6 +26,9 @@ test("the installed package has each import path with its types, a licence, and 
     require.resolve(join("streamkeeper", path))
     assert.ok(existsSync(join(folder, "node_modules/streamkeeper", types)), types)
   }
+  assert.throws(() => require.resolve("streamkeeper/client/request.js"), {
+    code: "ERR_PACKAGE_PATH_NOT_EXPORTED",
+  })
   const list = (path) => readdirSync(join(folder, path)).filter((name) => !name.startsWith("."))
   assert.deepEqual(list("node_modules"), ["streamkeeper"])
   assert.deepEqual(

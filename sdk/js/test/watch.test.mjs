@@ -143,12 +143,10 @@ test("a question aborts the loading of a history, and pauses the checks", async 
   assert.equal(page.reports.length, 3)
 })
 
-test("with a backend of 0.1.7, the page follows an answer once", async (context) => {
+test("the application's own 204 means that there is no answer", async (context) => {
   const page = await open(context, status(204))
-  await page.wait(4, answer("a"))
-  await (await page.send("/resume")).text()
-  await page.wait(8)
-  assert.deepEqual(page.reports, ["new ended", "new running", "read ended"])
+  assert.deepEqual(await page.wait(8, state("none ended")), [4, 8])
+  assert.deepEqual(page.reports, ["new ended"])
 })
 
 test("`watch` needs a function", () => {

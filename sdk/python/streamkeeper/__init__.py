@@ -10,23 +10,26 @@ The functions use the server of `STREAM_URL` and the key of `STREAM_AUTH`. `Answ
 methods, with options.
 """
 
+import typing as _typing
+
+from ._answers import renamed as _renamed
 from ._answers.answers import Answers, Status
 from ._answers.asgi.middleware import ResumableMiddleware
 from ._answers.database import HistoryStore
 from ._answers.events import Format, Reason
 from ._answers.functions import (
     delete,
-    follow,
     keep,
     load,
     resume,
+    resume_body,
     status,
     stop,
     sync_delete,
-    sync_follow,
     sync_keep,
     sync_load,
     sync_resume,
+    sync_resume_body,
     sync_shutdown,
     sync_status,
     sync_stop,
@@ -66,24 +69,31 @@ __all__ = [
     "WsgiRequest",
     "binary_path",
     "delete",
-    "follow",
     "keep",
     "load",
     "merge_answer",
     "merge_question",
     "resume",
+    "resume_body",
     "shutdown",
     "sign",
     "status",
     "stop",
     "sync_delete",
-    "sync_follow",
     "sync_keep",
     "sync_load",
     "sync_resume",
+    "sync_resume_body",
     "sync_shutdown",
     "sync_status",
     "sync_stop",
     "sync_writer",
     "writer",
 ]
+
+if not _typing.TYPE_CHECKING:
+
+    def __getattr__(name: str) -> _typing.NoReturn:
+        # `from streamkeeper import ...` would drop the message of an `AttributeError`.
+        _renamed.refuse_renamed(name, ImportError)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

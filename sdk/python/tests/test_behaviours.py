@@ -127,4 +127,7 @@ def test_an_answer_expires_and_its_history_stays(server):
     with brief.sync_writer(name) as answer:
         answer.save(["question"])
     until(lambda: fetch(brief.url(name), "HEAD")[0] == 404, "expiry")
-    assert (asyncio.run(brief.follow(name)), asyncio.run(brief.load(name))) == (None, ["question"])
+    assert (asyncio.run(brief.resume_body(name)), asyncio.run(brief.load(name))) == (
+        None,
+        ["question"],
+    )

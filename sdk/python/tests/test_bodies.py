@@ -134,9 +134,9 @@ def test_text_of_another_charset_is_refused(site):
 def test_a_body_breaks_only_after_its_last_text_had_time_to_arrive(answers, name):
     with answers.sync_writer(name, content_type="text/plain") as answer:
         answer.write("half")
-        until(lambda: next(answers.sync_follow(name)) == b"half", "text")
+        until(lambda: next(answers.sync_resume_body(name)) == b"half", "text")
         answers.sync_stop(name)
     started_at = time.monotonic()
     with pytest.raises(streamkeeper.IncompleteAnswer):
-        list(answers.sync_follow(name))
+        list(answers.sync_resume_body(name))
     assert time.monotonic() - started_at >= 0.1

@@ -114,7 +114,7 @@ def test_an_error_of_the_database_reaches_the_application_and_the_answer_can_be_
         with pytest.raises(ConnectionError):
             answer.update(lambda _: ["a"])
         answer.send(1)
-    assert (b"".join(answers.sync_follow(name)), answers.sync_status(name)) == (
+    assert (b"".join(answers.sync_resume_body(name)), answers.sync_status(name)) == (
         b"data: 1\n\n",
         "done",
     )

@@ -33,4 +33,4 @@ def test_only_an_error_that_has_written_nothing_is_a_refusal(server, name):
 def test_a_request_with_an_unknown_outcome_is_repeated(server, answers, name, row):
     with Gateway(server.url, lambda _: row if len(gateway.requests) % 2 else None) as gateway:
         write(gateway.url, name)
-    assert b"".join(answers.sync_follow(name)).count(b"data: 1\n") == 1
+    assert b"".join(answers.sync_resume_body(name)).count(b"data: 1\n") == 1

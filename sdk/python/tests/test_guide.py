@@ -163,7 +163,7 @@ def test_the_recipes_for_a_library_with_its_own_route_and_protocol_work(
         RawTab(f"{site.url}/run_sse", {"text": "hi"}, {"X-Session": name}).has(b"data: hi").leave()
         assert answers.sync_stop(["sessions", name])
         last = b'data: {"type": "error", "content": "The answer was stopped."}\n\n'
-        assert b"".join(answers.sync_follow(["sessions", name])) == b"data: hi\n\n" + last
+        assert b"".join(answers.sync_resume_body(["sessions", name])) == b"data: hi\n\n" + last
 
 
 def test_the_middleware_recipe_works_with_the_cors_and_compression_of_a_library(

@@ -62,7 +62,7 @@ def test_an_append_whose_connection_fails_is_stored_once(server, name):
         answers = Answers(gateway.url)
         async with answers.writer(name) as answer:
             await answer.send("once")
-        stored = b"".join([piece async for piece in await answers.follow(name)])
+        stored = b"".join([piece async for piece in await answers.resume_body(name)])
         assert stored.count(b"once") == 1
 
     with Gateway(server.url, fault) as gateway:

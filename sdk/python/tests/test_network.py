@@ -56,7 +56,8 @@ def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(serve
         )
         async with local.writer(name, on_end=lambda end: ends.append(end.reason)) as answer:
             readers = [
-                asyncio.create_task(read(await answers.follow(name))) for answers in (local, remote)
+                asyncio.create_task(read(await answers.resume_body(name)))
+                for answers in (local, remote)
             ]
             for number in range(count):
                 await answer.write(f"data: {name} {number}\n\n")
@@ -134,7 +135,7 @@ def test_a_reader_gets_heartbeats_in_an_outage_and_an_error_after_a_restore(tmp_
             server._folder / "data",
         )
         with pytest.raises(AnswerError, match="409"), answers.sync_writer("chat") as answer:
-            body = answers.sync_follow("chat")
+            body = answers.sync_resume_body("chat")
             server.kill()
             shutil.copytree(data, tmp_path / "backup")
             assert all(next(body).startswith(b":") for _ in range(8))
@@ -191,7 +192,7 @@ def test_a_tls_context_is_released_with_its_connections(server, name, monkeypatc
 
     async def job():
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        assert await Answers(server.url, tls=context).follow(name) is None
+        assert await Answers(server.url, tls=context).resume_body(name) is None
         reference = weakref.ref(context)
         del context
         for _ in range(500):

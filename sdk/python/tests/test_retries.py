@@ -66,7 +66,7 @@ def report(kill_during, tmp_path, name):
 
 
 def text_of(answers, name):
-    return b"".join(answers.sync_follow(name))
+    return b"".join(answers.sync_resume_body(name))
 
 
 def test_a_retry_writes_the_whole_answer_once(report, answers, name):

@@ -19,7 +19,7 @@ async def write_together(writers, rounds=5):
         opened = [
             await stack.enter_async_context(answers.writer(name)) for answers, name in writers
         ]
-        bodies = [await answers.follow(name) for answers, name in writers]
+        bodies = [await answers.resume_body(name) for answers, name in writers]
 
         async def step(answer, body, text):
             await answer.send(text)
@@ -116,7 +116,9 @@ def test_another_reader_needs_no_request_for_a_token_unless_a_proxy_forces_it(
         server.url, lambda request: fault if "live=sse" in request.path else None
     ) as gateway:
         with answers.sync_writer(name) as answer:
-            body = (piece for piece in Answers(gateway.url).sync_follow(name) if b"data" in piece)
+            body = (
+                piece for piece in Answers(gateway.url).sync_resume_body(name) if b"data" in piece
+            )
             for number in range(15):
                 answer.write(f" a: b\ndata:  ü{number}\n\n")
                 assert f" a: b\ndata:  ü{number}\nid: ".encode() in next(body)

@@ -119,7 +119,7 @@ def test_a_process_finishes_its_answer(server, answers, name, code):
     url = server.url.replace("127.0.0.1", "localhost")
     environment = {**os.environ, "STREAM_URL": url, "PYTHONPATH": str(HERE.parent)}
     subprocess.run([sys.executable, "-c", code, name], env=environment, check=True, timeout=100)
-    assert (answers.sync_status(name), b"word" in b"".join(answers.sync_follow(name))) == (
+    assert (answers.sync_status(name), b"word" in b"".join(answers.sync_resume_body(name))) == (
         "done",
         True,
     )

@@ -18,7 +18,7 @@ OPENING = b": streamkeeper\n\n"
 
 
 async def read(answers, name, last_id=None):
-    body = await answers.follow(name, last_id)
+    body = await answers.resume_body(name, last_id)
     return body and b"".join([piece async for piece in body])
 
 
@@ -154,7 +154,7 @@ def test_a_deleted_answer_ends_its_readers(answers):
 
     async def main():
         fetch(answers.url(name), "PUT", {"Content-Type": "text/event-stream"})
-        body = await answers.follow(name)
+        body = await answers.resume_body(name)
         fetch(answers.url(name), "DELETE")
         return b"".join([piece async for piece in body])
 
@@ -168,7 +168,7 @@ def test_a_server_that_stays_away_ends_the_job_and_its_readers():
         answers = Answers(server.url, retry_timeout=0.3, start_timeout=0.3, on_error=errors.append)
         with pytest.raises(AnswerError) as raised:
             async with answers.writer("chat") as answer:
-                body = await answers.follow("chat")
+                body = await answers.resume_body("chat")
                 server.kill()
                 await answer.send("lost")
                 await asyncio.Event().wait()
@@ -202,7 +202,7 @@ def test_other_streams_are_neither_replaced_nor_served_nor_closed(answers):
         fetch(url, "PUT", {"Content-Type": "application/json"}, b'{"order":1}')
     operations = [
         answers.writer(name).__aenter__(),
-        answers.follow(name),
+        answers.resume_body(name),
         answers.stop(name),
         answers.load(name),
     ]
@@ -220,7 +220,7 @@ def test_other_streams_are_neither_replaced_nor_served_nor_closed(answers):
 
 def test_a_wrong_url_is_not_taken_for_a_missing_answer(server):
     with pytest.raises(AnswerError, match="404"):
-        asyncio.run(Answers(server.url.replace("/v1/stream", "/wrong")).follow("chat"))
+        asyncio.run(Answers(server.url.replace("/v1/stream", "/wrong")).resume_body("chat"))
 
 
 def test_the_history_stores_each_message_once_and_can_shrink(answers):

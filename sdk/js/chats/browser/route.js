@@ -2,6 +2,7 @@
 // The requests of a tab to the route of its chat.
 "use strict"
 
+const { EventParser } = require("../../client/events.js")
 const { MISSED_HEARTBEATS, backoffMs } = require("../../client/reconnect.js")
 const { ChatError, errorOfProblem } = require("../error.js")
 
@@ -76,18 +77,10 @@ class Route {
       const reader = (
         await this.#fetch(url, { signal: connection.signal }, "text/event-stream")
       ).body?.getReader()
-      const decoder = new TextDecoder()
-      for (
-        let rest = "", piece;
-        (piece = await reader?.read()) && !piece.done && !signal.aborted;
-
-      ) {
-        const lines = decoder.decode(piece.value, { stream: true }).split("\n")
-        lines[0] = rest + lines[0]
-        rest = lines.pop() ?? ""
-        for (const frame of lines
-          .filter((line) => line.startsWith("data:"))
-          .map((line) => JSON.parse(line.slice(5)))) {
+      const parser = new EventParser()
+      for (let piece; (piece = await reader?.read()) && !piece.done && !signal.aborted; ) {
+        for (const { data } of parser.push(piece.value)) {
+          const frame = JSON.parse(data)
           silenceMs ??= Math.max(LEAST_SILENCE_MS, MISSED_HEARTBEATS * frame.heartbeat)
           onFrame(frame)
         }

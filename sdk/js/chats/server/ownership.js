@@ -130,7 +130,7 @@ const judgeKept = (chat, mayBeBlank) =>
 
 /**
  * A run that no record names, because its claimant has died. Answers of `keep` may have such names
- * too, but they have a TTL of their own. Runs of 0.1.3 have none.
+ * too, but they have a TTL of their own. Some stored runs have none.
  * @param {Address} chat
  * @param {string} id
  * @param {boolean} hasLog

@@ -3,7 +3,7 @@
 // row that locates them. A page then needs only a part of these rows, and the changes since.
 // Writers compact the table again before those changes cost more than a page.
 //
-// The order only shortens reads. A table without it, such as one of 0.1.3, is read whole.
+// The order only shortens reads. A table without it is read whole.
 "use strict"
 
 const { GONE } = require("../../client/lives.js")

@@ -3,13 +3,13 @@
 "use strict"
 
 const { HEARTBEAT } = require("../../answers/blocks.js")
-const { isEventStream } = require("../../answers/events.js")
+const { isEventStream, values } = require("../../answers/events.js")
 const { CONTENT_TYPE } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
 const { metadataOf } = require("../metadata.js")
 
-/** Lines of server-sent events that contain no output. */
-const FRAMING = /^(:|(event|id|retry)(:|$)|$)/
+/** The lines that server-sent events may contain. */
+const FRAMING = /^(:|(data|event|id|retry)(:|$)|$)/
 
 /** @param {unknown} event */
 const blockOf = (event) => `data: ${JSON.stringify(event)}\n`
@@ -57,12 +57,8 @@ class Framing {
   convert(block) {
     const isOneLine = block.startsWith("data: ") && block.indexOf("\n") === block.length - 1
     if (isOneLine && this.#isJson) return block
-    const data = []
-    const stray = []
-    for (const line of block.split("\n")) {
-      if (line === "data" || line.startsWith("data:")) data.push(line.slice(5).replace(/^ /, ""))
-      else if (!FRAMING.test(line)) stray.push(line)
-    }
+    const data = values(block, "data")
+    const stray = block.split("\n").filter((line) => !FRAMING.test(line))
     const blocks = data.length ? [this.#event(data.join("\n"))] : []
     // No format knows this event, so the text is kept in the log and reported.
     if (stray.length) blocks.push(blockOf({ type: "line-without-data", text: stray.join("\n") }))

@@ -40,7 +40,7 @@ const bodyOf = (rows) =>
 
 /**
  * The rows that remain after these changes, in the order of their last change. The row `order` is
- * omitted, because each compaction replaces it. Keys that 0.1.4 has stored as numbers become text.
+ * omitted, because each compaction replaces it. Keys that are stored as numbers become text.
  * @param {(Row | null)[]} changes
  */
 function fold(changes) {

@@ -6,7 +6,7 @@ import inspect
 import os
 import ssl
 from dataclasses import replace
-from typing import Any, AsyncIterator, Callable, Iterator, Literal, Mapping
+from typing import TYPE_CHECKING, Any, AsyncIterator, Callable, Iterator, Literal, Mapping, NoReturn
 
 from .._client.errors import AnswerError
 from .._client.options import Options, require
@@ -23,6 +23,7 @@ from .keep import Question
 from .marker import find_marker, stop_marked, until_unmarked
 from .names import Name, locate, locate_answer, refuse_derived
 from .reader import Reader
+from .renamed import refuse_renamed
 from .responses import (
     AsgiRequest,
     WsgiRequest,
@@ -230,7 +231,7 @@ class Answers:
         reader = await open_reader(self._stream(name, place=place), place, skip_finished)
         return respond(request, reader, Reader.body)
 
-    async def follow(
+    async def resume_body(
         self, name: Name, last_event_id: str | None = None
     ) -> AsyncIterator[bytes] | None:
         """Returns the body that `resume` would send, or `None` in place of 204: for other
@@ -346,8 +347,10 @@ class Answers:
         reader = call(open_reader(self._stream(name, place=place), place, skip_finished))
         return respond(request, reader, response_body)
 
-    def sync_follow(self, name: Name, last_event_id: str | None = None) -> Iterator[bytes] | None:
-        """`follow` without an event loop."""
+    def sync_resume_body(
+        self, name: Name, last_event_id: str | None = None
+    ) -> Iterator[bytes] | None:
+        """`resume_body` without an event loop."""
         reader = call(open_reader(self._stream(name), Place(last_event_id)))
         return iterate(reader) if reader else None
 
@@ -370,6 +373,12 @@ class Answers:
     def url(self, name: Name) -> str:
         """Returns the URL of an answer's stream, for example for `sign`."""
         return locate(self._options, name)
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> NoReturn:
+            refuse_renamed(name, AttributeError)
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
 
     def _stream(
         self,

@@ -40,11 +40,11 @@ async def resume(request: AsgiRequest, name: Name, *, skip_finished: bool = Fals
     return await Answers().resume(request, name, skip_finished=skip_finished)
 
 
-async def follow(name: Name, last_event_id: str | None = None) -> AsyncIterator[bytes] | None:
+async def resume_body(name: Name, last_event_id: str | None = None) -> AsyncIterator[bytes] | None:
     """Returns the body that `resume` would send, or `None` in place of 204: for other frameworks
     and for tests.
     """
-    return await Answers().follow(name, last_event_id)
+    return await Answers().resume_body(name, last_event_id)
 
 
 async def stop(name: Name, *, answer: str | None = None) -> bool:
@@ -120,9 +120,9 @@ def sync_resume(request: WsgiRequest, name: Name, *, skip_finished: bool = False
     return Answers().sync_resume(request, name, skip_finished=skip_finished)
 
 
-def sync_follow(name: Name, last_event_id: str | None = None) -> Iterator[bytes] | None:
-    """`follow` without an event loop."""
-    return Answers().sync_follow(name, last_event_id)
+def sync_resume_body(name: Name, last_event_id: str | None = None) -> Iterator[bytes] | None:
+    """`resume_body` without an event loop."""
+    return Answers().sync_resume_body(name, last_event_id)
 
 
 def sync_stop(name: Name, *, answer: str | None = None) -> bool:

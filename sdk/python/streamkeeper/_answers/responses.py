@@ -104,7 +104,7 @@ def _response(request: object, body: Any, status: int, headers: Mapping[str, str
         return importlib.import_module("werkzeug.wrappers").Response(body, status, headers)
     message = (
         "resume knows the requests of Starlette, FastAPI and Django, "
-        f"not {type(request).__name__}. Use follow"
+        f"not {type(request).__name__}. Use resume_body"
     )
     raise AnswerError("invalid_option", message)
 

@@ -6,13 +6,13 @@ from __future__ import annotations
 
 import asyncio
 import json
-import re
 import time
 from contextlib import suppress
 from typing import Awaitable, Callable, Literal
 from urllib.parse import urlencode
 
 from .connections import NETWORK_ERRORS, Connection
+from .events import EventParser
 from .feed import Feed, feed_of
 from .stream import Incarnation, Page, Stream
 
@@ -25,8 +25,6 @@ _GREETING_SECONDS = 2.0
 """Time after which a connection without its first event is taken for one that a proxy buffers."""
 _POLLING_SECONDS = 30.0
 _POLL_PACE_SECONDS = 0.04
-_EVENT_NAME = re.compile(rb"^event: ?(.*)", re.MULTILINE)
-_DATA_LINE = re.compile(rb"^data: ?(.*)", re.MULTILINE)
 
 
 class Follower:
@@ -110,7 +108,7 @@ class Follower:
         before = self.page
         url = f"{self._stream.url}?{urlencode({'offset': before.offset, 'live': 'sse'})}"
         connection = Connection(options, url)
-        parser = _Parser()
+        parser = _Pages()
         greeting = asyncio.get_running_loop().call_later(
             _GREETING_SECONDS, connection.sockets.close
         )
@@ -141,35 +139,27 @@ class Follower:
             self._polls_until = time.monotonic() + _POLLING_SECONDS
 
 
-class _Parser:
+class _Pages:
     """Makes pages of the server's events. Data counts only when its `control` event has arrived."""
 
     def __init__(self) -> None:
-        self._rest = bytearray()
+        self._parser = EventParser()
         self._data = b""
 
     @property
     def is_inside(self) -> bool:
         """Whether a page has begun to arrive."""
-        return bool(self._data) or b"data" in self._rest[:64]
+        return bool(self._data) or self._parser.is_inside_event
 
     def feed(self, piece: bytes) -> list[Page]:
-        searched = max(len(self._rest) - 1, 0)
-        self._rest += piece
-        end = self._rest.rfind(b"\n\n", searched)
-        if end < 0:
-            return []
         pages = []
-        for event in bytes(self._rest[:end]).split(b"\n\n"):
-            name = _EVENT_NAME.search(event)
-            data = b"\n".join(_DATA_LINE.findall(event))
-            if name and name[1] == b"data":
-                self._data += data
-            elif name and name[1] == b"control":
-                control = json.loads(data.decode())
+        for event in self._parser.push(piece):
+            if event.name == b"data":
+                self._data += event.data
+            elif event.name == b"control":
+                control = json.loads(event.data.decode())
                 pages.append(
                     Page(self._data, control["streamNextOffset"], bool(control.get("streamClosed")))
                 )
                 self._data = b""
-        del self._rest[: end + 2]
         return pages

@@ -1,8 +1,7 @@
 """Keeps records short on their way to a tab.
 
-A continuation stores its whole message, because workers of 0.1.3 read only whole messages. Its
-writer notes which part of the record is unchanged, so any worker can omit that part without reading
-the history.
+A continuation stores its whole message. Its writer notes which part of the record is unchanged, so
+any worker can omit that part without reading the history.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ def clip(record: Record, newest: int | None) -> Record:
 def _shorten(record: Record) -> Record:
     """Omits the overlap, for a tab that has received all earlier records."""
     same = record.get("same")
-    # A removal by 0.1.3 copies `same` from the previous record, and shortens the chat.
+    # A stored removal may have the `same` of the previous record, although it shortens the chat.
     if not same or same["length"] != _length(record):
         return record
     messages = record["messages"][same["messages"] :]

@@ -10,9 +10,9 @@ from typing import Any, Callable, Sequence
 
 import httpx
 
+from .._client.events import Event, has_events
 from ._content import parse_marked, text_decoder, without_blanks
 from ._errors import QUERY_ADVICE, Detour, StreamError
-from ._events import Event, has_events
 from ._reader import Form, Plan, Verdict
 from ._types import Update, Updates
 

@@ -11,9 +11,9 @@ from typing import Literal, NamedTuple
 
 import httpx
 
+from .._client.events import Event, has_events
 from ._content import Content, Data, parse_messages
 from ._errors import Detour, StreamError
-from ._events import Event, has_events
 from ._reader import Form, Plan, Verdict
 from ._types import Batch
 

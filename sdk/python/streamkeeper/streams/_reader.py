@@ -6,8 +6,8 @@ from typing import Literal, NamedTuple, Protocol, TypeVar
 
 import httpx
 
+from .._client.events import Event
 from ._errors import Detour, StreamError
-from ._events import Event
 
 Item = TypeVar("Item", covariant=True)
 

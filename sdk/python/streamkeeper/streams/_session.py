@@ -7,8 +7,8 @@ from typing import Any, Callable, Generic, Iterator, TypeVar
 
 import httpx
 
+from .._client.events import EventParser
 from ._errors import Detour, StreamError, error_of
-from ._events import EventParser
 from ._reader import Form, Plan, Reader, Verdict
 from ._retries import Retries, retry_after
 from ._types import Status

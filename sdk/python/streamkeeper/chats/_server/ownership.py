@@ -138,8 +138,8 @@ async def judge_kept(chat: Address, may_be_blank: bool) -> Judged | None:
 async def _judge_unnamed_run(chat: Address, id: str, has_log: bool) -> Judged | None:
     """A run that no record names, because its claimant has died.
 
-    Answers of `keep` may have such names too, but they have a TTL of their own. Runs of 0.1.3 have
-    none.
+    Answers of `keep` may have such names too, but they have a TTL of their own. Some stored runs
+    have none.
     """
 
     def is_own(facts: _Facts) -> bool:

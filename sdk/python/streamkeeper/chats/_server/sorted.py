@@ -4,7 +4,7 @@ A compaction writes the rows in the order of the list, after a row that locates 
 needs only a part of these rows, and the changes since. Writers compact the table again before those
 changes cost more than a page.
 
-The order only shortens reads. A table without it, such as one of 0.1.3, is read whole.
+The order only shortens reads. A table without it is read whole.
 """
 
 from __future__ import annotations

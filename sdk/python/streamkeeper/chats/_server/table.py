@@ -191,7 +191,7 @@ def fold(changes: Iterable[Any]) -> list[Row]:
     """The rows that remain after these changes, in the order of their last change.
 
     The row `order` is omitted, because each compaction replaces it. Keys that the npm package
-    0.1.4 has stored as numbers become text.
+    are stored as numbers become text.
     """
     rows: dict[str, Row] = {}
     for change in changes:

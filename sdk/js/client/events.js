@@ -2,7 +2,7 @@
 // Splits a response into server-sent events.
 "use strict"
 
-const { Decoder } = require("../client/text.js")
+const { newDecoder } = require("./text.js")
 
 /** @typedef {{ name: string, data: string, id: string }} ServerEvent */
 
@@ -10,7 +10,7 @@ const { Decoder } = require("../client/text.js")
 const hasEvents = (headers) => Boolean(headers.get("content-type")?.startsWith("text/event-stream"))
 
 class EventParser {
-  #decoder = new Decoder()
+  #decoder = newDecoder()
   #partialLine = ""
   #name = ""
   #id = ""
@@ -27,7 +27,7 @@ class EventParser {
    * @param {Uint8Array} bytes
    */
   push(bytes) {
-    const lines = this.#decoder.push(bytes).split("\n")
+    const lines = this.#decoder.decode(bytes, { stream: true }).split("\n")
     lines[0] = this.#partialLine + lines[0]
     this.#partialLine = lines.pop() ?? ""
     /** @type {ServerEvent[]} */
