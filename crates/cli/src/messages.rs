@@ -9,4 +9,3 @@ pub(crate) mod position;
 pub(crate) mod printer;
 pub(crate) mod reader;
 pub(crate) mod selection;
-mod utf16;

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use streamkeeper_protocol::json::without_mark;
 use tokio::sync::Semaphore;
 
 use crate::transport::BoxError;
@@ -49,18 +48,20 @@ pub(crate) async fn read(path: PathBuf) -> Result<Option<String>, BoxError> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(on(path, error)),
         };
-        let line = one_line(&bytes).map(|line| Some(line.to_owned()));
-        line.ok_or_else(|| on(path, "expected one line of UTF-8 with a line end"))
+        one_line(&bytes)
+            .map(Some)
+            .ok_or_else(|| on(path, "expected one line of UTF-8 with a line end"))
     })
     .await
 }
 
 /// Returns the only line of a text that may have been edited. Ignores empty lines, surrounding
 /// spaces and a byte order mark. A line without a line end may be truncated.
-fn one_line(text: &[u8]) -> Option<&str> {
-    let text = std::str::from_utf8(without_mark(text)).ok()?;
+fn one_line(bytes: &[u8]) -> Option<String> {
+    let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
     let line = text.trim();
-    (text.ends_with('\n') && !line.is_empty() && !line.contains(['\n', '\r'])).then_some(line)
+    let is_one_line = text.ends_with('\n') && !line.is_empty() && !line.contains(['\n', '\r']);
+    (is_one_line && !has_errors).then(|| line.to_owned())
 }
 
 /// Writes the line durably.
@@ -151,9 +152,10 @@ mod tests {
     #[test]
     fn an_edited_file_is_read_and_a_cut_one_is_not() {
         for text in ["7\n", "7\r\n", "\u{feff}7\r\n", "\n 7 \n\n"] {
-            assert_eq!(one_line(text.as_bytes()), Some("7"), "{text:?}");
+            assert_eq!(one_line(text.as_bytes()).as_deref(), Some("7"), "{text:?}");
         }
-        for text in [&b"7"[..], b"", b"\n", b"7\n8\n", b"\xff\xfe7\0\n\0"] {
+        assert_eq!(one_line(b"\xff\xfe7\0\n\0").as_deref(), Some("7"));
+        for text in [&b"7"[..], b"", b"\n", b"7\n8\n", b"7\xff\n"] {
             assert_eq!(one_line(text), None, "{}", text.escape_ascii());
         }
     }

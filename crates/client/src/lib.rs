@@ -129,8 +129,6 @@ pub use sse::Events as SseEvents;
 pub use stream::{
     Append, Appended, Create, Created, Erased, Metadata, RetentionLimits, Stream, Trimmed,
 };
-#[doc(hidden)]
-pub use streamkeeper_protocol::blank;
 pub use streamkeeper_protocol::{Filter, InvalidFilter};
 #[doc(inline)]
 pub use streamkeeper_scheduling::shutdown_signal;

@@ -1,7 +1,7 @@
 //! `log import`: reads streams from the input, and prints a summary.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Seek, Write};
+use std::io::{self, BufRead, Seek, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage_log::lines::OF_SERVER;
 use streamkeeper_storage_log::{ImportError, ImportReport, import_with_check_progress};
 
-use super::text::Text;
+use super::text;
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_import};
 use crate::cluster::{self, NatsFlags};
 use crate::progress;
@@ -89,7 +89,7 @@ impl Import {
 
     fn to_cluster(&self, nats: &NatsConfig) -> Result<(), Failure> {
         let file = self.open_seekable()?;
-        let input = || (&file).rewind().map(|()| BufReader::new(Text::new(BufReader::new(&file))));
+        let input = || (&file).rewind().map(|()| text::of(&file));
         let import = cluster::import(nats, self.webhook_keys.as_deref(), &self.file, input);
         let ImportReport { streams, bytes, .. } = terminal::block_on(import)?;
         let streams = counted(streams, "stream");
@@ -137,7 +137,7 @@ impl Import {
     }
 
     fn to_directory(&self, dir: &Path) -> Result<(), Failure> {
-        let mut input = BufReader::new(Text::new(BufReader::new(self.open()?)));
+        let mut input = text::of(self.open()?);
         let ImportReport { streams, bytes, replaced } = self.read(dir, &mut input)?;
         let shown = dir.display();
         let mut out = io::stdout().lock();

@@ -1,21 +1,22 @@
-//! The input of `append`: lines or pieces, in any common encoding.
+//! The input of `append`: lines, or the data of each read.
 
 use std::collections::VecDeque;
-use std::io::{Cursor, ErrorKind};
+use std::io::{self, IsTerminal, Read};
 use std::path::Path;
-use std::time::Duration;
 
 use bytes::Bytes;
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use futures::{StreamExt, stream};
 use serde::de::IgnoredAny;
 use serde_json::error::Category;
 use streamkeeper_client::WriterError;
-use streamkeeper_server::config::text::Encoding;
+use streamkeeper_protocol::json::without_mark;
 use tokio::fs::File;
-use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
-use tokio::time::{Instant, timeout_at};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
+use tokio::task::spawn_blocking;
+use tokio_util::io::StreamReader;
 
 use super::items::{is_json, is_json_lines, with_line_end};
-use super::utf16;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
@@ -24,9 +25,6 @@ const MAX_ITEM_BYTES: u64 = 64 << 20;
 
 /// Maximum bytes of one read.
 const BUFFER_BYTES: usize = 64 << 10;
-
-/// Maximum wait for the end of an input whose byte order is in doubt.
-const BYTE_ORDER_WAIT: Duration = Duration::from_secs(1);
 
 /// The kind of a stream's content, which determines how input is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,9 +53,6 @@ pub(crate) struct Input {
     /// The file, for messages.
     name: String,
     content: Content,
-    encoding: Encoding,
-    /// Whether the input began with a byte order mark of UTF-16.
-    has_mark: bool,
     is_whole: bool,
     /// The number of the last line.
     line: u64,
@@ -122,6 +117,8 @@ fn hint(text: &[u8], found: &serde_json::Error) -> &'static str {
         }
         [b'/', b'/' | b'*', ..] | [b'#', ..] => "JSON has no comments",
         [b'`', b'`', b'`', ..] => "Remove the lines of the Markdown code fence",
+        _ if line.contains(&0) => "If this is UTF-16, convert it first: iconv -f UTF-16LE -t UTF-8",
+        [0xef, 0xbb, 0xbf, ..] => "Remove the byte order mark",
         _ if is_flat => "If this is CSV, convert it, or use a stream of the type text/csv",
         _ if found.to_string().contains("trailing characters") => {
             "A message is one value. Without --whole, each line is a message"
@@ -139,47 +136,21 @@ impl Input {
     ) -> Result<Self, Failure> {
         let name = format!("--input {}", path.display());
         let unreadable = |error| unreadable(&name, &error);
-        let mut from: Box<dyn AsyncBufRead + Send + Unpin> = if path == Path::new("-") {
-            Box::new(BufReader::with_capacity(BUFFER_BYTES, io::stdin()))
+        let is_stdin = path == Path::new("-");
+        let mut from: Box<dyn Read + Send> = if is_stdin {
+            Box::new(io::stdin())
         } else {
-            let file = File::open(path).await.map_err(unreadable)?;
-            Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
+            Box::new(File::open(path).await.map_err(unreadable)?.into_std().await)
         };
-        let mut start = Vec::new();
-        let mut encoding = match content {
-            Content::Bytes => Encoding::Utf8,
-            Content::Json | Content::Text => loop {
-                // One read of a pipe may return only a part of the byte order mark.
-                let arrived = arrived(&mut from).await.map_err(unreadable)?;
-                start.extend_from_slice(&arrived);
-                // A first token such as `I` must not wait. In UTF-16 it comes with its zero.
-                let is_token = pieces == Pieces::Live
-                    && content == Content::Text
-                    && !matches!(start[..], [0xff | 0xfe | 0]);
-                match Encoding::of_start(&start) {
-                    Some(encoding) => break encoding,
-                    None if arrived.is_empty() || is_token => break Encoding::Utf8,
-                    None => {}
-                }
-            },
-        };
-        let has_mark = matches!(start[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-        if encoding == Encoding::Utf16Be && !has_mark {
-            let is_complete = read_ahead(&mut from, &mut start).await.map_err(unreadable)?;
-            if utf16::is_shifted(&start, is_complete).map_err(Failure::general)? {
-                start.remove(0);
-                encoding = Encoding::Utf16Le;
-            }
-        }
-        if encoding != Encoding::Utf8 {
-            note("the input is UTF-16 and is appended as UTF-8");
+        // The decoder waits for three bytes, which a first token or a typed line may not have.
+        let must_not_wait = pieces == Pieces::Live || (is_stdin && io::stdin().is_terminal());
+        if content != Content::Bytes && !must_not_wait {
+            from = Box::new(as_utf8(from));
         }
         Ok(Self {
-            from: Box::new(Cursor::new(start).chain(from)),
+            from: Box::new(unblocked(from)),
             name,
             content,
-            encoding,
-            has_mark,
             is_whole: pieces == Pieces::Whole,
             line: 0,
             further: VecDeque::new(),
@@ -200,11 +171,10 @@ impl Input {
             if let Some(message) = self.further.pop_front() {
                 return Ok(Some(message));
             }
-            let Some(line) = self.next_line().await? else { return Ok(None) };
-            let message = match (self.content, self.encoding) {
-                (Content::Text | Content::Bytes, Encoding::Utf8) => line,
-                _ => self.decode(&line).map_err(|failure| failure.after(self.at()))?.into_bytes(),
-            };
+            let Some(message) = self.next_line().await? else { return Ok(None) };
+            if self.content == Content::Json && std::str::from_utf8(&message).is_err() {
+                return Err(Failure::general("not UTF-8: save it as UTF-8").after(self.at()));
+            }
             match self.content {
                 Content::Json if !self.is_whole => {
                     // Blank lines are no messages.
@@ -226,7 +196,7 @@ impl Input {
     /// The next data as it comes: a line of JSON, and any other data in pieces, unchanged; `None`
     /// at the end.
     pub(crate) async fn next_piece(&mut self) -> Result<Option<Bytes>, Failure> {
-        if self.content != Content::Json && self.encoding == Encoding::Utf8 {
+        if self.content != Content::Json {
             let piece = arrived(&mut self.from).await;
             let piece = piece.map_err(|error| unreadable(&self.name, &error))?;
             let lacks_line_end = self.is_within_line && self.ends_last_line;
@@ -237,10 +207,10 @@ impl Input {
             return Ok(Some(piece));
         }
         let Some(message) = self.next().await? else { return Ok(None) };
-        match not_json(&message, true).filter(|_| self.content == Content::Json) {
+        // The server ignores a byte order mark.
+        match not_json(without_mark(&message), true) {
             Some(failure) => Err(failure.after(self.at())),
-            None if self.content == Content::Json => Ok(Some(with_line_end(message))),
-            None => Ok(Some(message)),
+            None => Ok(Some(with_line_end(message))),
         }
     }
 
@@ -257,11 +227,10 @@ impl Input {
     async fn next_line(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         let mut line = Vec::new();
         let mut from = (&mut self.from).take(MAX_ITEM_BYTES);
-        let read = match (self.is_whole, self.encoding) {
-            (true, _) => from.read_to_end(&mut line).await.map(drop),
-            (false, Encoding::Utf8) => from.read_until(b'\n', &mut line).await.map(drop),
-            (false, Encoding::Utf16Le) => read_units(&mut from, b"\n\0", &mut line).await,
-            (false, Encoding::Utf16Be) => read_units(&mut from, b"\0\n", &mut line).await,
+        let read = if self.is_whole {
+            from.read_to_end(&mut line).await
+        } else {
+            from.read_until(b'\n', &mut line).await
         };
         read.map_err(|error| unreadable(&self.name, &error))?;
         self.line += 1;
@@ -272,13 +241,6 @@ impl Input {
                 Err(Failure::general(format!("{at} is larger than {MAX_ITEM_BYTES} bytes")))
             }
             _ => Ok(Some(line)),
-        }
-    }
-
-    fn decode(&self, line: &[u8]) -> Result<String, Failure> {
-        match self.encoding {
-            Encoding::Utf8 => Encoding::Utf8.decode(line).map_err(Failure::general),
-            encoding => utf16::decode(line, encoding, self.has_mark).map_err(Failure::general),
         }
     }
 
@@ -301,40 +263,25 @@ async fn arrived(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Bytes> {
     Ok(arrived)
 }
 
-/// Adds the data that arrives soon to `start`. Returns whether the input has ended.
-async fn read_ahead(
-    from: &mut (impl AsyncBufRead + Unpin),
-    start: &mut Vec<u8>,
-) -> io::Result<bool> {
-    let deadline = Instant::now() + BYTE_ORDER_WAIT;
-    while (start.len() as u64) < MAX_ITEM_BYTES {
-        let Ok(arrived) = timeout_at(deadline, arrived(from)).await else { break };
-        match arrived? {
-            data if data.is_empty() => return Ok(true),
-            data => start.extend_from_slice(&data),
-        }
-    }
-    Ok(false)
+/// Converts UTF-16 that has a byte order mark, and removes the mark of UTF-8. Other bytes remain.
+pub(crate) fn as_utf8(from: impl Read) -> impl Read {
+    DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(from)
+}
+
+/// Runs each read of a blocking reader on another thread.
+fn unblocked(from: Box<dyn Read + Send>) -> impl AsyncBufRead + Send + Unpin {
+    let reads = stream::try_unfold(from, |mut from| async {
+        let read = spawn_blocking(move || {
+            let mut data = vec![0; BUFFER_BYTES];
+            let length = from.read(&mut data)?;
+            data.truncate(length);
+            io::Result::Ok((length > 0).then(|| (Bytes::from(data), from)))
+        });
+        read.await?
+    });
+    StreamReader::new(reads.boxed())
 }
 
 fn unreadable(name: &str, error: &io::Error) -> Failure {
     Failure::general(format!("cannot read {name}: {error}"))
-}
-
-/// Reads two-byte characters (UTF-16) up to a line end.
-async fn read_units(
-    from: &mut (impl AsyncBufRead + Unpin),
-    end: &[u8; 2],
-    line: &mut Vec<u8>,
-) -> io::Result<()> {
-    loop {
-        match from.read_u8().await {
-            Ok(byte) => line.push(byte),
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(()),
-            Err(error) => return Err(error),
-        }
-        if line.len().is_multiple_of(2) && line.ends_with(end) {
-            return Ok(());
-        }
-    }
 }

@@ -48,8 +48,8 @@ fn text_keeps_its_bytes_and_lines() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("a file");
     let path = file.to_str().expect("a path of UTF-8");
-    for (number, saved) in ["one\n\ntwo\n", "one\r\n\r\ntwo", "\u{feff}one\r\n"].iter().enumerate()
-    {
+    let texts = ["one\n\ntwo\n", "one\r\n\r\ntwo", ".\0./a\0./b\0", "1\x002\x003\x004\0"];
+    for (number, saved) in texts.iter().enumerate() {
         let append = |kind: &str, flags: &[&str]| {
             let name = format!("{kind}{number}");
             server.does(&["create", &name]);
@@ -66,7 +66,7 @@ fn text_keeps_its_bytes_and_lines() {
     server.does(&["create", "utf-16"]);
     let text = "\u{10a} one\r\n\u{a0a}\u{4e00}\r\n";
     let said = server.takes(&["append", "utf-16"], &utf16(text));
-    assert!(said.contains("UTF-16") && said.contains("2 of 2 lines"), "{said}");
+    assert!(said.contains("2 of 2 lines"), "{said}");
     assert_eq!(server.does(&["read", "utf-16"]), text);
     // Such text is not converted, because its charset is not known.
     server.does(&["create", "latin"]);
@@ -81,26 +81,31 @@ fn text_keeps_its_bytes_and_lines() {
 }
 
 #[test]
-fn a_utf16_log_is_stored_legibly_or_refused() {
+fn only_a_byte_order_mark_selects_an_encoding() {
     let server = Server::in_memory(&[]);
-    server.does(&["create", "mixed"]);
-    let mixed = [&utf16("build started\r\n")[..], b"step 1 ok\r\nstep 2 FAILED\r\n"].concat();
-    for flags in [&["--whole"][..], &[]] {
-        let refused = server.fed(&[&["append", "mixed"], flags].concat(), &mixed);
-        let said = text(&refused.stderr);
-        assert_eq!(refused.status.code(), Some(1), "{said}");
-        assert!(said.contains("continues in another encoding"), "{said}");
-    }
-    assert_eq!(server.does(&["read", "mixed"]), "build started\r\n");
-
-    let lines = "only 5 € left\r\n晚上在上海\r\n";
-    // `tail` cuts after the first byte of a line end.
-    let tail = utf16(&format!("\n{lines}"))[3..].to_vec();
-    let big_endian = lines.encode_utf16().flat_map(u16::to_be_bytes).collect();
-    for (name, input) in [("tail", tail), ("big-endian", big_endian)] {
+    let lines = "only 5 € left\r\n中ગ\r\n你好……你好……";
+    let marked = format!("\u{feff}{lines}");
+    let big_endian: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let unmarked = &utf16("one\r\n")[2..];
+    for (name, flags, input, stored) in [
+        ("utf-8", &[][..], marked.as_bytes(), lines.as_bytes()),
+        ("little-endian", &[], &utf16(lines), lines.as_bytes()),
+        ("big-endian", &[], &big_endian, lines.as_bytes()),
+        ("empty", &[], &utf16(""), b""),
+        ("unmarked", &[], unmarked, unmarked),
+        ("live", &["--live"], &big_endian, &big_endian),
+    ] {
         server.does(&["create", name]);
-        server.takes(&["append", name], &input);
-        assert_eq!(server.does(&["read", name]), lines, "{name}");
+        server.takes(&[&["append", name, "--no-newline"], flags].concat(), input);
+        assert_eq!(server.run(&["read", name]).stdout, stored, "{name}");
+    }
+    for (input, cause) in [
+        (&utf16("{}\n")[2..], "iconv -f UTF-16LE"),
+        ("{}\n\u{feff}{}\n".as_bytes(), "Remove the byte order mark"),
+    ] {
+        let refused = server.fed(&["append", "json", "--json"], input);
+        let said = text(&refused.stderr);
+        assert!(refused.status.code() == Some(1) && said.contains(cause), "{said}");
     }
 }
 

@@ -19,10 +19,8 @@ pub(crate) fn config(options: &HttpOptions) -> Result<ClientConfig, InvalidOptio
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidOption::new("tls", error.to_string()))?;
-    let roots = roots(&named).map_err(|error| {
-        let hint = "a .p12 or .pfx file must be converted first: `openssl pkcs12 -in FILE -nokeys -out NEW`";
-        invalid(format!("it is not a certificate ({error}); {hint}"))
-    })?;
+    let roots =
+        roots(&named).map_err(|error| invalid(format!("it is not a certificate ({error})")))?;
     let algorithms = provider.signature_verification_algorithms;
     let builder = if options.accept_any_certificate || !named.is_empty() {
         let trust = if options.accept_any_certificate {

@@ -110,8 +110,8 @@ fn an_export_is_imported_however_its_text_was_saved() {
         format!("\n{}\n", STORED.replace('\n', " \n\n")).into(),
         STORED.replace('\n', "\r").into(),
         windows.clone().into(),
-        utf16(windows, u16::to_le_bytes),
-        utf16(STORED.into(), u16::to_be_bytes),
+        utf16(windows.clone(), u16::to_le_bytes),
+        utf16(windows, u16::to_be_bytes),
     ];
     let home = tempfile::tempdir().expect("a directory");
     let server = Server::in_memory(&[]);
@@ -123,6 +123,10 @@ fn an_export_is_imported_however_its_text_was_saved() {
         // In UTF-16 each character of this name has a byte that is a line feed.
         assert_eq!(server.does(&["read", "text/\u{10a}\u{a15}"]), "hello\n", "{number}");
     }
+    let unmarked = utf16(STORED.into(), u16::to_le_bytes);
+    let refused = server.fed(&["log", "import", "-", &server.url], &unmarked);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && said.contains("byte order mark"), "{said}");
 }
 
 #[test]
