@@ -23,7 +23,7 @@ impl BatchHandler for Print {
     type Error = InvalidItems;
 
     async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), InvalidItems> {
-        println!("{:?}", batch.items_without_erased::<u64>()?);
+        println!("{:?}", batch.items::<u64>()?);
         Ok(())
     }
 }

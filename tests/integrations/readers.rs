@@ -77,7 +77,7 @@ impl Reader {
         while let Some(batch) = batches.try_next().await? {
             let mut report = json!({ "offset": batch.next_offset.as_str() });
             if self.job.is_json {
-                report["messages"] = batch.items_without_erased::<Value>().unwrap().into();
+                report["messages"] = batch.items::<Value>().unwrap().into();
             } else {
                 report["base64"] = STANDARD.encode(&batch.data).into();
             }
@@ -93,7 +93,7 @@ impl Reader {
             let mut bytes = Vec::new();
             for update in batch.updates {
                 if update.is_json {
-                    messages.extend(update.items_without_erased::<Value>().unwrap());
+                    messages.extend(update.items::<Value>().unwrap());
                 } else {
                     bytes.extend(update.data);
                 }

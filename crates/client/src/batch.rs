@@ -112,21 +112,11 @@ impl DataBatch {
             .map_err(|reason| InvalidText { next_offset: self.next_offset.clone(), reason })
     }
 
-    /// Parses the items of a JSON stream.
+    /// Parses the items of a JSON stream, and skips erased messages.
     ///
-    /// # Errors
-    ///
-    /// The data is not a JSON array, or an item is not a valid `T`.
-    #[cfg(feature = "json")]
-    pub fn items<T: serde::de::DeserializeOwned>(&self) -> Result<Vec<T>, InvalidItems> {
-        items::all(&self.data, Some(&self.next_offset))
-    }
-
-    /// Like [`items`](Self::items), but skips erased messages.
-    ///
-    /// An erased message is `null` or `0`, padded with spaces to its former length. Without padding
-    /// it looks like an appended `null` or `0`, and is skipped only if it is not a valid `T`.
-    /// So an erased `7` is read as the number 0.
+    /// An erased message is `null` or `0`, padded with spaces to its former length. One of four
+    /// bytes has no padding. It looks like an appended `null`, and is skipped unless `T` accepts
+    /// `null`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -137,19 +127,32 @@ impl DataBatch {
     /// let stream = client.stream("numbers");
     /// stream.create().content_type("application/json").data("[10,20,30]").await?;
     /// stream.erase(["message:1"]).await?;
-    /// assert_eq!(stream.read_all("-1").await?.items_without_erased::<u32>()?, [10, 30]);
+    /// assert_eq!(stream.read_all("-1").await?.items::<u32>()?, [10, 30]);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     ///
-    /// The data is not a JSON array, or another item is not a valid `T`.
+    /// The data is not a JSON array, or an item is not a valid `T`.
     #[cfg(feature = "json")]
-    pub fn items_without_erased<T: serde::de::DeserializeOwned>(
+    pub fn items<T: serde::de::DeserializeOwned>(&self) -> Result<Vec<T>, InvalidItems> {
+        items::all(&self.data, Some(&self.next_offset))
+    }
+
+    /// Like [`items`](Self::items), with a result for each item, so that you can skip an invalid
+    /// one. Data that is not a JSON array causes a single error.
+    ///
+    /// ```
+    /// let batch = streamkeeper_client::DataBatch::new(r#"[10,"x",30]"#, "offset-1");
+    /// let valid: Vec<u64> = batch.each_item().filter_map(Result::ok).collect();
+    /// assert_eq!(valid, [10, 30]);
+    /// ```
+    #[cfg(feature = "json")]
+    pub fn each_item<T: serde::de::DeserializeOwned>(
         &self,
-    ) -> Result<Vec<T>, InvalidItems> {
-        items::without_erased(&self.data, Some(&self.next_offset))
+    ) -> impl Iterator<Item = Result<T, InvalidItems>> + use<T> {
+        items::each(&self.data, Some(&self.next_offset)).into_iter()
     }
 }
 
@@ -188,15 +191,9 @@ impl<T: serde::de::DeserializeOwned> TryFrom<DataBatch> for JsonBatch<T> {
     type Error = InvalidItems;
 
     fn try_from(batch: DataBatch) -> Result<Self, InvalidItems> {
-        Ok(Self::new(batch.items()?, batch))
-    }
-}
-
-#[cfg(feature = "json")]
-impl<T> JsonBatch<T> {
-    pub(crate) fn new(items: Vec<T>, batch: DataBatch) -> Self {
+        let items = batch.items()?;
         let DataBatch { next_offset, up_to_date, closed, .. } = batch;
-        Self { items, next_offset, up_to_date, closed }
+        Ok(Self { items, next_offset, up_to_date, closed })
     }
 }
 

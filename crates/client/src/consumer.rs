@@ -12,7 +12,7 @@ use std::fmt;
 
 #[cfg(feature = "ractor")]
 pub use actor::{ConsumerActor, ConsumerEnded, ConsumerRunning, ConsumerStart};
-pub use builder::ConsumerBuilder;
+pub use builder::{ConsumerBuilder, WithOffsets, WithoutOffsets};
 pub use handler::{BatchHandler, ConsumerError, OnError};
 pub use offsets::{FileOffsets, MemoryOffsets, OffsetStore, StreamOffsets};
 use tokio::sync::watch;
@@ -81,6 +81,17 @@ pub enum ConsumerExit {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// The compiler warns about a handle that is dropped at once:
+///
+/// ```compile_fail
+/// #![deny(unused_must_use)]
+/// # use streamkeeper_client::{BatchHandler, ConsumerBuilder};
+/// fn start(builder: ConsumerBuilder, handler: impl BatchHandler) {
+///     builder.start(handler);
+/// }
+/// ```
+#[must_use = "dropping the handle stops the consumer"]
 pub struct Consumer {
     stop: watch::Sender<bool>,
     task: JoinHandle<ConsumerExit>,
@@ -88,7 +99,7 @@ pub struct Consumer {
 
 impl Consumer {
     /// Returns a builder for a consumer of `stream`.
-    pub fn builder(stream: crate::Stream) -> ConsumerBuilder {
+    pub fn builder(stream: crate::Stream) -> ConsumerBuilder<WithoutOffsets> {
         ConsumerBuilder::new(stream)
     }
 

@@ -1,5 +1,6 @@
-//! Parses the items of JSON data, with or without the blanks of erased messages.
+//! Parses the items of JSON data, and skips the blanks of erased messages.
 
+use memchr::memmem;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use streamkeeper_protocol::blank;
@@ -33,35 +34,33 @@ pub(crate) fn all<T: DeserializeOwned>(
     data: &[u8],
     next_offset: Option<&StreamOffset>,
 ) -> Result<Vec<T>, InvalidItems> {
-    if data.is_empty() {
-        return Ok(Vec::new());
+    // Without padded blanks, one pass over the data is enough.
+    let has_padding = [b" ,", b" ]"].iter().any(|end| memmem::find(data, *end).is_some());
+    if !has_padding && let Ok(items) = serde_json::from_slice(data) {
+        return Ok(items);
     }
-    serde_json::from_slice(data).map_err(|error| match parse_without_erased::<T>(data) {
-        Ok(_) => {
-            let advice = "This looks like an erased message, which `items_without_erased` skips";
-            invalid(format!("{error}. {advice}"), next_offset)
-        }
-        Err(_) => invalid(error.to_string(), next_offset),
-    })
+    each(data, next_offset).into_iter().collect()
 }
 
-/// Like [`all`], but skips blanks.
-pub(crate) fn without_erased<T: DeserializeOwned>(
+/// Parses each item separately. Data that is no array causes a single error.
+pub(crate) fn each<T: DeserializeOwned>(
     data: &[u8],
     next_offset: Option<&StreamOffset>,
-) -> Result<Vec<T>, InvalidItems> {
+) -> Vec<Result<T, InvalidItems>> {
     if data.is_empty() {
-        return Ok(Vec::new());
+        return Vec::new();
     }
-    parse_without_erased(data).map_err(|error| invalid(error.to_string(), next_offset))
-}
-
-fn parse_without_erased<T: DeserializeOwned>(data: &[u8]) -> serde_json::Result<Vec<T>> {
-    let mut items: Vec<T> = Vec::new();
-    for raw in serde_json::from_slice::<Vec<&RawValue>>(data)? {
-        items.extend(blank::value::<T>(with_padding(raw.get(), data))?);
-    }
-    Ok(items)
+    let items: Vec<&RawValue> = match serde_json::from_slice(data) {
+        Ok(items) => items,
+        Err(error) => return vec![Err(invalid(error.to_string(), next_offset))],
+    };
+    let count = items.len();
+    let parse = |(number, item): (usize, &RawValue)| {
+        blank::value(with_padding(item.get(), data))
+            .map_err(|error| invalid(format!("message {number} of {count}: {error}"), next_offset))
+            .transpose()
+    };
+    (1..).zip(items).filter_map(parse).collect()
 }
 
 /// Extends `item`, which is a part of `data`, by the spaces after it. They identify a blank.
@@ -83,17 +82,23 @@ mod tests {
     #[test]
     fn a_blank_without_padding_is_skipped_only_if_it_is_no_valid_item() {
         let data = b"[1,null,0  ,0,null  ,2,0 ]";
-        assert_eq!(without_erased::<u8>(data, None), Ok(vec![1, 0, 2]));
+        assert_eq!(all::<u8>(data, None), Ok(vec![1, 0, 2]));
         let optional = vec![Some(1), None, Some(0), Some(2)];
-        assert_eq!(without_erased::<Option<u8>>(data, None), Ok(optional));
-        assert_eq!(without_erased::<String>(b"[0,\"a\",null]", None), Ok(vec!["a".to_owned()]));
-        assert!(without_erased::<String>(data, None).is_err());
+        assert_eq!(all::<Option<u8>>(data, None), Ok(optional));
+        assert_eq!(all::<String>(b"[0,\"a\",null]", None), Ok(vec!["a".to_owned()]));
+        assert!(all::<String>(data, None).is_err());
     }
 
     #[test]
-    fn an_error_names_the_remedy_only_if_it_would_help() {
-        let has_advice = |data| all::<u8>(data, None).unwrap_err().reason.contains("erased");
-        assert!(has_advice(b"[1,null  ]"));
-        assert!(!has_advice(b"[null  ,\"a\"]"));
+    fn a_padded_zero_is_no_number() {
+        assert_eq!(all::<u8>(b"[10,0 ,30]", None), Ok(vec![10, 30]));
+        assert_eq!(all::<u8>(b"[10,0 ]", None), Ok(vec![10]));
+    }
+
+    #[test]
+    fn an_invalid_item_does_not_hide_its_neighbours() {
+        let items = each::<u8>(b"[10,\"x\",0 ,30]", None);
+        let [Ok(10), Err(error), Ok(30)] = &items[..] else { panic!("{items:?}") };
+        assert!(error.reason.starts_with("message 2 of 4"), "{error}");
     }
 }

@@ -157,6 +157,7 @@ impl Future for ReceiptFuture {
 /// With the feature `ractor`, `WriterBuilder::child_spec` puts a writer under a supervisor. Such a
 /// writer outlasts a crash of its task, and an outage of any length.
 #[derive(Clone)]
+#[must_use = "dropping the last handle ends the writer"]
 pub struct Writer {
     shared: Arc<Shared>,
     _handle: Arc<Handle>,

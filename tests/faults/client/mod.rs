@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use streamkeeper_client::consumer::{ConsumerError, ConsumerExit};
+use streamkeeper_client::consumer::{ConsumerError, ConsumerExit, MemoryOffsets};
 use streamkeeper_client::{
     BatchHandler, Client, Consumer, DataBatch, OnError, RetryPolicy, Stream, WriterError,
 };
@@ -54,7 +54,10 @@ async fn receipts_and_consumers_survive_kills() {
         .enumerate()
         .map(|(number, seen)| {
             let consumer = Consumer::builder(streams[number % STREAMS].clone());
-            consumer.backoff(ms(5), ms(100)).start(Collect(seen.clone()))
+            consumer
+                .offsets(MemoryOffsets::default())
+                .backoff(ms(5), ms(100))
+                .start(Collect(seen.clone()))
         })
         .collect();
     let (receipts, counted) = watch::channel(0);

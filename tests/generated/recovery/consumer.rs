@@ -130,16 +130,12 @@ impl Program {
 impl BatchHandler for Program {
     type Error = BoxError;
 
-    async fn init(&mut self) -> Result<Option<StreamOffset>, BoxError> {
+    async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, BoxError> {
         self.step(Step::Handler, || self.own_offset.lock().clone()).await
     }
 
-    async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, BoxError> {
-        self.init().await
-    }
-
     async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), BoxError> {
-        let messages = batch.items_without_erased::<u64>()?;
+        let messages = batch.items::<u64>()?;
         let ledger = self.ledger();
         let _running = ledger.begin(&messages);
         if self.is_transactional {

@@ -99,7 +99,7 @@ impl Program<'_> {
 
     async fn handle(&self, batch: &DataBatch) -> Result<(), BoxError> {
         let ledger = self.env.ledger(GOOD);
-        let messages = batch.items_without_erased::<u64>()?;
+        let messages = batch.items::<u64>()?;
         let _running = ledger.begin(&messages);
         // The first job needs an extension of its lease.
         let duration = if messages.contains(&FIRST) { LEASE * 3 / 2 } else { Duration::ZERO };

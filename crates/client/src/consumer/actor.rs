@@ -4,25 +4,28 @@
 //! handler could still be running when the supervisor starts the successor of a killed actor.
 
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use streamkeeper_supervisor::ChildFailure;
 use tokio::sync::watch;
 
+use super::builder::HasOffsets;
+use super::run::{self, Options};
 use super::{BatchHandler, ConsumerBuilder, ConsumerExit};
 
-type Make<H> = dyn Fn() -> (ConsumerBuilder, H) + Send + Sync;
+type Make<H> = dyn Fn() -> (Options, H) + Send + Sync;
 
 /// A consumer as an actor. It ends normally at the end of the stream. It fails when the handler
 /// panics or decides to stop, and the supervisor applies its restart policy. Stopping the actor
 /// waits for the current batch. A kill ends the handler at its next await point.
 ///
 /// With `streamkeeper-supervisor` a child is
-/// `ChildSpec::actor("orders", policy, || (ConsumerActor::default(), ConsumerStart::new(make)))`.
+/// `ChildSpec::actor("orders", policy, move || (ConsumerActor::default(), start.clone()))`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -31,7 +34,7 @@ type Make<H> = dyn Fn() -> (ConsumerBuilder, H) + Send + Sync;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use ractor::Actor;
-/// use streamkeeper_client::consumer::{ConsumerActor, ConsumerStart};
+/// use streamkeeper_client::consumer::{ConsumerActor, ConsumerStart, MemoryOffsets};
 /// use streamkeeper_client::{BatchHandler, Consumer, DataBatch};
 ///
 /// struct Print;
@@ -47,7 +50,9 @@ type Make<H> = dyn Fn() -> (ConsumerBuilder, H) + Send + Sync;
 ///
 /// let events = client.stream("events");
 /// events.create().data("hello").closed().await?;
-/// let start = ConsumerStart::new(move || (Consumer::builder(events.clone()), Print));
+/// let start = ConsumerStart::new(move || {
+///     (Consumer::builder(events.clone()).offsets(MemoryOffsets::default()), Print)
+/// });
 /// let (_, ended) = Actor::spawn(None, ConsumerActor::default(), start).await?;
 /// // It ends with its stream.
 /// ended.await?;
@@ -67,10 +72,18 @@ impl<H> Default for ConsumerActor<H> {
 pub struct ConsumerStart<H>(Arc<Make<H>>);
 
 impl<H> ConsumerStart<H> {
-    /// `make` returns the options and a new handler. An offset store must outlive both, so that the
-    /// progress survives a restart.
-    pub fn new(make: impl Fn() -> (ConsumerBuilder, H) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(make))
+    /// `make` returns the options and a new handler. All starts of this value and its clones use
+    /// the first offset store that `make` has returned, so offsets in memory survive a restart.
+    pub fn new<O: HasOffsets>(
+        make: impl Fn() -> (ConsumerBuilder<O>, H) + Send + Sync + 'static,
+    ) -> Self {
+        let first_offsets = OnceLock::new();
+        Self(Arc::new(move || {
+            let (builder, handler) = make();
+            let options = builder.into_options();
+            let offsets = first_offsets.get_or_init(|| options.offsets.clone()).clone();
+            (Options { offsets, ..options }, handler)
+        }))
     }
 }
 
@@ -127,9 +140,9 @@ impl<H: BatchHandler> Actor for ConsumerActor<H> {
         myself: ActorRef<ConsumerEnded>,
         start: ConsumerStart<H>,
     ) -> Result<ConsumerRunning, ActorProcessingErr> {
-        let (builder, handler) = (start.0)();
+        let (options, handler) = (start.0)();
         let (stop, stopping) = watch::channel(false);
-        let consumer = Mutex::new(Some(builder.run_until(handler, stopping).boxed()));
+        let consumer = Mutex::new(Some(run::supervised(options, handler, stopping).boxed()));
         let waker = Waker::from(Arc::new(MailboxWaker(myself)));
         waker.wake_by_ref();
         Ok(ConsumerRunning { stop, consumer, waker })
@@ -157,9 +170,9 @@ impl<H: BatchHandler> Actor for ConsumerActor<H> {
         running: &mut ConsumerRunning,
     ) -> Result<(), ActorProcessingErr> {
         running.stop.send_replace(true);
-        let Some(consumer) = running.consumer.get_mut().take() else { return Ok(()) };
-        if let Err(error) = into_result(consumer.await) {
-            tracing::warn!(%error, "a consumer failed while it stopped");
+        if let Some(consumer) = running.consumer.get_mut().take() {
+            // It logs a failure itself.
+            consumer.await;
         }
         Ok(())
     }
@@ -168,7 +181,7 @@ impl<H: BatchHandler> Actor for ConsumerActor<H> {
 fn into_result(exit: ConsumerExit) -> Result<(), ActorProcessingErr> {
     match exit {
         ConsumerExit::EndOfStream { .. } | ConsumerExit::Stopped { .. } => Ok(()),
-        ConsumerExit::Failed(error) => Err(error.into()),
-        ConsumerExit::Panicked(panic) => Err(format!("the handler panicked: {panic}").into()),
+        ConsumerExit::Failed(error) => Err(ChildFailure::new(error).into()),
+        ConsumerExit::Panicked(panic) => Err(panic.into()),
     }
 }

@@ -1,12 +1,13 @@
 //! The options of a consumer.
 
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::run::{self, Options};
-use super::{BatchHandler, Consumer, ConsumerExit, MemoryOffsets, OffsetStore};
+use super::{BatchHandler, Consumer, ConsumerExit, OffsetStore};
 use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 
 /// Options of a [`Consumer`].
@@ -18,6 +19,7 @@ use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use std::time::Duration;
+/// use streamkeeper_client::consumer::MemoryOffsets;
 /// use streamkeeper_client::{BatchHandler, Consumer, DataBatch, Live};
 ///
 /// struct Ignore;
@@ -33,6 +35,7 @@ use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 /// let stream = client.stream("events");
 /// stream.create().await?;
 /// let consumer = Consumer::builder(stream)
+///     .offsets(MemoryOffsets::default())
 ///     .from("now")
 ///     .live(Live::Sse)
 ///     .backoff(Duration::from_millis(100), Duration::from_secs(5))
@@ -41,22 +44,72 @@ use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 /// # Ok(())
 /// # }
 /// ```
+///
+/// A consumer needs a place for its offsets: [`offsets`](Self::offsets) or
+/// [`offsets_in_handler`](Self::offsets_in_handler). Without one, it does not compile:
+///
+/// ```compile_fail,E0277
+/// # use streamkeeper_client::{BatchHandler, Consumer, Stream};
+/// fn start(stream: Stream, handler: impl BatchHandler) -> Consumer {
+///     Consumer::builder(stream).start(handler)
+/// }
+/// ```
 #[must_use]
-pub struct ConsumerBuilder(Options);
+pub struct ConsumerBuilder<O = WithOffsets>(Options, PhantomData<O>);
 
-impl ConsumerBuilder {
+/// The state of a [`ConsumerBuilder`] that has no place for its offsets yet.
+#[derive(Debug)]
+pub enum WithoutOffsets {}
+
+/// The state of a [`ConsumerBuilder`] that can start.
+#[derive(Debug)]
+pub enum WithOffsets {}
+
+/// The state that a [`ConsumerBuilder`] needs to start.
+#[diagnostic::on_unimplemented(
+    message = "this consumer has no place for its offsets",
+    label = "call `.offsets(..)` or `.offsets_in_handler()` first",
+    note = "`.offsets(FileOffsets::new(path))` stores them in a file, and \
+            `.offsets(MemoryOffsets::default())` until the program ends",
+    note = "`.offsets_in_handler()` takes them from `BatchHandler::stored_offset`"
+)]
+pub trait HasOffsets {}
+
+impl HasOffsets for WithOffsets {}
+
+impl ConsumerBuilder<WithoutOffsets> {
     pub(super) fn new(stream: Stream) -> Self {
-        Self(Options {
+        let options = Options {
             stream,
             from: StreamOffset::beginning(),
             live: Live::LongPoll,
-            offsets: Arc::new(MemoryOffsets::default()),
+            offsets: None,
             backoff: RetryPolicy::doubling(Duration::from_secs(1), Duration::from_secs(30)),
             skip_ahead: false,
             waits_for_stream: false,
-        })
+        };
+        Self(options, PhantomData)
     }
 
+    /// Stores the offset after each batch in `offsets`: [`FileOffsets`](super::FileOffsets),
+    /// [`StreamOffsets`](super::StreamOffsets), [`MemoryOffsets`](super::MemoryOffsets), or your
+    /// own store.
+    pub fn offsets(self, offsets: impl OffsetStore) -> ConsumerBuilder {
+        ConsumerBuilder(Options { offsets: Some(Arc::new(offsets)), ..self.0 }, PhantomData)
+    }
+
+    /// Leaves the offsets to the handler, so that each batch takes effect exactly once. The handler
+    /// must store `next_offset` of each batch in the same transaction as its result, and return it
+    /// from [`stored_offset`](BatchHandler::stored_offset).
+    ///
+    /// If you start [`from`](Self::from) `now` or `last(n)`, the handler first receives an empty
+    /// batch, so that it stores the start.
+    pub fn offsets_in_handler(self) -> ConsumerBuilder {
+        ConsumerBuilder(self.0, PhantomData)
+    }
+}
+
+impl<O> ConsumerBuilder<O> {
     /// The start offset if no offset is stored. Default: the beginning.
     ///
     /// The consumer stores the offset to which `now` or [`StreamOffset::last`] leads before it
@@ -65,7 +118,7 @@ impl ConsumerBuilder {
     /// It also does so for `-1`, if the server reports where the stream begins. While it waits for
     /// a missing stream, it stores `-1` in place of `now` or `last(n)`.
     ///
-    /// An offset from the handler's `init` takes precedence, and then one from the offset store.
+    /// The handler's `stored_offset` takes precedence, and then the offset store.
     pub fn from(mut self, offset: impl Into<StreamOffset>) -> Self {
         self.0.from = offset.into();
         self
@@ -74,12 +127,6 @@ impl ConsumerBuilder {
     /// The mode for live data. Default: long-polling.
     pub fn live(mut self, live: Live) -> Self {
         self.0.live = live;
-        self
-    }
-
-    /// The store for the consumer's offset. Default: in memory.
-    pub fn offsets(mut self, offsets: impl OffsetStore) -> Self {
-        self.0.offsets = Arc::new(offsets);
         self
     }
 
@@ -115,7 +162,10 @@ impl ConsumerBuilder {
     /// # Panics
     ///
     /// Outside of a tokio runtime.
-    pub fn start<H: BatchHandler>(self, handler: H) -> Consumer {
+    pub fn start<H: BatchHandler>(self, handler: H) -> Consumer
+    where
+        O: HasOffsets,
+    {
         let (stop, stopping) = watch::channel(false);
         let run = run::supervised(self.0, handler, stopping);
         let task = task::spawn(run, |exit| exit.unwrap_or_else(ConsumerExit::Panicked));
@@ -124,23 +174,21 @@ impl ConsumerBuilder {
 
     /// Runs the consumer in the caller's task until it ends by itself. Dropping the future stops it
     /// immediately, even within a batch.
-    pub async fn run<H: BatchHandler>(self, handler: H) -> ConsumerExit {
+    pub async fn run<H: BatchHandler>(self, handler: H) -> ConsumerExit
+    where
+        O: HasOffsets,
+    {
         let (_stop, stopping) = watch::channel(false);
         run::supervised(self.0, handler, stopping).await
     }
 
-    /// Runs the consumer until it ends by itself or `stopping` becomes true.
     #[cfg(feature = "ractor")]
-    pub(super) fn run_until<H: BatchHandler>(
-        self,
-        handler: H,
-        stopping: watch::Receiver<bool>,
-    ) -> impl Future<Output = ConsumerExit> + Send + 'static {
-        run::supervised(self.0, handler, stopping)
+    pub(super) fn into_options(self) -> Options {
+        self.0
     }
 }
 
-impl std::fmt::Debug for ConsumerBuilder {
+impl<O> std::fmt::Debug for ConsumerBuilder<O> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ConsumerBuilder").field("stream", &self.0.stream).finish_non_exhaustive()
     }

@@ -1,22 +1,14 @@
 //! The interface that users of a consumer implement.
 
-use std::sync::Arc;
-
 use crate::consumer::offsets::OffsetError;
 use crate::transport::BoxError;
-use crate::{DataBatch, ReadError, Stream, StreamOffset};
-
-tokio::task_local! {
-    /// The URL of the stream whose batch has failed, during the call of `stored_offset`. Only the
-    /// default of that method may warn: from another one, `None` means that nothing is stored yet.
-    static FAILED_STREAM: Arc<str>;
-}
+use crate::{DataBatch, ReadError, StreamOffset};
 
 /// A handler for the batches of a stream.
 ///
 /// After a crash, a batch can be handled again if its offset was not stored yet. So handling should
-/// be idempotent, or store the offset together with its result (see [`init`](Self::init)
-/// and [`stored_offset`](Self::stored_offset)). To test a handler, call it with [`DataBatch::new`].
+/// be idempotent, or store the offset together with its result (see
+/// [`stored_offset`](Self::stored_offset)). To test a handler, call it with [`DataBatch::new`].
 ///
 /// ```
 /// use streamkeeper_client::{BatchHandler, DataBatch, InvalidItems, StreamOffset};
@@ -30,10 +22,6 @@ tokio::task_local! {
 ///
 /// impl BatchHandler for Sum {
 ///     type Error = InvalidItems;
-///
-///     async fn init(&mut self) -> Result<Option<StreamOffset>, InvalidItems> {
-///         Ok(self.offset.clone())
-///     }
 ///
 ///     async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, InvalidItems> {
 ///         Ok(self.offset.clone())
@@ -53,34 +41,19 @@ pub trait BatchHandler: Send + 'static {
     /// Returns the offset that the handler has stored with its result, if any. It overrides the
     /// offset store.
     ///
-    /// Called once, before the first read, so it can also load the handler's state. Only a call
-    /// that fails is repeated.
-    fn init(&mut self) -> impl Future<Output = Result<Option<StreamOffset>, Self::Error>> + Send {
-        async { Ok(None) }
-    }
-
-    /// Returns the offset that the handler has stored with its result, and changes nothing.
-    ///
-    /// Called after each error of the handler. A commit may succeed although its reply is lost.
-    /// If this offset has changed, the consumer continues there. Otherwise it repeats the batch.
-    ///
-    /// The default returns `None`, and logs a warning for each batch that is repeated unchecked.
+    /// Called before the first read, and after each error of the handler, because a commit may
+    /// succeed although its reply is lost. If this offset has changed, the consumer continues
+    /// there. Otherwise it repeats the batch.
     fn stored_offset(
         &mut self,
     ) -> impl Future<Output = Result<Option<StreamOffset>, Self::Error>> + Send {
-        async {
-            if let Ok(stream) = FAILED_STREAM.try_with(Arc::clone) {
-                tracing::warn!(
-                    stream = &*stream,
-                    "consumer repeats a failed batch, which may have taken effect; if the handler \
-                     stores its offset, return it from `BatchHandler::stored_offset`"
-                );
-            }
-            Ok(None)
-        }
+        async { Ok(None) }
     }
 
     /// Handles a batch. The offset only advances if this returns `Ok`.
+    ///
+    /// So a message that you cannot parse holds the consumer up: it logs your error, and tries
+    /// again until the message is erased. To skip such a message, parse the batch with `each_item`.
     fn handle_batch(
         &mut self,
         batch: &DataBatch,
@@ -109,21 +82,14 @@ pub trait BatchHandler: Send + 'static {
     }
 
     /// Called after an error. By default the consumer tries again, unless that cannot help: the
-    /// stream is gone, access is denied, or the handler has failed with `InvalidItems`.
+    /// stream is gone, access is denied, or the handler [stores no
+    /// offset](ConsumerError::NoStoredOffset).
     ///
     /// If the offset could not be stored, only the save is repeated, not the batch.
     fn handle_error(&mut self, error: &ConsumerError) -> impl Future<Output = OnError> + Send {
         let decision = error.default_decision();
         async move { decision }
     }
-}
-
-/// Calls [`BatchHandler::stored_offset`] to find out whether a failed batch must be repeated.
-pub(super) async fn offset_after_failed_batch<H: BatchHandler>(
-    handler: &mut H,
-    stream: &Stream,
-) -> Result<Option<StreamOffset>, H::Error> {
-    FAILED_STREAM.scope(stream.url.clone(), handler.stored_offset()).await
 }
 
 /// The decision after an error.
@@ -176,22 +142,21 @@ pub enum ConsumerError {
     /// The offset could not be loaded or stored.
     #[error(transparent)]
     Offsets(#[from] OffsetError),
+    /// The handler should [store the offsets](crate::ConsumerBuilder::offsets_in_handler), but
+    /// returns none after it has handled a batch.
+    #[error(
+        "`offsets_in_handler` is set, but `BatchHandler::stored_offset` returns no offset after a \
+         batch: store `batch.next_offset` in `handle_batch`, and return it from `stored_offset`"
+    )]
+    NoStoredOffset,
 }
 
 impl ConsumerError {
     fn default_decision(&self) -> OnError {
         match self {
             Self::Read(error) if !error.is_retryable() => OnError::Stop,
-            #[cfg(feature = "json")]
-            Self::Handler(error) if is_caused_by_items(error.as_ref()) => OnError::Stop,
+            Self::NoStoredOffset => OnError::Stop,
             _ => OnError::Reconnect,
         }
     }
-}
-
-/// Whether an error comes from items of the wrong type, which a retry would receive again.
-#[cfg(feature = "json")]
-fn is_caused_by_items(error: &(dyn std::error::Error + 'static)) -> bool {
-    let mut causes = std::iter::successors(Some(error), |error| error.source());
-    causes.any(|cause| cause.is::<crate::InvalidItems>())
 }

@@ -95,7 +95,8 @@ pub struct OffsetError {
     pub(super) source: BoxError,
 }
 
-/// Stores the offset in memory until it is dropped.
+/// Stores the offset in memory. It survives the restarts of a supervised consumer, but not those of
+/// the program.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

@@ -15,7 +15,8 @@ pub(super) struct Progress {
     handled: Option<StreamOffset>,
     /// The last offset that the handler has returned.
     own_offset: Option<StreamOffset>,
-    question: Question,
+    /// Whether the handler has returned its offset since the start, or since its last error.
+    has_asked_handler: bool,
 }
 
 /// The kind of a position, which decides whether a trim ends the consumer.
@@ -29,18 +30,6 @@ pub(super) enum Origin {
     /// The caller expects all messages from this position.
     #[default]
     Fixed,
-}
-
-/// The method of the handler that must return its offset before the consumer continues.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Question {
-    #[default]
-    Init,
-    StoredOffset {
-        /// Whether the failed call was that of a batch, which is repeated unless it was stored.
-        after_batch: bool,
-    },
-    None,
 }
 
 impl Progress {
@@ -61,25 +50,23 @@ impl Progress {
         self.is_unsaved = false;
     }
 
-    pub(super) fn question(&self) -> Question {
-        self.question
+    pub(super) fn must_ask_handler(&self) -> bool {
+        !self.has_asked_handler
+    }
+
+    pub(super) fn has_own_offset(&self) -> bool {
+        self.own_offset.is_some()
     }
 
     /// Notes an error of the handler, which may have stored its result nevertheless.
     pub(super) fn handler_failed(&mut self) {
-        if self.question == Question::None {
-            self.question = Question::StoredOffset { after_batch: false };
-        }
+        self.has_asked_handler = false;
     }
 
-    pub(super) fn batch_failed(&mut self) {
-        self.question = Question::StoredOffset { after_batch: true };
-    }
-
-    /// Takes the answer to the question. An unchanged offset is ignored, because a handler may
-    /// always return the offset with which it was created.
+    /// Takes the handler's offset. An unchanged one is ignored, because a handler may always return
+    /// the offset with which it was created.
     pub(super) fn own_offset_is(&mut self, own: Option<StreamOffset>) {
-        self.question = Question::None;
+        self.has_asked_handler = true;
         if own.is_some() && own != self.own_offset {
             self.position.clone_from(&own);
             self.own_offset = own;

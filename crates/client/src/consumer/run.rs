@@ -11,9 +11,8 @@ use futures::StreamExt;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::handler::offset_after_failed_batch;
 use super::offsets::OffsetError;
-use super::progress::{Origin, Progress, Question};
+use super::progress::{Origin, Progress};
 use super::{BatchHandler, ConsumerError, ConsumerExit, OffsetStore, OnError};
 use crate::retry::Backoff;
 use crate::transport::BoxError;
@@ -31,13 +30,15 @@ pub(super) struct Options {
     pub(super) stream: Stream,
     pub(super) from: StreamOffset,
     pub(super) live: Live,
-    pub(super) offsets: Arc<dyn OffsetStore>,
+    /// `None` if the handler stores the offsets.
+    pub(super) offsets: Option<Arc<dyn OffsetStore>>,
     pub(super) backoff: RetryPolicy,
     pub(super) skip_ahead: bool,
     pub(super) waits_for_stream: bool,
 }
 
-/// Runs a consumer. A panic of the handler becomes its exit.
+/// Runs a consumer. A panic of the handler becomes its exit. Failures are logged, because nobody
+/// may be waiting for the exit.
 pub(super) async fn supervised<H: BatchHandler>(
     options: Options,
     handler: H,
@@ -50,7 +51,14 @@ pub(super) async fn supervised<H: BatchHandler>(
         stop: StopSignal(stopping),
         progress: Progress::default(),
     };
-    task::catch(run.until_exit()).await.unwrap_or_else(ConsumerExit::Panicked)
+    let exit = task::catch(run.until_exit()).await.unwrap_or_else(ConsumerExit::Panicked);
+    let stream = run.options.stream.url();
+    match &exit {
+        ConsumerExit::Failed(error) => tracing::error!(stream, %error, "consumer failed"),
+        ConsumerExit::Panicked(panic) => tracing::error!(stream, panic, "consumer panicked"),
+        ConsumerExit::EndOfStream { .. } | ConsumerExit::Stopped { .. } => {}
+    }
+    exit
 }
 
 struct Run<H> {
@@ -98,7 +106,7 @@ impl<H: BatchHandler> Run<H> {
             self.progress.handler_failed();
         }
         let pause = self.backoff.next_pause(&self.options.stream.client.0.random);
-        tracing::warn!(stream = self.options.stream.url(), %error, ?pause, "consumer reconnects");
+        tracing::warn!(stream = self.options.stream.url(), %error, ?pause, "consumer tries again");
         match self.stop.interrupts(sleep(pause)).await {
             Ok(()) => ControlFlow::Continue(()),
             Err(_) => ControlFlow::Break(self.stopped().await),
@@ -108,7 +116,7 @@ impl<H: BatchHandler> Run<H> {
     async fn stopped(&mut self) -> ConsumerExit {
         match self.save().await {
             Ok(()) => ConsumerExit::Stopped { offset: self.progress.handled() },
-            Err(error) => ConsumerExit::Failed(error.into()),
+            Err(error) => ConsumerExit::Failed(error),
         }
     }
 
@@ -146,8 +154,10 @@ impl<H: BatchHandler> Run<H> {
         if self.options.skip_ahead {
             return Ok(true);
         }
-        if self.progress.origin() == Origin::Stored {
-            let is_start = self.stop.interrupts(self.options.offsets.is_at_start()).await?;
+        if self.progress.origin() == Origin::Stored
+            && let Some(offsets) = &self.options.offsets
+        {
+            let is_start = self.stop.interrupts(offsets.is_at_start()).await?;
             self.progress.stored_is_start(is_start.map_err(not_loaded)?);
         }
         Ok(self.progress.origin() == Origin::ChosenStart)
@@ -160,24 +170,26 @@ impl<H: BatchHandler> Run<H> {
     /// Returns the offset of the next read: from the handler, the offset store or the builder, in
     /// this order.
     async fn position(&mut self) -> Result<StreamOffset, Interruption> {
-        let own = match self.progress.question() {
-            Question::Init => self.handler.init().await,
-            Question::StoredOffset { after_batch: true } => {
-                offset_after_failed_batch(&mut self.handler, &self.options.stream).await
-            }
-            Question::StoredOffset { after_batch: false } => self.handler.stored_offset().await,
-            Question::None => Ok(None),
-        };
-        self.progress.own_offset_is(own.map_err(handler_error)?);
+        if self.progress.must_ask_handler() {
+            self.ask_handler().await?;
+        }
         if let Some(position) = self.progress.position() {
             return Ok(position);
         }
-        let stored = self.stop.interrupts(self.options.offsets.load()).await?;
-        let stored = stored.map_err(not_loaded)?;
+        let stored = match &self.options.offsets {
+            Some(offsets) => self.stop.interrupts(offsets.load()).await?.map_err(not_loaded)?,
+            None => None,
+        };
         let origin = if stored.is_some() { Origin::Stored } else { Origin::Fixed };
         let position = stored.unwrap_or_else(|| self.options.from.clone());
         self.progress.start_at(position.clone(), origin);
         Ok(position)
+    }
+
+    async fn ask_handler(&mut self) -> Result<(), ConsumerError> {
+        let own = self.handler.stored_offset().await.map_err(handler_error)?;
+        self.progress.own_offset_is(own);
+        Ok(())
     }
 
     async fn follow(&mut self, mut position: StreamOffset) -> Result<StreamOffset, Interruption> {
@@ -194,10 +206,7 @@ impl<H: BatchHandler> Run<H> {
 
     async fn handle(&mut self, batch: &DataBatch) -> Result<(), Interruption> {
         if !batch.data.is_empty() {
-            if let Err(error) = self.handler.handle_batch(batch).await {
-                self.progress.batch_failed();
-                return Err(handler_error(error).into());
-            }
+            self.handler.handle_batch(batch).await.map_err(handler_error)?;
             self.progress.handled_until(batch.next_offset.clone());
             self.backoff.reset();
             self.save().await?;
@@ -209,16 +218,44 @@ impl<H: BatchHandler> Run<H> {
         Ok(())
     }
 
-    /// Stores the position, unless the store already contains it.
-    async fn save(&mut self) -> Result<(), OffsetError> {
+    /// Stores the position, unless it is already stored.
+    async fn save(&mut self) -> Result<(), ConsumerError> {
         let Some(offset) = self.progress.unsaved() else { return Ok(()) };
+        match self.options.offsets.clone() {
+            Some(offsets) => self.save_in_store(&*offsets, offset).await?,
+            None => self.save_in_handler(offset).await?,
+        }
+        self.progress.saved();
+        Ok(())
+    }
+
+    /// A handler stores offsets with its batches. Only its first one needs help: a start such as
+    /// `now` comes without a batch, and a handler that stores nothing would go unnoticed.
+    async fn save_in_handler(&mut self, offset: StreamOffset) -> Result<(), ConsumerError> {
+        let is_start = self.progress.handled().is_none();
+        if self.progress.has_own_offset() || (is_start && !self.options.from.is_from_end()) {
+            return Ok(());
+        }
+        if is_start {
+            let empty = DataBatch { up_to_date: false, ..DataBatch::new("", offset) };
+            self.handler.handle_batch(&empty).await.map_err(handler_error)?;
+        }
+        self.ask_handler().await?;
+        if self.progress.has_own_offset() { Ok(()) } else { Err(ConsumerError::NoStoredOffset) }
+    }
+
+    async fn save_in_store(
+        &mut self,
+        offsets: &dyn OffsetStore,
+        offset: StreamOffset,
+    ) -> Result<(), OffsetError> {
         let too_late = async {
             self.stop.wait().await;
             sleep(LAST_SAVE_TIME).await;
         };
         let saving = match self.progress.origin() {
-            Origin::ChosenStart => self.options.offsets.save_start(offset),
-            Origin::Stored | Origin::Fixed => self.options.offsets.save(offset),
+            Origin::ChosenStart => offsets.save_start(offset),
+            Origin::Stored | Origin::Fixed => offsets.save(offset),
         };
         let saving = hurry::on(self.stop.0.clone(), saving);
         let saved = tokio::select! {
@@ -226,9 +263,7 @@ impl<H: BatchHandler> Run<H> {
             saved = saving => saved,
             () = too_late => Err(format!("no result {LAST_SAVE_TIME:?} after the stop").into()),
         };
-        saved.map_err(|source| OffsetError { operation: "kept", source })?;
-        self.progress.saved();
-        Ok(())
+        saved.map_err(|source| OffsetError { operation: "kept", source })
     }
 }
 

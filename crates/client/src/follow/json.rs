@@ -12,7 +12,8 @@ use crate::{InvalidItems, JsonBatch, ReadError};
 
 /// The items of a JSON stream, in order and without duplicates. See [`Follow`].
 ///
-/// An item that is not a valid `T` is an error and ends the stream.
+/// Erased messages are [skipped](crate::DataBatch::items). An item that is not a valid `T` is
+/// an error and ends the stream.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -37,20 +38,13 @@ pub struct FollowJson<T> {
     follow: Follow,
     context: crate::RequestContext,
     failed: bool,
-    skips_erased: bool,
     item: PhantomData<fn() -> T>,
 }
 
 impl<T: DeserializeOwned> FollowJson<T> {
     pub(super) fn new(follow: Follow) -> Self {
         let context = follow.context.clone();
-        Self { follow, context, failed: false, skips_erased: false, item: PhantomData }
-    }
-
-    /// Skips erased messages, like
-    /// [`items_without_erased`](crate::DataBatch::items_without_erased).
-    pub fn without_erased(self) -> Self {
-        Self { skips_erased: true, ..self }
+        Self { follow, context, failed: false, item: PhantomData }
     }
 }
 
@@ -66,12 +60,10 @@ impl<T: DeserializeOwned> futures::Stream for FollowJson<T> {
             Some(Err(error)) => return Poll::Ready(Some(Err(error))),
             None => return Poll::Ready(None),
         };
-        let items = if self.skips_erased { batch.items_without_erased() } else { batch.items() };
-        let items =
-            items.map(|items| JsonBatch::new(items, batch)).map_err(|source: InvalidItems| {
-                self.failed = true;
-                ReadError::Items { context: self.context.clone(), source }
-            });
+        let items = JsonBatch::try_from(batch).map_err(|source: InvalidItems| {
+            self.failed = true;
+            ReadError::Items { context: self.context.clone(), source }
+        });
         Poll::Ready(Some(items))
     }
 }

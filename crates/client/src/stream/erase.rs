@@ -36,8 +36,7 @@ impl Stream {
     /// let chat = client.stream("chat");
     /// chat.create().content_type("application/json").data(r#"["hi", "secret"]"#).await?;
     /// assert_eq!(chat.erase(["message:1"]).await?.messages, 1);
-    /// let read = chat.read_json::<Option<String>>("-1").await?;
-    /// assert_eq!(read.items, [Some("hi".to_owned()), None]);
+    /// assert_eq!(chat.read_json::<String>("-1").await?.items, ["hi"]);
     /// # Ok(())
     /// # }
     /// ```

@@ -104,8 +104,8 @@ impl Stream {
         }
     }
 
-    /// Reads all items of a JSON stream from `offset` to its end into memory. If messages may be
-    /// erased, use [`read_all`](Self::read_all) and [`DataBatch::items_without_erased`] instead.
+    /// Reads all items of a JSON stream from `offset` to its end into memory. Erased messages
+    /// are [skipped](DataBatch::items).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -1,5 +1,4 @@
-//! A consumer recovers from a trim in the same way whether or not it is restarted meanwhile, and
-//! says when it repeats a batch unchecked.
+//! A consumer recovers from a trim in the same way whether or not it is restarted meanwhile.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,11 +7,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use streamkeeper_client::consumer::{
     ConsumerError, ConsumerExit, FileOffsets, MemoryOffsets, OffsetStore, StreamOffsets,
+    WithoutOffsets,
 };
 use streamkeeper_client::{
     BatchHandler, Consumer, ConsumerBuilder, DataBatch, ReadError, Stream, StreamOffset,
 };
-use streamkeeper_testkit::{Log, eventually, spawn, within};
+use streamkeeper_testkit::{eventually, spawn, within};
 
 use crate::kit::Bench;
 
@@ -82,7 +82,7 @@ impl BatchHandler for Handler {
     }
 }
 
-fn consumer(stream: &Stream) -> ConsumerBuilder {
+fn consumer(stream: &Stream) -> ConsumerBuilder<WithoutOffsets> {
     Consumer::builder(stream.clone()).backoff(Duration::from_millis(1), Duration::from_millis(2))
 }
 
@@ -159,7 +159,7 @@ async fn only_a_consumer_that_has_handled_none_of_its_first_messages_continues_a
 }
 
 #[tokio::test]
-async fn a_start_is_stored_beside_the_offset_that_earlier_releases_read() {
+async fn a_start_is_stored_beside_the_offset() {
     let bench = Bench::start().await;
     let directory = tempfile::tempdir().unwrap();
     let file = |name| std::fs::read_to_string(directory.path().join(name)).unwrap();
@@ -167,52 +167,4 @@ async fn a_start_is_stored_beside_the_offset_that_earlier_releases_read() {
     assert_eq!([file("a"), file("a.streamkeeper-start")], ["7\n", "7\n"]);
     StreamOffsets::new(bench.direct.stream("a")).save_start("7".into()).await.unwrap();
     assert_eq!(bench.content("a").await, "start\n7\n");
-}
-
-/// A handler whose first batch fails, and its first call at the end of the stream.
-#[derive(Default)]
-struct FailsTwice {
-    has_failed_batch: bool,
-    has_failed_end: bool,
-}
-
-impl BatchHandler for FailsTwice {
-    type Error = &'static str;
-
-    async fn handle_batch(&mut self, _: &DataBatch) -> Result<(), Self::Error> {
-        if std::mem::replace(&mut self.has_failed_batch, true) { Ok(()) } else { Err("lost") }
-    }
-
-    async fn handle_up_to_date(&mut self, _: &StreamOffset) -> Result<(), Self::Error> {
-        if std::mem::replace(&mut self.has_failed_end, true) { Ok(()) } else { Err("lost") }
-    }
-}
-
-/// The same handler, which can say that it has stored nothing.
-#[derive(Default)]
-struct Checked(FailsTwice);
-
-impl BatchHandler for Checked {
-    type Error = &'static str;
-
-    async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, Self::Error> {
-        Ok(None)
-    }
-
-    async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), Self::Error> {
-        self.0.handle_batch(batch).await
-    }
-}
-
-#[tokio::test]
-async fn only_an_unchecked_repeat_of_a_batch_causes_a_warning() {
-    let log = Log::of_this_thread();
-    let warnings = || log.messages().iter().filter(|it| it.contains("stored_offset")).count();
-    let bench = Bench::start().await;
-    let stream = bench.stream("a", "text/plain").await;
-    stream.append("one").close().await.unwrap();
-    consumer(&stream).run(Checked::default()).await;
-    assert_eq!(warnings(), 0);
-    consumer(&stream).run(FailsTwice::default()).await;
-    assert_eq!(warnings(), 1);
 }

@@ -6,12 +6,14 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use streamkeeper_client::consumer::{
-    ConsumerError, ConsumerExit, FileOffsets, OffsetStore, StreamOffsets,
+    ConsumerError, ConsumerExit, FileOffsets, MemoryOffsets, OffsetStore, StreamOffsets,
+    WithoutOffsets,
 };
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{
     BatchHandler, Consumer, ConsumerBuilder, DataBatch, OnError, Stream, StreamOffset,
 };
+use streamkeeper_testkit::Log;
 use tokio::sync::Notify;
 
 use crate::kit::{Bench, Fault};
@@ -53,8 +55,12 @@ impl BatchHandler for Collect {
     }
 }
 
-fn consumer(stream: Stream) -> ConsumerBuilder {
+fn consumer(stream: Stream) -> ConsumerBuilder<WithoutOffsets> {
     Consumer::builder(stream).backoff(Duration::from_millis(1), Duration::from_millis(2))
+}
+
+fn in_memory(stream: Stream) -> ConsumerBuilder {
+    consumer(stream).offsets(MemoryOffsets::default())
 }
 
 #[tokio::test]
@@ -66,7 +72,7 @@ async fn a_batch_that_failed_is_handled_again() {
     let handler = Collect { fails_at: Some("two"), ..Collect::default() };
     let text = handler.text.clone();
     let errors = handler.errors.clone();
-    let running = consumer(stream.clone()).start(handler);
+    let running = in_memory(stream.clone()).start(handler);
     stream.append("two,").await.unwrap();
     stream.append("three").close().await.unwrap();
     let exit = running.join().await;
@@ -156,17 +162,21 @@ async fn a_trim_of_a_forks_first_batch_is_reported() {
 }
 
 #[tokio::test]
-async fn a_handler_may_stop_and_its_panic_is_an_exit() {
+async fn a_handler_may_stop_and_its_panic_is_a_logged_exit() {
+    let log = Log::of_this_thread();
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;
     stream.append("one").await.unwrap();
     let stopping = Collect { fails_at: Some("one"), stops: true, ..Collect::default() };
-    let exit = consumer(stream.clone()).run(stopping).await;
+    let exit = in_memory(stream.clone()).run(stopping).await;
     assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Handler(_))), "{exit:?}");
     let panicking = Collect { panics_at: Some("one"), ..Collect::default() };
-    let exit = consumer(stream).start(panicking).join().await;
+    let exit = in_memory(stream).start(panicking).join().await;
     let ConsumerExit::Panicked(text) = exit else { panic!("{exit:?}") };
     assert_eq!(text, "a bug in the handler");
+    for said in ["consumer failed", "consumer panicked"] {
+        assert!(log.messages().iter().any(|line| line.contains(said)), "{said}");
+    }
 }
 
 #[tokio::test]
@@ -179,7 +189,7 @@ async fn a_stream_that_is_missing_stops_a_handler_without_an_opinion() {
         }
     }
     let bench = Bench::start().await;
-    let exit = consumer(bench.client.stream("none")).run(Nothing).await;
+    let exit = in_memory(bench.client.stream("none")).run(Nothing).await;
     assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Read(_))), "{exit:?}");
 }
 

@@ -1,17 +1,19 @@
 //! Consumers continue where they were, and report what they cannot handle.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::TryStreamExt;
+use parking_lot::Mutex;
 use streamkeeper_client::consumer::{
-    ConsumerError, ConsumerExit, FileOffsets, MemoryOffsets, OffsetStore,
+    ConsumerError, ConsumerExit, FileOffsets, MemoryOffsets, OffsetStore, WithoutOffsets,
 };
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{
     BatchHandler, Consumer, ConsumerBuilder, DataBatch, Live, ReadError, Stream, StreamOffset,
 };
-use streamkeeper_testkit::{eventually, within};
+use streamkeeper_testkit::{Log, eventually, within};
 use tokio::sync::mpsc;
 
 use crate::kit::Bench;
@@ -26,7 +28,7 @@ struct Forward {
 impl BatchHandler for Forward {
     type Error = BoxError;
 
-    async fn init(&mut self) -> Result<Option<StreamOffset>, BoxError> {
+    async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, BoxError> {
         Ok(self.own_offset.clone())
     }
 
@@ -44,7 +46,7 @@ fn forward() -> (Forward, mpsc::UnboundedReceiver<u32>) {
     (Forward { numbers, own_offset: None, fails_once_at: None }, received)
 }
 
-fn consumer(stream: &Stream) -> ConsumerBuilder {
+fn consumer(stream: &Stream) -> ConsumerBuilder<WithoutOffsets> {
     Consumer::builder(stream.clone()).backoff(Duration::from_millis(1), Duration::from_millis(2))
 }
 
@@ -77,8 +79,11 @@ async fn a_handler_that_always_returns_its_first_offset_is_not_sent_back_to_it()
     let own_offset = stream.append("0").await.unwrap().next_offset;
     stream.append("1").await.unwrap();
     let (handler, mut numbers) = forward();
-    let running =
-        consumer(&stream).start(Forward { own_offset, fails_once_at: Some(2), ..handler });
+    let running = consumer(&stream).offsets_in_handler().start(Forward {
+        own_offset,
+        fails_once_at: Some(2),
+        ..handler
+    });
     assert_eq!(numbers.recv().await, Some(1));
     stream.append("2").close().await.unwrap();
     assert!(matches!(running.join().await, ConsumerExit::EndOfStream { .. }));
@@ -86,30 +91,95 @@ async fn a_handler_that_always_returns_its_first_offset_is_not_sent_back_to_it()
 }
 
 #[tokio::test]
-async fn an_invalid_first_batch_ends_the_consumer_until_it_is_trimmed() {
+async fn an_invalid_message_is_reported_and_holds_the_consumer_until_it_is_erased() {
+    let log = Log::of_this_thread();
     let bench = Bench::start().await;
     let stream = bench.stream("a", "application/json").await;
     stream.append("[1,\"two\",3]").close().await.unwrap();
-    let offsets = Arc::new(MemoryOffsets::default());
-    let run = |handler| within("the end", consumer(&stream).offsets(offsets.clone()).run(handler));
-    let exit = run(forward().0).await;
-    assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Handler(_))), "{exit:?}");
-
-    stream.trim(StreamOffset::last(1)).await.unwrap();
     let (handler, mut numbers) = forward();
-    assert!(matches!(run(handler).await, ConsumerExit::EndOfStream { .. }));
-    assert_eq!([numbers.recv().await, numbers.recv().await], [Some(3), None]);
+    let running = consumer(&stream).offsets(MemoryOffsets::default()).start(handler);
+    let reports = || log.messages().iter().filter(|line| line.contains("tries again")).count();
+    eventually("two reports", async || reports() >= 2).await;
+    assert!(numbers.is_empty());
+
+    stream.erase(["message:1"]).await.unwrap();
+    assert!(matches!(within("the end", running.join()).await, ConsumerExit::EndOfStream { .. }));
+    assert_eq!([numbers.recv().await, numbers.recv().await], [Some(1), Some(3)]);
+}
+
+/// A table that stores its offset with its total. Its clones share it.
+#[derive(Clone, Default)]
+struct Sum {
+    stored: Arc<Mutex<(u32, Option<StreamOffset>)>>,
+    loses_a_reply: Arc<AtomicBool>,
+}
+
+impl BatchHandler for Sum {
+    type Error = BoxError;
+
+    async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, BoxError> {
+        Ok(self.stored.lock().1.clone())
+    }
+
+    async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), BoxError> {
+        let added: u32 = batch.each_item::<u32>().filter_map(Result::ok).sum();
+        let mut stored = self.stored.lock();
+        *stored = (stored.0 + added, Some(batch.next_offset.clone()));
+        if self.loses_a_reply.swap(false, Ordering::Relaxed) { Err("lost".into()) } else { Ok(()) }
+    }
 }
 
 #[tokio::test]
-async fn typed_reads_skip_erased_messages_on_request() {
+async fn a_commit_whose_reply_is_lost_counts_once() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "application/json").await;
+    stream.append("[10,\"skipped\",20]").close().await.unwrap();
+    let builders = [
+        consumer(&stream).offsets_in_handler(),
+        consumer(&stream).offsets(MemoryOffsets::default()),
+    ];
+    for builder in builders {
+        let sum = Sum { loses_a_reply: Arc::new(true.into()), ..Sum::default() };
+        assert!(matches!(builder.run(sum.clone()).await, ConsumerExit::EndOfStream { .. }));
+        assert_eq!(sum.stored.lock().0, 30);
+    }
+}
+
+#[tokio::test]
+async fn a_handler_stores_the_offset_of_now_before_any_message() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "application/json").await;
+    stream.append("1").await.unwrap();
+    let sum = Sum::default();
+    let from_now = || consumer(&stream).from("now").offsets_in_handler();
+    let first = from_now().start(sum.clone());
+    eventually("the start is stored", async || sum.stored.lock().1.is_some()).await;
+    first.stop().await;
+    stream.append("20").close().await.unwrap();
+    from_now().run(sum.clone()).await;
+    assert_eq!(sum.stored.lock().0, 20);
+}
+
+#[tokio::test]
+async fn a_handler_that_should_store_offsets_and_does_not_is_stopped() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "application/json").await;
+    stream.append("1").await.unwrap();
+    let (handler, _numbers) = forward();
+    let exit = within("the end", consumer(&stream).offsets_in_handler().run(handler)).await;
+    assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::NoStoredOffset)), "{exit:?}");
+}
+
+#[tokio::test]
+async fn typed_reads_skip_erased_messages() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "application/json").await;
     stream.append("[0,10,2000,30000,4,50]").close().await.unwrap();
     stream.erase(["message:1..message:4", "message:5"]).await.unwrap();
-    let error = stream.read_json::<u32>("-1").await.unwrap_err();
-    assert!(error.to_string().contains("items_without_erased"), "{error}");
-    let batches = stream.follow("-1", Live::Auto).json::<u32>().without_erased();
+    assert_eq!(stream.read_json::<u32>("-1").await.unwrap().items, [0, 4]);
+    let batches = stream.follow("-1", Live::Auto).json::<u32>();
     let numbers: Vec<u32> = batches.map_ok(|batch| batch.items).try_concat().await.unwrap();
     assert_eq!(numbers, [0, 4]);
+    let many = bench.client.follow_many("-1").try_next().await.unwrap().unwrap();
+    assert_eq!(many.updates[0].items::<u32>().unwrap(), [0, 4]);
 }

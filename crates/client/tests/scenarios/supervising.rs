@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use streamkeeper_client::consumer::{ConsumerActor, ConsumerStart, MemoryOffsets};
-use streamkeeper_client::{BatchHandler, Consumer, DataBatch, WriterError};
+use streamkeeper_client::{BatchHandler, Consumer, DataBatch, Stream, StreamOffset, WriterError};
 use streamkeeper_supervisor::{
     ChildSpec, NoObserver, Shutdown, StandardPolicy, Supervisor, SupervisorFlags,
 };
@@ -14,9 +14,18 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::kit::{Bench, Fault};
 
+#[derive(Clone)]
 struct PanicsOnce {
+    up_to_date: Arc<Notify>,
     starts: Arc<AtomicUsize>,
     handled: mpsc::UnboundedSender<String>,
+}
+
+impl PanicsOnce {
+    fn new() -> Self {
+        let handled = mpsc::unbounded_channel().0;
+        Self { up_to_date: Arc::default(), starts: Arc::default(), handled }
+    }
 }
 
 impl BatchHandler for PanicsOnce {
@@ -30,32 +39,50 @@ impl BatchHandler for PanicsOnce {
         self.handled.send(text).unwrap();
         Ok(())
     }
+
+    async fn handle_up_to_date(&mut self, _: &StreamOffset) -> Result<(), Self::Error> {
+        self.up_to_date.notify_one();
+        Ok(())
+    }
+}
+
+/// A child with a new store in memory for each start, as a first program has it.
+fn consumer(stream: &Stream, from: &'static str, handler: PanicsOnce) -> ChildSpec {
+    let stream = stream.clone();
+    let start = ConsumerStart::new(move || {
+        handler.starts.fetch_add(1, Ordering::Relaxed);
+        let builder = Consumer::builder(stream.clone()).from(from);
+        (builder.offsets(MemoryOffsets::default()), handler.clone())
+    });
+    let make = move || (ConsumerActor::default(), start.clone());
+    ChildSpec::actor("consumer", StandardPolicy::transient(), make)
 }
 
 #[tokio::test]
-async fn a_supervisor_restarts_it_where_it_was() {
+async fn offsets_in_memory_survive_a_restart() {
     let bench = Bench::start().await;
-    let stream = bench.stream("a", "text/plain").await;
-    let (sender, mut handled) = mpsc::unbounded_channel();
-    let starts = Arc::new(AtomicUsize::new(0));
-    let offsets = Arc::new(MemoryOffsets::default());
-    let source = stream.clone();
-    let counter = starts.clone();
-    let start = ConsumerStart::new(move || {
-        counter.fetch_add(1, Ordering::Relaxed);
-        let handler = PanicsOnce { starts: counter.clone(), handled: sender.clone() };
-        (Consumer::builder(source.clone()).offsets(offsets.clone()), handler)
-    });
-    let spec = ChildSpec::actor("consumer", StandardPolicy::transient(), move || {
-        (ConsumerActor::default(), start.clone())
-    });
-    let supervisor = supervise(spec).await;
-    stream.append("one").await.unwrap();
-    assert_eq!(handled.recv().await.unwrap(), "one");
-    stream.append("two").await.unwrap();
-    assert_eq!(handled.recv().await.unwrap(), "two");
-    assert_eq!(starts.load(Ordering::Relaxed), 2);
-    supervisor.shutdown(Duration::from_secs(5)).await;
+    for (from, words) in [("-1", ["one", "two"]), ("now", ["two", "three"])] {
+        let stream = bench.stream(from, "text/plain").await;
+        let (sender, mut handled) = mpsc::unbounded_channel();
+        let handler = PanicsOnce { handled: sender, ..PanicsOnce::new() };
+        let supervisor = supervise(consumer(&stream, from, handler.clone())).await;
+        handler.up_to_date.notified().await;
+        for word in words {
+            stream.append(word).await.unwrap();
+            assert_eq!(within(word, handled.recv()).await.unwrap(), word);
+        }
+        assert_eq!(handler.starts.load(Ordering::Relaxed), 2);
+        supervisor.shutdown(Duration::from_secs(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_supervisor_learns_that_its_consumer_has_failed_and_not_panicked() {
+    let bench = Bench::start().await;
+    let missing = bench.client.stream("missing");
+    let supervisor = supervise(consumer(&missing, "-1", PanicsOnce::new())).await;
+    let ended = format!("{:?}", within("the end", supervisor.stopped()).await);
+    assert!(ended.contains("does not exist") && !ended.contains("anicked"), "{ended}");
 }
 
 #[tokio::test]

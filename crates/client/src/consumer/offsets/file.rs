@@ -36,8 +36,7 @@ impl FileOffsets {
         Self(path.into())
     }
 
-    /// The file with a copy of the start offset. Releases before 0.1.7 would refuse a second line
-    /// in the main file.
+    /// The file with a copy of the start offset. The main file contains only the offset.
     fn start_path(&self) -> PathBuf {
         file::with_suffix(&self.0, ".streamkeeper-start")
     }

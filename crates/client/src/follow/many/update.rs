@@ -171,7 +171,7 @@ impl StreamUpdate {
         })
     }
 
-    /// Parses the items of a JSON stream.
+    /// Parses the items of a JSON stream, and [skips](crate::DataBatch::items) erased messages.
     ///
     /// # Errors
     ///
@@ -179,19 +179,6 @@ impl StreamUpdate {
     #[cfg(feature = "json")]
     pub fn items<T: serde::de::DeserializeOwned>(&self) -> Result<Vec<T>, crate::InvalidItems> {
         crate::items::all(&self.data, self.offset.as_ref())
-    }
-
-    /// Like [`items`](Self::items), but [skips](crate::DataBatch::items_without_erased) erased
-    /// messages.
-    ///
-    /// # Errors
-    ///
-    /// The data is not a JSON array, or another item is not a valid `T`.
-    #[cfg(feature = "json")]
-    pub fn items_without_erased<T: serde::de::DeserializeOwned>(
-        &self,
-    ) -> Result<Vec<T>, crate::InvalidItems> {
-        crate::items::without_erased(&self.data, self.offset.as_ref())
     }
 }
 
