@@ -168,15 +168,36 @@ impl List {
     ///
     /// # Errors
     ///
-    /// The server does not support listing, or the request failed.
+    /// The server does not support listing, the response has names that were not requested, or the
+    /// request failed.
     pub async fn page(&self) -> Result<ListedPage, ListError> {
         // Without a trailing slash, because a router that nests the server may not match one.
-        self.request("").await
+        let page: ListedPage = self.request("").await?;
+        self.check_names("", page.streams.iter().map(|stream| &*stream.name))?;
+        Ok(page)
+    }
+
+    /// Fails if a page has names that were not requested. The caller might delete them.
+    pub(crate) fn check_names<'a>(
+        &self,
+        path: &str,
+        mut names: impl Iterator<Item = &'a str>,
+    ) -> Result<(), RequestError> {
+        let is_requested = |name: &str| {
+            name.starts_with(&self.prefix) && self.after.as_deref().is_none_or(|after| name > after)
+        };
+        let Some(name) = names.find(|name| !is_requested(name)) else { return Ok(()) };
+        let context = self.client.call(Method::GET, self.url(path)).context();
+        Err(RequestError::Protocol { context, reason: not_requested(name) })
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("{}{path}", self.client.url())
     }
 
     /// Requests a page of the listing at a path below the base URL.
     pub(crate) async fn request<T: DeserializeOwned>(&self, path: &str) -> Result<T, ListError> {
-        let mut call = self.client.call(Method::GET, format!("{}{path}", self.client.url()));
+        let mut call = self.client.call(Method::GET, self.url(path));
         if !self.prefix.is_empty() {
             call.parameters.push(("prefix", self.prefix.clone()));
         }
@@ -213,6 +234,11 @@ impl List {
     pub fn streams(self) -> impl futures::Stream<Item = Result<ListedStream, ListError>> + Send {
         self.pages().map_ok(|page| stream::iter(page.streams).map(Ok)).try_flatten()
     }
+}
+
+/// The reason for refusing a response with a name outside of the request's selection.
+pub(crate) fn not_requested(name: &str) -> String {
+    format!("it contains {name:?}, which was not requested. A proxy may have dropped the query")
 }
 
 /// The pages of a listing. See [`List::pages`].

@@ -20,8 +20,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
 pub(crate) use http_transport::{HttpOptions, HttpTransport};
-pub use proxy::environment_proxy;
-pub(crate) use proxy::is_local;
+pub use proxy::{environment_proxy, is_local};
 pub(crate) use recognition::{RESOURCE_POLICY, Recognition};
 #[cfg(feature = "tower")]
 pub use service::ServiceTransport;

@@ -43,7 +43,7 @@ pub(crate) struct Export {
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     prefix: String,
 
-    /// Output: a new file, a device, a FIFO, or - for standard output
+    /// Output: a new file, which only you can read, a device, a FIFO, or - for standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     output: PathBuf,
 
@@ -124,13 +124,10 @@ impl Export {
         let with_name = |error: io::Error| {
             Failure::general(format!("cannot write {}: {error}", durable::partial(path).display()))
         };
-        let (draft, file) = Draft::file(path, durable::SHARED).map_err(with_name)?;
+        let (draft, file) = Draft::file(path, durable::PRIVATE).map_err(with_name)?;
         let mut file = BufWriter::new(file);
         let summary = self.write(&mut file)?;
-        let file = file.into_inner().map_err(|error| with_name(error.into_error()))?;
-        if let Ok(before) = fs::metadata(path) {
-            file.set_permissions(before.permissions()).map_err(with_name)?;
-        }
+        file.flush().map_err(with_name)?;
         draft.finish().map_err(with_name)?;
         Ok(summary)
     }

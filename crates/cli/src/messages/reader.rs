@@ -41,6 +41,10 @@ pub(crate) struct StreamReader {
     #[arg(long, short)]
     pub(crate) follow: bool,
 
+    /// Continue at the earliest data if `trim` or retention has deleted the requested data
+    #[arg(long)]
+    pub(crate) skip_ahead: bool,
+
     /// Protocol mode of --follow
     #[arg(long, value_name = "MODE", default_value = "auto")]
     live: LiveMode,

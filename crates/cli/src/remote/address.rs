@@ -1,5 +1,7 @@
 //! Addresses of servers and streams as people type and paste them. Pure.
 
+use streamkeeper_client::transport::is_local;
+
 use crate::terminal::exit::{Failure, MOUNT};
 
 /// Path of the pages for people, one for each stream.
@@ -8,12 +10,15 @@ const PAGES: &str = "/streams/";
 /// Path of the pages for operators.
 const OBSERVER: &str = "/observer";
 
-/// Adds `http://` to an address without a scheme, such as `localhost:4437`.
+/// Adds a scheme to an address that has none: `http://` for this machine, and otherwise `https://`,
+/// so that no token crosses a network unencrypted.
 pub(crate) fn with_scheme(text: &str) -> String {
+    let plain = format!("http://{text}");
     match text {
         _ if text.contains("://") => text.to_owned(),
         _ if text.starts_with(':') => format!("http://localhost{text}"),
-        _ => format!("http://{text}"),
+        _ if is_local(&plain) => plain,
+        _ => format!("https://{text}"),
     }
 }
 
@@ -113,7 +118,11 @@ mod tests {
         for (text, url) in [
             ("localhost:4437", "http://localhost:4437/v1/stream"),
             (":4437", "http://localhost:4437/v1/stream"),
-            ("streams.example", "http://streams.example/v1/stream"),
+            ("streams.example", "https://streams.example/v1/stream"),
+            ("10.0.0.1:4437", "https://10.0.0.1:4437/v1/stream"),
+            ("localhost.example:443", "https://localhost.example:443/v1/stream"),
+            ("127.0.0.1:4437", "http://127.0.0.1:4437/v1/stream"),
+            ("[::1]:4437", "http://[::1]:4437/v1/stream"),
             ("http://a", "http://a/v1/stream"),
             ("http://a:1/", "http://a:1/v1/stream"),
             ("http://a/v1/stream", "http://a/v1/stream"),
@@ -128,11 +137,10 @@ mod tests {
 
     #[test]
     fn an_observer_page_names_the_server_of_its_operators() {
-        for text in
-            ["a:1", "http://a:1/", "http://a:1/observer", "http://a:1/observer/streams/x?y=z"]
-        {
+        for text in ["http://a:1/", "http://a:1/observer", "http://a:1/observer/streams/x?y=z"] {
             assert_eq!(admin_base(text), "http://a:1");
         }
+        assert_eq!(admin_base("a:1"), "https://a:1");
         assert_eq!(admin_base("https://a/deep/observer/"), "https://a/deep");
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use streamkeeper_client::{Client, RetryPolicy, Stream};
+use streamkeeper_protocol::Prefix;
 
 use super::address::{base, is_like_page};
 use super::base_path::Search;
@@ -136,6 +137,19 @@ impl Connection {
     /// The server and the beginning of names, which may be empty.
     pub(crate) async fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
         self.locate_prefix_for(prefix, false).await
+    }
+
+    /// The same for a prefix below which data is removed. It must end at a boundary, and must not
+    /// cover all names, because an unset variable of a script could cause that.
+    pub(crate) async fn locate_removal(&self, prefix: &str) -> Result<(Client, String), Failure> {
+        let covers_all = || Failure::usage("--prefix must not be empty, or cover all names");
+        if prefix.is_empty() {
+            return Err(covers_all());
+        }
+        let prefix =
+            Prefix::new(prefix).map_err(|error| Failure::usage(error).after("--prefix"))?;
+        let (client, prefix) = self.locate_prefix(prefix.as_str()).await?;
+        if prefix.is_empty() { Err(covers_all()) } else { Ok((client, prefix)) }
     }
 
     /// The same for a command that may run until it is stopped, and then also waits for its server.

@@ -77,10 +77,14 @@ pub(crate) fn url_of(name: &str, base: &str) -> Option<String> {
     if ["http://", "https://"].iter().any(|scheme| name.starts_with(scheme)) {
         return Some(name.to_owned());
     }
-    let url = address::with_scheme(name);
     // Names may have colons, but hardly a port before a path.
-    let is_url = address::has_port(name) && (is_below_a_server(name) || url.starts_with(base));
-    is_url.then_some(url)
+    if !address::has_port(name) {
+        return None;
+    }
+    match base.split_once("://") {
+        Some((scheme, rest)) if name.starts_with(rest) => Some(format!("{scheme}://{name}")),
+        _ => is_below_a_server(name).then(|| address::with_scheme(name)),
+    }
 }
 
 /// Whether a text without a scheme is a server, or the path of a stream or page on one.
@@ -105,7 +109,7 @@ mod tests {
             ("http://a:1/v1/stream/greetings", None, "greetings"),
             ("http://a:1/v1/stream/a%20b/%C3%BC", None, "a b/ü"),
             ("a:1/v1/stream/x", None, "x"),
-            ("a:1/b/v1/stream/x", Some("http://a:1/b/v1/stream"), "x"),
+            ("a:1/b/v1/stream/x", Some("https://a:1/b/v1/stream"), "x"),
             ("http://a:1/streams/x?offset=1", None, "x"),
             ("https://b/v1/stream/x", Some("https://b/v1/stream"), "x"),
             ("https://b/deep/streams/x/y", Some("https://b/deep/v1/stream"), "x/y"),
@@ -146,7 +150,7 @@ mod tests {
         for (name, base, path) in [
             ("", None, ""),
             ("http://b:2", Some("http://b:2/v1/stream"), ""),
-            ("b:2", Some("http://b:2/v1/stream"), ""),
+            ("b:2", Some("https://b:2/v1/stream"), ""),
             ("http://a:1/v1/stream/", None, ""),
             ("http://a:1/v1/stream/logs/", None, "logs/"),
             ("/logs/", None, "logs/"),

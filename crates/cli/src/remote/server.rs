@@ -19,9 +19,10 @@ const DEFAULT_URL: &str = "http://localhost:4437/v1/stream";
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Server")]
 struct ServerFlags {
-    /// Server, such as localhost:4437, or base URL of its streams. Without a path, /v1/stream is
-    /// added; for `--base-path /`, write http://HOST/. with the dot. Default: STREAM_URL, the
-    /// current context, or http://localhost:4437/v1/stream
+    /// Server, such as localhost:4437, or base URL of its streams. Without a scheme, another
+    /// machine is reached by HTTPS. Without a path, /v1/stream is added; for `--base-path /`, write
+    /// http://HOST/. with the dot. Default: STREAM_URL, the current context, or
+    /// http://localhost:4437/v1/stream
     #[arg(long, value_name = "URL", hide_short_help = true)]
     url: Option<String>,
 

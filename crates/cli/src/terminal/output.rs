@@ -2,7 +2,10 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+
+use streamkeeper_storage::durable::PRIVATE;
 
 use super::colour;
 use super::exit::Failure;
@@ -30,12 +33,13 @@ impl Output {
         }
     }
 
-    /// A file, or standard output for `-`.
+    /// A file, or standard output for `-`. Only its owner can read a new file.
     pub(crate) fn to(path: &Path) -> Result<Self, Failure> {
         if path == Path::new("-") {
             return Ok(Self::stdout());
         }
-        let file = File::create(path).map_err(|error| {
+        let file = File::options().write(true).create(true).truncate(true).mode(PRIVATE).open(path);
+        let file = file.map_err(|error| {
             Failure::general(format!("cannot write to {}: {error}", path.display()))
         })?;
         Ok(Self {

@@ -27,7 +27,8 @@ pub(crate) struct Delete {
     #[arg(id = "stream", value_name = "STREAM", required_unless_present = "prefix")]
     streams: Vec<String>,
 
-    /// Delete all streams whose names start with this prefix, after a confirmation
+    /// Delete all streams below a prefix such as logs/, after a confirmation. For all names that
+    /// begin with a text, add a star: 'logs-*'
     #[arg(long, conflicts_with_all = ["stream", "incarnation"])]
     prefix: Option<String>,
 
@@ -66,11 +67,8 @@ impl Delete {
     }
 
     async fn delete_below(&self, prefix: &str) -> Result<(), Failure> {
-        let (client, prefix) = self.connection.locate_prefix(prefix).await?;
-        if prefix.is_empty() {
-            // An unset variable of a script must not delete everything.
-            return Err(Failure::usage("--prefix must not be empty. Nothing was deleted."));
-        }
+        let located = self.connection.locate_removal(prefix).await;
+        let (client, prefix) = located.map_err(|failure| failure.then("Nothing was deleted"))?;
         let names = client.list(&prefix).streams().map_ok(|stream| stream.name);
         let names: Vec<String> = names.try_collect().await?;
         let (Some(first), Some(last)) = (names.first(), names.last()) else {

@@ -53,8 +53,8 @@ pub(crate) struct Erase {
     #[arg(long, conflicts_with_all = ["messages", "conditions", "all", "incarnation"])]
     deleted: bool,
 
-    /// With --deleted: cover all names that start with this, also those that no stream has any
-    /// more. Safe to interrupt and to repeat
+    /// With --deleted: cover all names below a prefix such as users/ada/ or 'logs-*', also those
+    /// that no stream has any more. Safe to interrupt and to repeat
     #[arg(long, requires = "deleted", conflicts_with_all = OF_ONE_STREAM)]
     prefix: Option<String>,
 
@@ -117,29 +117,20 @@ impl Erase {
 
     /// Erases what is deleted below the prefix, or under all names.
     async fn erase_below(&self) -> Result<(), Failure> {
-        let (client, prefix) =
-            self.connection.locate_prefix(self.prefix.as_deref().unwrap_or_default()).await?;
+        let (client, prefix) = match &self.prefix {
+            Some(prefix) => self.connection.locate_removal(prefix).await.map_err(|failure| {
+                failure.then("Nothing was erased. To cover all names, pass --all-streams")
+            })?,
+            None => (self.connection.client().await?, String::new()),
+        };
         let (client, prefix) = base_path::of_prefix(client, prefix).await?;
-        if prefix.is_empty() && !self.all_streams {
-            // An unset variable of a script must not reach all streams.
-            return Err(Failure::usage(
-                "--prefix must not be empty; --all-streams covers all names. Nothing was erased.",
-            ));
-        }
-        if self.prefix.as_ref().is_some_and(|given| given.ends_with('*')) {
-            // In a grant it stands for all names. Here it would match none, and report success.
-            return Err(Failure::usage(
-                "--prefix is the beginning of names, not a pattern: leave out the final *. Nothing \
-                 was erased. If the names contain a *, pass a URL and write it as %2A.",
-            ));
-        }
         let bar = progress::bytes();
         let show = |EraseProgress { done, total, .. }| progress::show(&bar, done, total);
         let erased =
-            client.erase_deleted_by_prefix(self.prefix.as_ref().map(|_| &*prefix), show).await;
+            client.erase_deleted_by_prefix(Some(&*prefix).filter(|it| !it.is_empty()), show).await;
         bar.finish_and_clear();
         let mut result = json!({"url": client.url(), "prefix": prefix});
-        if let Some(warning) = erased.map_err(explained_below)?.warning {
+        if let Some(warning) = erased.map_err(|error| explained(error.into()))?.warning {
             note(format_args!("warning: {}", warning.escape_debug()));
             result["warning"] = warning.into();
         }
@@ -152,29 +143,12 @@ impl Erase {
 }
 
 async fn erase(stream: &Stream, messages: Vec<String>, limit: Duration) -> Result<Erased, Failure> {
-    let messages: Vec<_> = messages.into_iter().map(Into::into).collect();
-    match progress::with_time("erasing", timeout(limit, stream.erase_patiently(&messages))).await {
+    match progress::with_time("erasing", timeout(limit, stream.erase(messages))).await {
         Ok(erased) => erased.map_err(explained),
         Err(_) => {
             let what = format!("{}: the erasure has not finished within {limit:?}", stream.url());
             Err(Failure::new(Code::Unavailable, what).then("Repeat it without --retry-for"))
         }
-    }
-}
-
-/// Like [`explained`], for an erasure below a prefix. Earlier releases take its URL for the empty
-/// name of a stream.
-fn explained_below(error: RequestError) -> Failure {
-    match &error {
-        RequestError::Server { context, status, code, .. }
-            if status.as_u16() == 405 || code.as_deref() == Some("invalid_stream_name") =>
-        {
-            Failure::general(format!(
-                "{}: this server cannot erase below a prefix, which needs Streamkeeper 0.1.4. Nothing was erased.",
-                context.url
-            ))
-        }
-        _ => explained(error.into()),
     }
 }
 

@@ -65,10 +65,6 @@ pub(crate) struct Read {
     #[arg(long)]
     fold: bool,
 
-    /// Continue at the earliest data if `trim` or retention has deleted the requested data
-    #[arg(long)]
-    skip_ahead: bool,
-
     /// File to write; - is standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     out: PathBuf,
@@ -119,7 +115,7 @@ impl Read {
             items: self.messages,
             bytes: self.bytes.map(|size| usize::try_from(size.as_u64()).unwrap_or(usize::MAX)),
             fold: self.fold || found.folded,
-            skips_ahead: self.skip_ahead,
+            skips_ahead: self.reader.skip_ahead,
             form,
             file: Some(self.out.as_path()).filter(|path| *path != Path::new("-")),
             ..ReadPlan::default()

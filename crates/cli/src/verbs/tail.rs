@@ -44,7 +44,8 @@ pub(crate) struct Tail {
     messages: usize,
 
     /// Leave out data before this position: an offset, `now`, `@TIME`, or the `next offset` of an
-    /// earlier run. With several streams, it overrides -n, and `-1` prints everything
+    /// earlier run. With several streams, it overrides -n, and `-1` prints everything. If
+    /// messages after it were trimmed, the command fails, unless you pass --skip-ahead
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     from: Option<String>,
 
@@ -88,8 +89,14 @@ impl Tail {
         };
         let last = Some(self.messages);
         let has_name = self.streams.len() > 1;
-        let plan = ReadPlan { last, skips_ahead: true, form, has_name, ..ReadPlan::default() };
+        let skips_ahead = self.skips_ahead();
+        let plan = ReadPlan { last, skips_ahead, form, has_name, ..ReadPlan::default() };
         self.reader.print(&client, &path, &found, from, plan).await
+    }
+
+    /// Whether trimmed messages are only reported. Whoever names a position expects all after it.
+    fn skips_ahead(&self) -> bool {
+        self.from.is_none() || self.reader.skip_ahead
     }
 
     /// The position before the last messages, as the server counts them.

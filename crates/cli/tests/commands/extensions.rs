@@ -267,19 +267,15 @@ fn all_that_is_deleted_below_a_prefix_is_erased() {
     server.does(&["delete", "--prefix", "ada/", "--yes"]);
     refused(&server, &["erase", "--prefix", "ada/"], 2, "--deleted");
     refused(&server, &["erase", "--deleted", "--prefix", ""], 2, "--all-streams");
-    refused(&server, &["erase", "--deleted", "--prefix", "ada/*"], 2, "not a pattern");
+    refused(&server, &["erase", "--deleted", "--prefix", "*/chat/"], 2, "`*`");
     refused(&server, &["erase", "--deleted", "--prefix", "ada/"], 1, "fork \"copy\"");
     server.does(&["delete", "copy"]);
     for names in ["--prefix=ada/", "--all-streams"] {
         let said = text(&server.run(&["erase", "--deleted", names]).stderr);
         assert!(said.starts_with("erased: all that was deleted below http://"), "{said}");
     }
-    let said = text(&server.run(&["erase", "--deleted", "--prefix", "*/chat"]).stderr);
-    assert!(said.starts_with("warning: `*` is not a wildcard"), "{said}");
     let said = text(&server.run(&["erase", "--deleted", "users/ada/*"]).stderr);
     assert!(said.starts_with("warning: `*` is not a wildcard"), "{said}");
-    let printed = server.does(&["erase", "--deleted", "--prefix", "*/chat", "--output", "json"]);
-    assert!(printed.contains(r#""warning":"`*` is not a wildcard"#), "{printed}");
 }
 
 #[test]

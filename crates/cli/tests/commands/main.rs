@@ -3,6 +3,7 @@
 mod accidents;
 mod base_paths;
 mod config;
+mod defaults;
 mod doctor;
 mod extensions;
 mod hints;

@@ -233,7 +233,7 @@ fn commands_that_write_store_everything_or_fail() {
 fn commands_that_remove_data_remove_all_of_it_or_fail() {
     let mut site = Site::start("memory");
     site.check("delete @/open", 1);
-    site.check("delete --prefix @/shut --yes", 1);
+    site.check("delete --prefix @/shut* --yes", 1);
     site.check("delete @/open @/shut", 1);
     site.check("erase @/open message:0", 1);
     for line in ["trim @/open --before now-1", "erase --deleted --prefix @/"] {

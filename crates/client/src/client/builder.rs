@@ -212,7 +212,7 @@ impl ClientBuilder {
     pub fn build(mut self) -> Result<Client, InvalidOption> {
         let base = base(&self.url)?;
         // A proxy elsewhere could not reach this machine, and would see the credentials.
-        self.http.no_proxy |= Url::parse(&base).is_ok_and(|url| is_local(&url));
+        self.http.no_proxy |= is_local(&base);
         self.retry.validate()?;
         for (option, timeout) in [("timeout", self.timeout), ("live_timeout", self.live_timeout)] {
             if timeout.is_zero() {

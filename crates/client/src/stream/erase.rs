@@ -20,7 +20,7 @@ pub struct Erased {
 
 impl Stream {
     /// Replaces messages by blanks of the same length, also in forks of the stream. Returns when
-    /// the server has no copy of them on its disk.
+    /// the server has no copy of them on its disk, and waits for as long as it reports progress.
     ///
     /// Each item is `message:7`, `OFFSET-1` or `OFFSET+1` for the message before or after an
     /// offset, or a range `FROM..UNTIL` without its end. With the
@@ -51,38 +51,19 @@ impl Stream {
         messages: impl IntoIterator<Item = impl Into<StreamOffset>>,
     ) -> Result<Erased, StreamError> {
         let messages: Vec<StreamOffset> = messages.into_iter().map(Into::into).collect();
-        self.request_erasure(&messages, false).await
-    }
-
-    /// Like [`erase`](Self::erase), but waits for as long as the server reports progress.
-    #[doc(hidden)]
-    pub async fn erase_patiently(&self, messages: &[StreamOffset]) -> Result<Erased, StreamError> {
-        match self.request_erasure(messages, true).await {
-            // Servers up to 0.1.9 report no progress for one stream.
-            Err(StreamError::Request(RequestError::Server { code: Some(code), .. }))
-                if code == "unknown_parameter" =>
-            {
-                self.request_erasure(messages, false).await
-            }
-            outcome => outcome,
-        }
-    }
-
-    async fn request_erasure(
-        &self,
-        messages: &[StreamOffset],
-        has_progress: bool,
-    ) -> Result<Erased, StreamError> {
-        let list = messages.iter().map(StreamOffset::as_str).collect::<Vec<_>>().join(",");
+        let mut list = messages.iter().map(StreamOffset::as_str).collect::<Vec<_>>().join(",");
         let mut call = self.call(Method::PATCH);
-        call.header(STREAM_ERASE, &list)?;
-        if has_progress {
-            call.parameters.push(("progress", "true".to_owned()));
-            call.has_progress = true;
-        }
         if list.contains("now") {
             call.repeatable = Repeatable::IfNotExecuted;
         }
+        let mut parameters = self.parameters.iter().chain(&self.client.0.parameters);
+        if parameters.any(|(name, _)| name == "where") {
+            // If a proxy drops the filter, the server then refuses instead of erasing everything.
+            list.push_str("; filtered");
+        }
+        call.header(STREAM_ERASE, &list)?;
+        call.parameters.push(("progress", "true".to_owned()));
+        call.has_progress = true;
         let response = self.execute_bound(call.clone()).await?;
         if !response.status.is_success() {
             return Err(super::trim::refusal(&call, &response));

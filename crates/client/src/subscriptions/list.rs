@@ -116,7 +116,10 @@ impl ListSubscriptions {
     ///
     /// The server does not support this listing, or the request failed.
     pub async fn page(&self) -> Result<ListedSubscriptionPage, ListError> {
-        self.0.request("/__ds/subscriptions").await
+        const PATH: &str = "/__ds/subscriptions";
+        let page: ListedSubscriptionPage = self.0.request(PATH).await?;
+        self.0.check_names(PATH, page.subscriptions.iter().map(|listed| &*listed.id))?;
+        Ok(page)
     }
 
     /// Returns all remaining subscriptions. Requests the next page when it is needed, and ends

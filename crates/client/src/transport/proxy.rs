@@ -15,20 +15,23 @@ use url::{Host, Url};
 /// assert_eq!(environment_proxy("http://localhost:4437/v1/stream"), None);
 /// ```
 pub fn environment_proxy(url: &str) -> Option<String> {
-    let parsed = Url::parse(url).ok().filter(|url| !is_local(url))?;
+    let parsed = Url::parse(url).ok().filter(|_| !is_local(url))?;
     let proxy = Matcher::from_system().intercept(&parsed.as_str().parse().ok()?)?;
     Some(proxy.uri().to_string())
 }
 
 /// Whether the host of a URL is this machine.
-pub(crate) fn is_local(url: &Url) -> bool {
+pub fn is_local(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else { return false };
     match url.host() {
         Some(Host::Domain(name)) => {
             let name = name.trim_end_matches('.');
             name == "localhost" || name.ends_with(".localhost")
         }
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.to_canonical().is_loopback(),
+        Some(Host::Ipv4(address)) => address.is_loopback() || address.is_unspecified(),
+        Some(Host::Ipv6(address)) => {
+            address.to_canonical().is_loopback() || address.is_unspecified()
+        }
         None => false,
     }
 }
@@ -39,13 +42,13 @@ mod tests {
 
     #[test]
     fn this_machine_has_many_names() {
-        let is_local = |url| is_local(&Url::parse(url).expect(url));
         for url in [
             "http://localhost:4437/v1/stream",
             "http://LOCALHOST./",
             "http://app.localhost",
             "https://127.0.0.1",
             "http://127.8.9.10:1",
+            "http://0.0.0.0:4437",
             "http://[::1]:4437",
             "http://[::ffff:127.0.0.1]",
         ] {

@@ -8,12 +8,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::digest::{SHA256, digest};
 use streamkeeper_client::Stream;
+use streamkeeper_storage::durable::PRIVATE;
 
 use crate::terminal::exit::Failure;
 
@@ -55,7 +57,8 @@ impl Journal {
 
     fn open_at(path: PathBuf, incarnation: Option<&str>) -> io::Result<(Self, Vec<Sent>)> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let mut file = File::options().read(true).append(true).create(true).open(&path)?;
+        let mut file =
+            File::options().read(true).append(true).create(true).mode(PRIVATE).open(&path)?;
         file.try_lock()?;
         let mut text = String::new();
         file.read_to_string(&mut text)?;

@@ -1,9 +1,9 @@
 //! `tail` of several streams on one connection. Each line begins with the name of its stream.
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use streamkeeper_client::{
     Client, DataBatch, FollowMany, ReadError, RequestError, StreamOffset, StreamStatus,
-    StreamUpdate,
+    StreamUpdate, StreamUpdates,
 };
 
 use super::Tail;
@@ -26,7 +26,13 @@ impl Tail {
     /// Prints the updates of all streams that the command line names.
     pub(super) async fn run_many(self, form: Form) -> Result<(), Failure> {
         let (client, batches) = self.updates().await?;
-        let mut batches = Incoming::new(batches.map_err(explain), true);
+        let skips_ahead = self.skips_ahead();
+        let batches = batches.map(move |batch| match batch {
+            Ok(batch) if skips_ahead => Ok(batch),
+            Ok(batch) => without_gaps(batch),
+            Err(error) => Err(explain(error)),
+        });
+        let mut batches = Incoming::new(batches, true);
         let mut printer = Printer::new(Output::stdout(), form, true);
         // The server counts messages. Lines and matches are counted here, when the end of all
         // streams is reached. Their updates are held until then.
@@ -208,12 +214,20 @@ fn is_unread(update: &StreamUpdate) -> bool {
     update.data.is_empty() && matches!(update.status, Some(Missing | Forbidden | Unavailable))
 }
 
+/// Fails if messages were trimmed before they could be read.
+fn without_gaps(batch: StreamUpdates) -> Result<StreamUpdates, Failure> {
+    let trimmed = batch.updates.iter().find(|update| update.status == Some(StreamStatus::Trimmed));
+    let Some(StreamUpdate { stream, .. }) = trimmed else { return Ok(batch) };
+    let what = format!("{stream}: messages after --from were deleted, by `trim` or by retention");
+    Err(Failure::new(Code::NotFound, what).then("To continue without them, pass --skip-ahead"))
+}
+
 /// The failure of a request. Other servers do not understand one for several streams.
 fn explain(error: RequestError) -> Failure {
     match error {
-        RequestError::Protocol { context, .. } => Failure::general(format!(
-            "{}: this server cannot follow all streams below a prefix, as Streamkeeper does. Name streams that exist: \
-             `streamkeeper tail -f A B`.",
+        RequestError::Protocol { context, reason } => Failure::general(format!(
+            "{}: cannot follow all streams below a prefix: {reason}. With a server other than \
+             Streamkeeper, name streams that exist: `streamkeeper tail -f A B`.",
             context.url
         )),
         error => error.into(),

@@ -20,6 +20,8 @@ pub(crate) struct Proxy {
 struct State {
     rule: Rule,
     heads: Vec<String>,
+    /// The query parameters that are passed on; `None` for all.
+    kept: Option<&'static [&'static str]>,
 }
 
 impl Proxy {
@@ -28,7 +30,8 @@ impl Proxy {
         let server = url.split('/').nth(2).expect("an address").to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let origin = format!("http://{}", listener.local_addr().expect("an address"));
-        let state = Arc::new(Mutex::new(State { rule: Box::new(|_| None), heads: Vec::new() }));
+        let state = State { rule: Box::new(|_| None), heads: Vec::new(), kept: None };
+        let state = Arc::new(Mutex::new(state));
         let shared = state.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -43,7 +46,13 @@ impl Proxy {
 
     /// Replaces the rule, and forgets the requests so far.
     pub(crate) fn set(&self, rule: impl FnMut(&str) -> Option<Answer> + Send + 'static) {
-        *self.state.lock().expect("a lock") = State { rule: Box::new(rule), heads: Vec::new() };
+        *self.state.lock().expect("a lock") =
+            State { rule: Box::new(rule), heads: Vec::new(), kept: None };
+    }
+
+    /// Drops all other query parameters.
+    pub(crate) fn keep_only(&self, parameters: &'static [&'static str]) {
+        self.state.lock().expect("a lock").kept = Some(parameters);
     }
 
     /// The heads of the requests since the rule was set.
@@ -63,6 +72,9 @@ fn serve(mut client: TcpStream, server: &str, state: &Mutex<State>) -> io::Resul
     let answer = {
         let mut state = state.lock().expect("a lock");
         state.heads.push(head.clone());
+        if let Some(kept) = state.kept {
+            head = with_only(&head, kept);
+        }
         (state.rule)(&head)
     };
     if let Some((status, content_type, body)) = answer {
@@ -83,4 +95,13 @@ fn serve(mut client: TcpStream, server: &str, state: &Mutex<State>) -> io::Resul
     });
     io::copy(&mut response, &mut client)?;
     client.shutdown(Shutdown::Write)
+}
+
+/// Removes all other query parameters from the head of a request.
+fn with_only(head: &str, kept: &[&str]) -> String {
+    let target = head.split(' ').nth(1).expect("a target");
+    let Some((path, query)) = target.split_once('?') else { return head.to_owned() };
+    let is_kept = |pair: &&str| pair.split('=').next().is_some_and(|name| kept.contains(&name));
+    let query: Vec<_> = query.split('&').filter(is_kept).collect();
+    head.replacen(target, &format!("{path}?{}", query.join("&")), 1)
 }

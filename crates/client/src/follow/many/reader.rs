@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::StreamUpdates;
 use crate::follow::fallback::Fallback;
+use crate::listing::not_requested;
 use crate::request::Call;
 use crate::sse::{Events, has_events};
 use crate::{Client, RequestError, StreamOffset};
@@ -64,6 +65,9 @@ impl Reader {
                 continue;
             }
             let mut updates = StreamUpdates::parse(&event).map_err(|error| self.broken(error))?;
+            if let Some(other) = updates.updates.iter().find(|it| !self.is_selected(&it.stream)) {
+                return Err(self.broken(not_requested(&other.stream)));
+            }
             self.position = updates.next_offset.clone();
             updates.name_deleted(&mut self.known);
             let has_news = !updates.updates.is_empty() || updates.deleted_except.is_some();
@@ -72,6 +76,14 @@ impl Reader {
                 return Ok(Some(updates));
             }
         }
+    }
+
+    fn is_selected(&self, name: &str) -> bool {
+        let is_below = match &self.prefix {
+            Some(prefix) => name.starts_with(prefix),
+            None => self.streams.is_empty(),
+        };
+        is_below || self.streams.iter().any(|stream| stream == name)
     }
 
     /// Opens a connection. `None` if all streams are closed, and the reader has all of their data.

@@ -1,0 +1,101 @@
+//! Without any flag, a command neither removes nor reveals more than it was asked to.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use futures::StreamExt;
+use streamkeeper_client::Client;
+
+use crate::kit::Server;
+use crate::kit::client::{command, succeeded, text};
+use crate::kit::proxy::Proxy;
+
+fn with_streams(names: &[&str]) -> Server {
+    let server = Server::in_memory(&[]);
+    for name in names {
+        server.does(&["create", name, "--json", "--data", r#"[{"n":10},{"n":20}]"#]);
+    }
+    server
+}
+
+#[test]
+fn a_prefix_that_removes_data_ends_at_a_boundary() {
+    let server = with_streams(&["users/1/a", "users/12/a", "users/2/a"]);
+    let url = format!("{}/users/1", server.url);
+    let all = format!("{}/", server.url);
+    for (prefix, cause) in
+        [("users/1", "`/` or `*`"), (&url, "`/` or `*`"), ("*", "all names"), (&all, "all names")]
+    {
+        for verb in [["delete", "--yes"], ["erase", "--deleted"]] {
+            let refused = server.run(&[&verb[..], &["--prefix", prefix]].concat());
+            let said = text(&refused.stderr);
+            assert!(refused.status.code() == Some(2) && said.contains(cause), "{prefix}: {said}");
+        }
+    }
+    for (prefix, left) in [("users/1/", "users/12/a\nusers/2/a\n"), ("users/1*", "users/2/a\n")] {
+        server.does(&["delete", "--yes", "--prefix", prefix]);
+        server.does(&["erase", "--deleted", "--prefix", prefix]);
+        assert_eq!(server.does(&["list"]), left);
+    }
+}
+
+#[test]
+fn a_proxy_that_drops_parameters_widens_no_command() {
+    let server = with_streams(&["a", "users/one/a", "users/two/a"]);
+    server.does(&["sub", "create", "other", "--pattern", "x/*", "--wake-stream", "a"]);
+    let proxy = Proxy::start(&server.url);
+    proxy.keep_only(&["offset", "live", "cursor"]);
+    for line in [
+        "delete --prefix users/one/ --yes",
+        "delete --prefix users/o* --yes",
+        "erase a --where n=10",
+        "list users/one/",
+        "list --after users/one/a",
+        "sub list mine",
+        "tail --prefix users/one/",
+        "tail users/one/a users/two/a",
+        "log export URL --prefix users/one/",
+    ] {
+        let line = line.replace("URL", &proxy.origin);
+        let output = command(&proxy.origin, &line.split(' ').collect::<Vec<_>>()).output().unwrap();
+        assert!(!output.status.success() && output.stdout.is_empty(), "{line}: {output:?}");
+    }
+    assert_eq!(server.does(&["list"]), "a\nusers/one/a\nusers/two/a\n");
+    assert_eq!(server.does(&["read", "a"]), "{\"n\":10}\n{\"n\":20}\n");
+}
+
+#[test]
+fn only_the_owner_can_read_a_file_with_messages() {
+    let server = with_streams(&["a"]);
+    let home = tempfile::tempdir().unwrap();
+    fs::write(home.path().join("replaced"), "").unwrap();
+    for (file, line) in [
+        ("export", &["log", "export", &server.url, "-o"][..]),
+        ("replaced", &["log", "export", &server.url, "--force", "-o"]),
+        ("read", &["read", "a", "-o"]),
+    ] {
+        succeeded(server.command(line).arg(file).current_dir(home.path()));
+        let mode = fs::metadata(home.path().join(file)).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{file}");
+    }
+}
+
+#[test]
+fn tail_from_a_position_fails_if_messages_after_it_were_trimmed() {
+    let server = with_streams(&["a", "b"]);
+    let (of_one, of_many) = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = Client::new(&server.url).unwrap();
+        let mut both = client.follow_many("now").stream("a").stream("b");
+        let of_many = both.next().await.unwrap().unwrap().next_offset;
+        (client.stream("a").head().await.unwrap().next_offset.to_string(), of_many.to_string())
+    });
+    server.takes(&["append", "a"], b"30\n40\n");
+    server.does(&["trim", "a", "--before", "now-1"]);
+    for line in [&["tail", "a", "--from", &of_one][..], &["tail", "a", "b", "--from", &of_many]] {
+        let refused = server.run(line);
+        assert_eq!((refused.status.code(), &*refused.stdout), (Some(3), &b""[..]), "{refused:?}");
+        assert!(text(&refused.stderr).contains("--skip-ahead"), "{refused:?}");
+        assert!(server.does(&[line, &["--skip-ahead"]].concat()).ends_with("40\n"));
+    }
+    assert_eq!(server.does(&["tail", "a", "--from", "-1"]), "40\n");
+}
