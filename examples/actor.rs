@@ -81,7 +81,7 @@ impl Actor for Totals {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (streams, keeper) = Streamkeeper::builder().child_spec("streams");
+    let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
     let database = Database::default();
     let mut saved = database.subscribe();
     let arguments = (keeper.clone(), database);
@@ -106,7 +106,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_actor_skips_erased_orders() {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let orders = CreateRequest::json().body("[1000, 2000, 300, 40]").closed();
         keeper.create("orders", orders).await.unwrap();
         for number in [1, 2] {

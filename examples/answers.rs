@@ -30,7 +30,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         PROVIDER.get_or_init(|| (url, name));
     }
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     let guard = keeper.shutdown_guard(Duration::from_secs(5));
     // Running answers have this long to finish. Docker waits only 10 s, unless you raise its limit.
     let deadline = Duration::from_secs(20);
@@ -129,7 +129,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_is_kept_resumed_and_stopped() {
-        let app = app(Streamkeeper::builder().start().await.unwrap());
+        let app = app(Streamkeeper::builder().memory().start().await.unwrap());
         let send = async |method| {
             let request = Request::builder().method(method).uri("/chats/7");
             app.clone().oneshot(request.body(Body::from("a b")).unwrap()).await.unwrap()
@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_event_source_receives_the_events() {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         drop(ask(State(Answers::new(keeper.clone())), Path(7), "hello".into()).await);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/chats/7", listener.local_addr().unwrap());

@@ -30,7 +30,7 @@ fn app(keeper: Streamkeeper) -> Router {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     keeper.create("news", streamkeeper::CreateRequest::text().body("hello\n")).await?;
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
     let deadline = Duration::from_secs(5);
@@ -51,7 +51,7 @@ mod tests {
 
     #[tokio::test]
     async fn clients_read_but_do_not_delete() -> Result<(), Box<dyn Error>> {
-        let keeper = Streamkeeper::builder().start().await?;
+        let keeper = Streamkeeper::builder().memory().start().await?;
         keeper.create("news", streamkeeper::CreateRequest::text()).await?;
         for (method, status) in [("DELETE", 403), ("GET", 200)] {
             let request = Request::builder().method(method).uri("/streams/news");
@@ -79,7 +79,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_event_source_receives_the_events() {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         keeper.create("news", streamkeeper::CreateRequest::text().body("hello")).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url =

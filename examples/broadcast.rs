@@ -136,7 +136,7 @@ mod tests {
     #[tokio::test]
     async fn a_batch_above_the_size_limit_loses_only_the_event_that_can_never_fit() {
         let config = SystemConfig::default().pending_bytes_per_stream(4096);
-        let keeper = Streamkeeper::builder().config(config).start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().config(config).start().await.unwrap();
         keeper.create("events", CreateRequest::json()).await.unwrap();
         let mut events = Vec::from_iter((0..100).map(|number| format!("{number:0100}")));
         events[30] = "x".repeat(4096);

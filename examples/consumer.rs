@@ -64,7 +64,7 @@ mod tests {
     async fn a_second_run_reaches_the_end_too() -> Result<(), Box<dyn Error>> {
         let directory = tempfile::tempdir()?;
         let offset_file = directory.path().join("payments.offset");
-        let keeper = Streamkeeper::builder().start().await?;
+        let keeper = Streamkeeper::builder().memory().start().await?;
         let client = Client::embedded(StreamService::new(keeper, HttpConfig::default()))?;
         for _ in 0..2 {
             create(&client).await?;
@@ -78,7 +78,7 @@ mod tests {
     async fn the_offset_is_stored_after_each_stop_signal() -> Result<(), Box<dyn Error>> {
         program::main_of_child(main);
         let Some(address) = rig::fixed_address(4437) else { return Ok(()) };
-        let keeper = Streamkeeper::builder().start().await?;
+        let keeper = Streamkeeper::builder().memory().start().await?;
         let open = streamkeeper::CreateRequest::json().body("7");
         let tail = keeper.create("clients/payments", open).await?.next_offset;
         let routes = StreamService::new(keeper, HttpConfig::default()).at("/v1/stream").routes();

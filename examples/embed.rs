@@ -19,7 +19,7 @@ const PAGE_BYTES: u64 = 64 << 10;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     let created = keeper.create("chat/1", CreateRequest::text()).await?;
     println!("created chat/1, fresh: {}", created.fresh);
 
@@ -64,7 +64,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_session_expires_after_an_hour() -> Result<(), Box<dyn Error>> {
-        let keeper = Streamkeeper::builder().start().await?;
+        let keeper = Streamkeeper::builder().memory().start().await?;
         keeper.create("session", CreateRequest::text().ttl(Duration::from_secs(3600))).await?;
         tokio::time::sleep(Duration::from_secs(3599)).await;
         assert!(keeper.exists("session").await?);

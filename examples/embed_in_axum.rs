@@ -24,7 +24,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     keeper.create("audit", CreateRequest::json()).await?;
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -83,7 +83,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_event_source_receives_the_events() {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         keeper.create("audit", CreateRequest::json().body("1")).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url =

@@ -204,7 +204,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_single_steps_of_the_guide_work() -> Outcome {
-        let keeper = Streamkeeper::builder().start().await?;
+        let keeper = Streamkeeper::builder().memory().start().await?;
         book(&keeper, "accounts/ada", 1, 100).await?;
         for _ in 0..2 {
             let history = keeper.load::<Booked>("accounts/ada").await?;

@@ -45,7 +45,7 @@ struct Room {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let once = std::env::args().any(|argument| argument == "--once");
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     let room = Room { keeper: keeper.clone(), name: StreamName::new("chat/lobby")? };
     keeper.create(&room.name, CreateRequest::text().body("welcome")).await?;
 
@@ -126,7 +126,7 @@ mod tests {
 
     #[tokio::test]
     async fn messages_appear_on_the_page() {
-        let keeper = Streamkeeper::builder().start().await.expect("it starts");
+        let keeper = Streamkeeper::builder().memory().start().await.expect("it starts");
         let room = Room { keeper: keeper.clone(), name: StreamName::new("room").expect("a name") };
         let welcome = CreateRequest::text().body("two\nlines");
         keeper.create(&room.name, welcome).await.expect("it is created");

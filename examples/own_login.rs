@@ -74,7 +74,7 @@ fn app(keeper: Streamkeeper) -> Router {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
     let deadline = Duration::from_secs(5);
     let stop = streamkeeper::shutdown_signal();
@@ -100,7 +100,7 @@ mod tests {
 
     /// Serves the application, and the same streams without a login at `/open`.
     async fn start() -> SocketAddr {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         for user in ["alice", "bob"] {
             let notes = CreateRequest::text().body(format!("of {user}"));
             keeper.create(format!("{user}/notes"), notes).await.unwrap();

@@ -17,7 +17,7 @@ const PAGE_BYTES: u64 = 64 << 10;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     keeper.create("orders", CreateRequest::json()).await?;
 
     let producer = Producer { id: ProducerId::parse(b"till-1")?, epoch: 0, seq: 0 };

@@ -17,7 +17,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     // Shuts the streams down even if a later step fails.
     let guard = keeper.shutdown_guard(DEADLINE);
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
@@ -43,7 +43,7 @@ mod tests {
     #[tokio::test]
     async fn it_serves_streams_and_stops_in_time_with_a_stalled_client()
     -> Result<(), Box<dyn Error>> {
-        let keeper = Streamkeeper::builder().start().await?;
+        let keeper = Streamkeeper::builder().memory().start().await?;
         // More than the buffers of a connection can hold.
         keeper.create("large", CreateRequest::bytes().body(vec![0; 32 << 20])).await?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;

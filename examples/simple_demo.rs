@@ -18,7 +18,7 @@ const PAGE_BYTES: u64 = 64 << 10;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     text(&keeper).await?;
     json(&keeper).await?;
     listening(&keeper).await?;

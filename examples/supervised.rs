@@ -52,7 +52,8 @@ mod tests {
     #[tokio::test]
     async fn the_routes_refuse_a_fork_across_storages() -> Result<(), Box<dyn Error>> {
         let memory = streamkeeper::MemoryStorage::new();
-        let keeper = Streamkeeper::builder().storage_for("presence/", memory).start().await?;
+        let keeper =
+            Streamkeeper::builder().memory().storage_for("presence/", memory).start().await?;
         let streams = StreamService::new(keeper, HttpConfig::default());
         assert_eq!(send(&streams, "PUT", "0").await.0, 201);
         let fork = Request::put("/presence/copy").header("host", "localhost");

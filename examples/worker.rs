@@ -29,7 +29,7 @@ async fn main() -> Result<(), Error> {
 
 /// Starts a server in this process, with a client that needs no socket.
 async fn embedded() -> Result<(Streamkeeper, Client), Error> {
-    let keeper = Streamkeeper::builder().start().await?;
+    let keeper = Streamkeeper::builder().memory().start().await?;
     let routes = streamkeeper_http::router(keeper.clone(), HttpConfig::default());
     let app: Router = Router::new().nest("/v1/stream", routes);
     let client = Client::builder("http://embedded/v1/stream");

@@ -231,7 +231,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_is_the_same_whatever_crashes_and_stops_only_when_it_is_told() {
-        let keeper = Streamkeeper::builder().start().await.expect("it starts");
+        let keeper = Streamkeeper::builder().memory().start().await.expect("it starts");
         let chats = Chats::new(keeper.clone(), Model::Script);
         let chat = chats.create().await.expect("a chat");
         let first = chats.say(&chat, "what is a stream?".to_owned()).await.expect("an answer");
@@ -257,7 +257,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_that_a_crash_of_the_program_interrupted_goes_on_with_the_next_byte() {
-        let keeper = Streamkeeper::builder().start().await.expect("it starts");
+        let keeper = Streamkeeper::builder().memory().start().await.expect("it starts");
         // The state after a crash of the program: turns, and the beginning of an answer.
         let chat = "chats/1";
         let stream = "chats/1/answers/0";

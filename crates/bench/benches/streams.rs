@@ -33,7 +33,7 @@ fn system(streams: usize) -> (Runtime, Streamkeeper, Vec<StreamName>) {
         .map(|stream| StreamName::new(&format!("bench/{stream}")).expect("a name"))
         .collect();
     let keeper = runtime.block_on(async {
-        let keeper = Streamkeeper::builder().seed(1).start().await.expect("a system");
+        let keeper = Streamkeeper::builder().memory().seed(1).start().await.expect("a system");
         for name in &names {
             let create = CreateRequest { content_type: Some(text()), ..Default::default() };
             keeper.create(name, create).await.expect("a stream");

@@ -25,7 +25,7 @@ pub(crate) type Answer = (StatusCode, String);
 pub(crate) fn with_service(check: impl AsyncFnOnce(&Service)) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().expect("a runtime").block_on(async {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let body = Value::from_iter((0..MESSAGES).map(message)).to_string();
         keeper.create("a", CreateRequest::json().body(body).closed()).await.unwrap();
         check(&Service(StreamService::new(keeper, HttpConfig::default().batch(true)).at("/s")))

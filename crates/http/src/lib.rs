@@ -18,7 +18,7 @@
 //!     Ok(())
 //! }
 //!
-//! let keeper = Streamkeeper::builder().start().await?;
+//! let keeper = Streamkeeper::builder().memory().start().await?;
 //! keeper.create("orders", CreateRequest::json()).await?;
 //! let app: Router = Router::new()
 //!     .route("/orders", post(order))

@@ -98,7 +98,7 @@ pub use self::response_future::ResponseFuture;
 /// use streamkeeper_http::{HttpConfig, StreamService};
 /// use tower::ServiceExt;
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let streams = StreamService::new(keeper, HttpConfig::default()).at("/v1/stream");
 /// let request = Request::put("/v1/stream/chat").header("host", "localhost").body(Body::empty())?;
 /// assert_eq!(streams.oneshot(request).await?.status(), 201);
@@ -177,7 +177,7 @@ impl StreamService {
     /// #[derive(Clone)]
     /// struct UserId(u64);
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let streams = StreamService::new(keeper, HttpConfig::default())
     ///     .name_prefix(|request| Some(format!("{}/", request.extensions.get::<UserId>()?.0)));
     /// // For user 7, PUT /my/notes creates the stream `7/notes`.
@@ -206,7 +206,7 @@ impl StreamService {
     /// use streamkeeper::Streamkeeper;
     /// use streamkeeper_http::{HttpConfig, StreamService};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let streams = StreamService::new(keeper, HttpConfig::default())
     ///     .at("/t/{tenant}/streams")
     ///     .path_prefix(|path| Some(format!("{}/", path.split('/').nth(2)?)));

@@ -58,7 +58,7 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// use tokio::net::TcpListener;
 ///
 /// let deadline = Duration::from_secs(5);
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let app = router(keeper.clone(), HttpConfig::default());
 /// let listener = TcpListener::bind("127.0.0.1:0").await?;
 /// # let shutdown_signal = async || ();

@@ -16,7 +16,7 @@
 //! use streamkeeper::Streamkeeper;
 //! use streamkeeper_observer::{ObserverPages, OpenGate, Pages};
 //!
-//! let keeper = Streamkeeper::builder().start().await?;
+//! let keeper = Streamkeeper::builder().memory().start().await?;
 //! // `/`, `/streams/NAME` and what they load, beside the streams at `/v1/stream`.
 //! let app: Router = Pages::new(keeper.clone(), OpenGate).router();
 //! // `/observer/`, on a listener that only operators reach.

@@ -33,7 +33,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// #[derive(Clone)]
 /// struct Admin;
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let observer =
 ///     ObserverRoutes::new(keeper, |request| request.extensions.get::<Admin>().is_some());
 /// let app: Router = Router::new().merge(observer.at("/observer"));

@@ -28,7 +28,7 @@ async fn get(app: &Router, path: &str) -> Answer {
 }
 
 async fn keeper() -> Streamkeeper {
-    let keeper = Streamkeeper::builder().start().await.expect("it starts");
+    let keeper = Streamkeeper::builder().memory().start().await.expect("it starts");
     for name in ["public/a", "secret/<b>"] {
         keeper.create(name, CreateRequest::text().body("hello")).await.expect("it is created");
     }

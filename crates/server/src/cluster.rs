@@ -23,7 +23,7 @@ use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde::Serialize;
 use serde_json::Value;
-use streamkeeper::{Builder, DiskUsage, StreamName, Streamkeeper, Unavailable};
+use streamkeeper::{Builder, DiskUsage, NoStorage, StreamName, Streamkeeper, Unavailable};
 use streamkeeper_http::{Problem, StreamService};
 use streamkeeper_storage::Storage;
 
@@ -47,7 +47,7 @@ pub(crate) trait SharedStorage: Send + Sync {
     fn storage(&self) -> Arc<dyn Storage>;
 
     /// Configures a stream system to keep its streams in this storage.
-    fn configure(&self, streams: Builder) -> Builder;
+    fn configure(&self, streams: Builder<NoStorage>) -> Builder;
 
     /// Joins the cluster with a stream system that was started with [`configure`](Self::configure).
     /// `None` if this server runs standalone.

@@ -7,7 +7,7 @@ use streamkeeper_protocol::stream::{
     AppendRejection, CreateRejection, DeleteRejection, ForkRejection, Misplaced, Stale,
     SubOffsetRejection, Trimmed,
 };
-use streamkeeper_protocol::{InvalidName, StreamName};
+use streamkeeper_protocol::{InvalidName, InvalidPrefix, StreamName};
 use streamkeeper_storage::StorageError;
 
 /// The reason why a stream is unavailable, for all operations.
@@ -220,6 +220,9 @@ pub enum StartError {
         #[source]
         error: streamkeeper_storage_log::OpenError,
     },
+    /// A prefix that was given to the builder does not end with `/` or `*`.
+    #[error(transparent)]
+    Prefix(#[from] InvalidPrefix),
     /// A process of the system could not be started.
     #[error(transparent)]
     Tree(#[from] streamkeeper_supervisor::ChildStartError),

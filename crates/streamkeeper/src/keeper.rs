@@ -27,7 +27,7 @@ pub use self::admin::observation::{
 };
 pub use self::admin::retention::RetentionScheduler;
 pub use self::answers::{AnswerError, AnswerEvents, Answers};
-pub use self::builder::Builder;
+pub use self::builder::{Builder, NoStorage};
 pub use self::read::follower::Follower;
 pub use self::read::group::{GROUP_PAGE_BYTES, GroupFollower, GroupUpdate};
 pub use self::read::list::Listing;
@@ -76,7 +76,7 @@ use crate::{IntoStreamName, SystemConfig, Unavailable};
 /// use std::time::Duration;
 /// use streamkeeper::prelude::*;
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// keeper.create("chat/1", CreateRequest::text()).await?;
 /// keeper.append("chat/1", AppendRequest::text("hello")).await?;
 ///
@@ -100,8 +100,8 @@ pub struct Streamkeeper {
 }
 
 impl Streamkeeper {
-    /// Returns a builder for a new system.
-    pub fn builder() -> Builder {
+    /// Returns a builder for a new system, which needs a [storage](Builder::log).
+    pub fn builder() -> Builder<NoStorage> {
         Builder::new()
     }
 
@@ -117,7 +117,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let first = keeper.bound_to(keeper.create("answer", CreateRequest::text()).await?.id);
     /// first.delete("answer").await?;
     /// keeper.create("answer", CreateRequest::text()).await?;
@@ -167,7 +167,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::Streamkeeper;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// for stream in keeper.quarantined() {
     ///     println!("{} is quarantined: {}", stream.name, stream.reason);
     ///     keeper.lift_quarantine(&stream.name).await?;
@@ -189,7 +189,7 @@ impl Streamkeeper {
     /// use futures::StreamExt;
     /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper, SupervisionEvent};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let mut events = keeper.events();
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text()).await?;
@@ -213,7 +213,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::default()).await?;
     /// assert!(keeper.kill(&name));
@@ -246,7 +246,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::Streamkeeper;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let watched = keeper.clone();
     /// let watch = tokio::spawn(async move { watched.stopped().await });
     /// keeper.shutdown(Duration::from_secs(5)).await;
@@ -306,7 +306,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::{CreateRequest, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.begin_drain();
     /// keeper.create("last-order", CreateRequest::text().body("paid")).await?;
     /// keeper.shutdown(Duration::from_secs(5)).await;
@@ -349,7 +349,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::Streamkeeper;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let report = keeper.shutdown(Duration::from_secs(5)).await;
     /// for name in report.stopped.iter().chain(&report.killed) {
     ///     eprintln!("{name} did not stop in time");

@@ -9,8 +9,8 @@
 //!
 //! A name is any path; an offset is the position to read from. Once
 //! [`append`](Streamkeeper::append) returns, the data is durable: in the directory of
-//! [`Builder::log`], or in your own [`storage`](Builder::storage). By default streams are kept in
-//! memory.
+//! [`Builder::log`], or in your own [`storage`](Builder::storage). For tests, there is
+//! [`memory`](Builder::memory).
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -55,7 +55,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # use streamkeeper::prelude::*;
-//! # let keeper = Streamkeeper::builder().start().await?;
+//! # let keeper = Streamkeeper::builder().memory().start().await?;
 //! # keeper.create("chat/1", CreateRequest::text()).await?;
 //! let mut listener = keeper.listener();
 //! listener.listen("chat/1", ReadFrom::Start);
@@ -88,6 +88,7 @@
 //! use streamkeeper::supervisor::{Backoff, StandardPolicy};
 //!
 //! let keeper = Streamkeeper::builder()
+//!     .memory()
 //!     .policy(StandardPolicy::transient().intensity(5, Duration::from_secs(60)))
 //!     .policy_for("orders/", StandardPolicy::transient().backoff(Backoff::NONE))
 //!     .policy_for("scratch/", StandardPolicy::temporary())
@@ -124,7 +125,7 @@
 //! use std::time::Duration;
 //! use streamkeeper::prelude::*;
 //!
-//! let keeper = Streamkeeper::builder().start().await?;
+//! let keeper = Streamkeeper::builder().memory().start().await?;
 //! keeper.create("session", CreateRequest::text().ttl(Duration::from_secs(3600))).await?;
 //! tokio::time::sleep(Duration::from_secs(3599)).await;
 //! assert!(keeper.exists("session").await?);
@@ -191,8 +192,8 @@ pub use streamkeeper_protocol::stream::{
     Expiry, InvalidRulePrefix, Limits, Retention, RetentionRule, StreamId,
 };
 pub use streamkeeper_protocol::{
-    ContentType, IfMatch, InvalidName, MaxAge, Offset, Producer, ReadFrom, StreamName, Timestamp,
-    Ttl,
+    ContentType, IfMatch, InvalidName, InvalidPrefix, MaxAge, Offset, Prefix, Producer, ReadFrom,
+    StreamName, Timestamp, Ttl,
 };
 #[doc(inline)]
 pub use streamkeeper_scheduling::shutdown_signal;
@@ -214,8 +215,8 @@ pub use keeper::{
     ClaimError, CreateSubscriptionError, CreatedSubscription, EraseError, ErasePrefix,
     ErasePrefixReport, EraseReport, EraseRequest, Follower, ForkInfo, GROUP_PAGE_BYTES,
     GroupFollower, GroupUpdate, LISTENER_BACKOFF, LISTENER_PAGE_BYTES, Listener, ListenerStatus,
-    Listing, LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS, NumberedOffset, PageReader,
-    PendingUpdate, Process, ProcessPage, ProducerInfo, QuarantinedStream, RawReader,
+    Listing, LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS, NoStorage, NumberedOffset,
+    PageReader, PendingUpdate, Process, ProcessPage, ProducerInfo, QuarantinedStream, RawReader,
     RetentionScheduler, ShutdownGuard, StreamActivity, StreamDetails, StreamProcess, Streamkeeper,
     SubscriptionError, Subscriptions, Tree, Update,
 };

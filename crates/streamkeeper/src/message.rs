@@ -40,7 +40,7 @@ impl Message {
     ///     id: u32,
     /// }
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("orders", CreateRequest::json()).await?;
     /// keeper.append("orders", AppendRequest::json_of(&Order { id: 7 })?).await?;
     /// let order: Order = keeper.read_all("orders").await?[0].json()?;
@@ -102,7 +102,7 @@ impl Page {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, ReadFrom, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("orders")?;
     /// keeper.create(&name, CreateRequest::json().body(r#"[{"id": 1}, {"id": 2}]"#)).await?;
     ///

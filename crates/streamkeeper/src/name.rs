@@ -1,4 +1,4 @@
-//! Conversion of arguments to stream names and their prefixes.
+//! Conversion of arguments to stream names.
 
 use streamkeeper_protocol::{InvalidName, StreamName};
 
@@ -45,15 +45,4 @@ impl IntoStreamName for &String {
     fn into_stream_name(self) -> Result<StreamName, InvalidName> {
         self.as_str().into_stream_name()
     }
-}
-
-/// Returns the prefix that a setting such as `secret/*` means. Prefixes have no wildcards, so it
-/// would otherwise match no stream, and its setting would silently have no effect.
-pub(crate) fn plain_prefix(prefix: &str) -> &str {
-    let parent = prefix.trim_end_matches('*');
-    let plain = if parent.is_empty() || parent.ends_with('/') { parent } else { prefix };
-    if plain.contains('*') {
-        tracing::warn!(prefix, "this prefix matches only names that contain `*`");
-    }
-    plain
 }

@@ -29,7 +29,7 @@ use crate::{
 /// use streamkeeper::prelude::*;
 /// use streamkeeper::server::ServerExt;
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let name = StreamName::new("orders")?;
 /// keeper.create(&name, CreateRequest::text()).await?;
 ///

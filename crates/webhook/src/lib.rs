@@ -19,7 +19,7 @@
 //!
 //! let keys = Keyring::open(Path::new("keys"), KeyOptions::default(), SystemClock.now())?;
 //! let webhooks = SignedWebhooks::new(keys, UrlPolicy::default(), Arc::new(SystemClock))?;
-//! let keeper = Streamkeeper::builder().webhooks(Arc::new(webhooks)).start().await?;
+//! let keeper = Streamkeeper::builder().memory().webhooks(Arc::new(webhooks)).start().await?;
 //! # drop(keeper);
 //! # Ok(())
 //! # }

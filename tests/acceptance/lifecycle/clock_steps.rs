@@ -19,8 +19,12 @@ const STEP: i64 = 5 * 3_600_000;
 /// Returns a service whose stream `/s/a` has one message from five minutes ago, and the true time.
 async fn after_step(millis: i64) -> (StreamService, Timestamp) {
     let wall = TestClock::following_tokio(1_800_000_000_000);
-    let keeper =
-        Streamkeeper::builder().clock(SteadyClock::new(wall.clone())).start().await.unwrap();
+    let keeper = Streamkeeper::builder()
+        .memory()
+        .clock(SteadyClock::new(wall.clone()))
+        .start()
+        .await
+        .unwrap();
     keeper.create("a", CreateRequest::text().body("x")).await.unwrap();
     wall.step(millis);
     sleep(5 * MINUTE).await;

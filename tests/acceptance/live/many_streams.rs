@@ -294,7 +294,8 @@ async fn one_connection_has_a_limit_of_streams() {
 #[tokio::test]
 async fn finished_streams_do_not_count_for_the_limit() {
     let clock = streamkeeper_testkit_embedded::TestClock::following_tokio(1_800_000_000_000);
-    let keeper = streamkeeper::Streamkeeper::builder().clock(clock.clone()).start().await.unwrap();
+    let keeper =
+        streamkeeper::Streamkeeper::builder().memory().clock(clock.clone()).start().await.unwrap();
     let streams = streamkeeper_http::router(keeper.clone(), Default::default());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

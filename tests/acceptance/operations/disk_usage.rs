@@ -150,8 +150,8 @@ async fn only_operators_see_the_usage() {
 #[tokio::test]
 async fn the_pages_of_several_nodes_add_up_exactly() {
     let nodes = [
-        Streamkeeper::builder().start().await.unwrap(),
-        Streamkeeper::builder().start().await.unwrap(),
+        Streamkeeper::builder().memory().start().await.unwrap(),
+        Streamkeeper::builder().memory().start().await.unwrap(),
     ];
     let mut expected = BTreeMap::<String, (u64, u64)>::new();
     for number in 0..2600_u16 {

@@ -14,7 +14,7 @@ async fn send(address: SocketAddr, user: &str, request: Request) -> Response {
 
 #[tokio::test]
 async fn allow_actions_lets_only_an_operator_delete_a_stream() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("notes", CreateRequest::text()).await.unwrap();
     let routes =
         || ObserverRoutes::new(keeper.clone(), |request| request.headers["x-user"] == "ada");

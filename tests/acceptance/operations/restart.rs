@@ -184,7 +184,7 @@ async fn http2_answers_a_request_that_crosses_the_first_goaway() {
 
 #[tokio::test]
 async fn serve_until_answers_one_more_request_on_each_connection() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let app = Router::new().nest("/v1/stream", router(keeper.clone(), HttpConfig::default()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -92,7 +92,7 @@ async fn the_description_of_a_subscription_may_contain_a_half() {
 
 #[tokio::test]
 async fn the_embedding_api_stores_the_replacement() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("a", CreateRequest::json()).await.unwrap();
     keeper.append("a", AppendRequest::json(SENT)).await.unwrap();
     let loaded = keeper.load::<serde_json::Value>("a").await.unwrap();

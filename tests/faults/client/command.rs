@@ -31,7 +31,7 @@ struct Bench {
 
 impl Bench {
     async fn start() -> Self {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let answered = Answered::new(AtomicI64::new(ALL));
         let streams = streamkeeper_http::router(keeper, HttpConfig::default())
             .layer(from_fn_with_state(answered.clone(), answer_or_lose));

@@ -73,7 +73,8 @@ fn for_server(prefix: &str, rule: &Rule) -> RetentionRule {
         rule.limits.bytes.map(Retention::max_bytes),
     ];
     let limits = limits.into_iter().flatten().fold(Retention::default(), Retention::and);
-    let mut converted = RetentionRule::for_prefix(prefix).expect("a prefix").retention(limits);
+    let mut converted =
+        RetentionRule::new(streamkeeper::Prefix::from_plain(prefix)).retention(limits);
     if let Some(time) = rule.delete_after {
         converted = converted.delete_after(duration(time));
     }

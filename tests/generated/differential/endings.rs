@@ -103,7 +103,7 @@ async fn a_slow_read_ends_with_its_client_but_not_with_a_half_close() {
 /// The clock only advances when the client and the server have nothing left to do.
 #[tokio::test(start_paused = true)]
 async fn an_application_with_its_own_server_stores_no_body_that_was_reset() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("a", CreateRequest::json()).await.unwrap();
     // Such a layer hides the length of a body, and whether it has ended.
     let wrap =

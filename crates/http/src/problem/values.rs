@@ -55,7 +55,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_decision_has_the_status_of_its_cause() {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         keeper.create("numbers", CreateRequest::json().body("1")).await.unwrap();
         keeper.create("words", CreateRequest::json().body(r#""secret""#)).await.unwrap();
         let refuse =

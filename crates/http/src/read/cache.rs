@@ -151,7 +151,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_erasure_empties_the_cache_and_slow_readers_do_not_fill_it() {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         keeper.create("chat", CreateRequest::text().body("secret")).await.unwrap();
         let cache = DerivedCache::new(1 << 20, &keeper);
         let before = keeper.revision();
@@ -171,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_cache_stays_within_its_size_when_that_changes() {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let cache = DerivedCache::new(1 << 20, &keeper);
         for most in [1 << 20, 1 << 18, 0, 1 << 21] {
             assert!(cache.resize(most) <= most);

@@ -17,7 +17,7 @@ use tower::ServiceExt;
 use crate::{Access, Action, Authorizer, Denied, HttpConfig, Resource, StreamService};
 
 async fn keeper() -> Streamkeeper {
-    Streamkeeper::builder().start().await.unwrap()
+    Streamkeeper::builder().memory().start().await.unwrap()
 }
 
 fn request(method: &str, path: &str) -> http::request::Builder {

@@ -40,7 +40,7 @@ async fn erase(app: &Router, name: &str, messages: &str, allowed: &str) -> (u16,
 
 /// Creates `source` with two messages and a TTL of a minute, and its forks without a TTL.
 async fn family(forks: &[&str], config: HttpConfig) -> (Streamkeeper, Router) {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let source = CreateRequest::text().body("a;").ttl(Duration::from_secs(60));
     keeper.create("source", source).await.unwrap();
     keeper.append("source", AppendRequest::text("b;")).await.unwrap();

@@ -14,7 +14,7 @@ use crate::{HttpConfig, StreamService};
 const SECRET: &str = "of alice";
 
 async fn keeper() -> Streamkeeper {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     for (name, text) in [("alice/notes", SECRET), ("bob/notes", "of bob")] {
         keeper.create(name, CreateRequest::text().body(text)).await.unwrap();
     }

@@ -28,7 +28,7 @@ struct Client {
 
 impl Client {
     async fn start() -> Self {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let streams = StreamService::new(keeper, HttpConfig::default().batch(true)).at("/s");
         let client = Self { streams, connection: ConnectionBodies::new(ROOM) };
         assert_eq!(client.send("PUT", "/s/a", "").await, 201);

@@ -18,7 +18,7 @@ use crate::{Access, Authorizer, Caller, Denied, HttpConfig, StreamService};
 
 /// Starts a system with the stream `a`.
 async fn keeper() -> Streamkeeper {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("a", CreateRequest::text()).await.unwrap();
     keeper
 }

@@ -54,7 +54,7 @@ fn change(row: usize) -> String {
 
 #[tokio::test]
 async fn other_requests_proceed_during_large_reads_and_writes() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let streams = StreamService::new(keeper, HttpConfig::default()).at("/s");
     exchange(&streams, request("PUT", "/s/table", Body::empty())).await;
     let rows: Vec<String> = (0..20_000).map(change).collect();
@@ -100,7 +100,7 @@ async fn other_requests_proceed_during_large_reads_and_writes() {
 
 /// A service with the stream `/s/rows`, which has this number of messages.
 async fn with_rows(count: usize, row: fn(usize) -> String) -> StreamService {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let streams = StreamService::new(keeper, HttpConfig::default()).at("/s");
     exchange(&streams, request("PUT", "/s/rows", Body::empty())).await;
     for rows in Vec::from_iter((0..count).map(row)).chunks(100) {

@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::Retention;
-use crate::{InvalidName, MaxAge, PrefixMap, StreamName};
+use crate::{InvalidName, InvalidPrefix, MaxAge, Prefix, PrefixMap, StreamName};
 
 /// Limits for all streams whose names begin with a prefix, including existing ones.
 ///
@@ -24,8 +24,7 @@ use crate::{InvalidName, MaxAge, PrefixMap, StreamName};
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionRule {
-    /// Private, so that an empty prefix is always on purpose.
-    prefix: String,
+    prefix: Prefix,
     /// The limits above which the oldest messages are dropped.
     pub retention: Retention,
     /// The time after its newest message, or after its creation, at which a stream is deleted.
@@ -40,33 +39,37 @@ pub struct RetentionRule {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidRulePrefix {
-    /// The prefix is empty.
-    #[error("the prefix is empty; use `RetentionRule::for_all_streams` for a rule without one")]
-    Empty,
+    /// The prefix does not end with `/` or `*`.
+    #[error(transparent)]
+    Form(#[from] InvalidPrefix),
     /// No name of a stream begins with the prefix.
     #[error("no stream can have this prefix: {0}")]
     Name(#[from] InvalidName),
 }
 
 impl RetentionRule {
-    /// Creates a rule without limits for the streams whose names begin with `prefix`. The prefix is
-    /// plain text: `log` also matches `login/1`, and `*` is no wildcard.
+    /// Creates a rule without limits for the streams with this [`Prefix`], such as `logs/`.
     ///
     /// # Errors
     ///
-    /// The prefix is empty, or is not the beginning of a valid name.
+    /// The prefix does not end with `/` or `*`, or is not the beginning of a valid name.
     pub fn for_prefix(prefix: &str) -> Result<Self, InvalidRulePrefix> {
-        if prefix.is_empty() {
-            return Err(InvalidRulePrefix::Empty);
+        let prefix = Prefix::new(prefix)?;
+        if !prefix.as_str().is_empty() {
+            StreamName::new(prefix.as_str())?;
         }
-        StreamName::new(prefix)?;
-        Ok(Self { prefix: prefix.to_owned(), ..Self::for_all_streams() })
+        Ok(Self::new(prefix))
     }
 
     /// Creates a rule without limits for all streams.
     pub fn for_all_streams() -> Self {
+        Self::new(Prefix::from_plain(""))
+    }
+
+    /// Creates a rule without limits for a prefix that is already checked.
+    pub fn new(prefix: Prefix) -> Self {
         Self {
-            prefix: String::new(),
+            prefix,
             retention: Retention::default(),
             delete_after: None,
             replaces_own_limits: false,
@@ -104,9 +107,9 @@ impl RetentionRule {
         Self { replaces_own_limits: true, only_supplies, ..self }
     }
 
-    /// The prefix; empty for all streams.
+    /// The text that the names begin with; empty for all streams.
     pub fn prefix(&self) -> &str {
-        &self.prefix
+        self.prefix.as_str()
     }
 
     /// Whether the rule can remove data.
@@ -120,8 +123,7 @@ impl fmt::Display for RetentionRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let settings = settings(self.retention, self.delete_after, self.replaces_own_limits);
         let settings = settings.as_deref().unwrap_or("own-limits=keep");
-        let prefix = if self.prefix.is_empty() { "*" } else { &self.prefix };
-        write!(f, "{settings}:{prefix}")
+        write!(f, "{settings}:{}", self.prefix)
     }
 }
 
@@ -172,7 +174,7 @@ pub struct RetentionRules(PrefixMap<RetentionRule>);
 impl RetentionRules {
     /// Adds a rule. Returns the rule with the same prefix that it replaces, if there was one.
     pub fn insert(&mut self, rule: RetentionRule) -> Option<RetentionRule> {
-        self.0.insert(&rule.prefix.clone(), rule)
+        self.0.insert(rule.prefix.clone().as_str(), rule)
     }
 
     /// The rules, sorted by prefix.
@@ -206,10 +208,11 @@ impl RetentionRules {
             Some(one?.max(other?))
         }
         let prefix = former.prefix.clone();
-        let unlimited =
-            RetentionRule { prefix: prefix.clone(), ..RetentionRule::for_all_streams() };
-        let successor =
-            RetentionRule { prefix, ..self.covering(&former.prefix).unwrap_or(&unlimited).clone() };
+        let unlimited = RetentionRule::new(prefix.clone());
+        let successor = RetentionRule {
+            prefix,
+            ..self.covering(former.prefix()).unwrap_or(&unlimited).clone()
+        };
         let protection = if former.replaces_own_limits == successor.replaces_own_limits {
             let [old, new] = [former.retention, successor.retention];
             let retention = Retention {
@@ -229,7 +232,7 @@ impl RetentionRules {
 
 impl FromIterator<RetentionRule> for RetentionRules {
     fn from_iter<I: IntoIterator<Item = RetentionRule>>(rules: I) -> Self {
-        Self(rules.into_iter().map(|rule| (rule.prefix.clone(), rule)).collect())
+        Self(rules.into_iter().map(|rule| (rule.prefix().to_owned(), rule)).collect())
     }
 }
 
@@ -248,7 +251,7 @@ mod tests {
             name in "[aäö]{1,4}",
         ) {
             let rule = |prefix: &String| {
-                RetentionRule::for_prefix(prefix).unwrap_or(RetentionRule::for_all_streams())
+                RetentionRule::new(Prefix::from_plain(prefix))
             };
             let rules: RetentionRules = prefixes.iter().map(rule).collect();
             let matching = prefixes.iter().filter(|prefix| name.starts_with(*prefix));
@@ -305,14 +308,20 @@ mod tests {
 
     #[test]
     fn the_servers_own_streams_have_no_rule() {
-        let rules = [RetentionRule::for_all_streams(), RetentionRule::for_prefix("_").unwrap()];
+        let rules = [RetentionRule::for_all_streams(), RetentionRule::for_prefix("_*").unwrap()];
         let rules = RetentionRules::from_iter(rules);
         assert_eq!(rules.of(&StreamName::stored("__ds/subscriptions/a").unwrap()), None);
         assert_eq!(RetentionRule::for_prefix("__ds/"), Err(InvalidName::Reserved.into()));
     }
 
     #[test]
-    fn an_empty_prefix_is_refused() {
-        assert_eq!(RetentionRule::for_prefix(""), Err(InvalidRulePrefix::Empty));
+    fn a_prefix_needs_its_slash_or_star() {
+        for prefix in ["", "log"] {
+            let refusal = InvalidPrefix::NoBoundary(prefix.to_owned());
+            assert_eq!(RetentionRule::for_prefix(prefix), Err(refusal.into()));
+        }
+        let rule = RetentionRule::for_prefix("log*").unwrap();
+        assert_eq!((rule.prefix(), rule.to_string().as_str()), ("log", "own-limits=keep:log*"));
+        assert_eq!(RetentionRule::for_prefix("*"), Ok(RetentionRule::for_all_streams()));
     }
 }

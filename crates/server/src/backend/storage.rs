@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use streamkeeper::{Builder, ClockOptions, MemoryStorage, Notes, StoredNotes};
+use streamkeeper::{Builder, ClockOptions, MemoryStorage, NoStorage, Notes, StoredNotes};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, OpenReport, check_complete};
 
@@ -25,7 +25,7 @@ pub(crate) struct Opened {
 
 impl Opened {
     /// Configures a stream system to keep its streams in this storage.
-    pub(crate) fn configure(&self, streams: Builder, clock: ClockStart) -> Builder {
+    pub(crate) fn configure(&self, streams: Builder<NoStorage>, clock: ClockStart) -> Builder {
         let mut options = ClockOptions::default();
         options.shared = self.shared_notes();
         options.previous = clock.previous;

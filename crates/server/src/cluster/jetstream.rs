@@ -13,7 +13,7 @@ use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde_json::Value;
 use streamkeeper::supervisor::TaskScope;
-use streamkeeper::{Builder, DiskUsage, StreamName, Streamkeeper, Unavailable};
+use streamkeeper::{Builder, DiskUsage, NoStorage, StreamName, Streamkeeper, Unavailable};
 use streamkeeper_cluster::{
     Agreed, Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
     PeerLimits,
@@ -161,7 +161,7 @@ impl SharedStorage for Connection {
         }
     }
 
-    fn configure(&self, streams: Builder) -> Builder {
+    fn configure(&self, streams: Builder<NoStorage>) -> Builder {
         match &self.storage {
             OpenStorage::Standalone(storage) => streams.shared_storage(storage.clone()),
             OpenStorage::Node(storage) => streams.in_cluster(storage),

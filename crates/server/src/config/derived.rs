@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::Uri;
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{Builder, Streamkeeper, SystemConfig};
+use streamkeeper::{Builder, NoStorage, Prefix, Streamkeeper, SystemConfig};
 use streamkeeper_http::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 
 use crate::config::{AuthConfig, Cache, ServerConfig};
@@ -17,13 +17,14 @@ pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
 }
 
 /// A builder of the stream system with its limits, restart policies and retention rules.
-pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> Builder {
+pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> Builder<NoStorage> {
     let mut builder = Streamkeeper::builder().config(system_config(config));
     let policies = restart_rule::resolve(&config.routes.restart_policy);
     for resolved in policies {
+        let prefix = Prefix::from_plain(&resolved.prefix).to_string();
         builder = builder
-            .policy_for(&resolved.prefix, resolved.policy())
-            .quarantine_time_for(&resolved.prefix, resolved.quarantine_time);
+            .policy_for(&prefix, resolved.policy())
+            .quarantine_time_for(&prefix, resolved.quarantine_time);
     }
     rules.iter().cloned().fold(builder, Builder::retention_rule)
 }

@@ -90,7 +90,9 @@ fn rule_of(text: &str) -> Result<RetentionRule, Mistake> {
     let rule = if text.split_once(':').is_some_and(|(_, written)| bare(written) == "*") {
         Some(RetentionRule::for_all_streams())
     } else {
-        RetentionRule::for_prefix(prefix).ok().filter(|_| !prefix.contains(char::is_whitespace))
+        RetentionRule::for_prefix(&format!("{prefix}*"))
+            .ok()
+            .filter(|_| !prefix.is_empty() && !prefix.contains(char::is_whitespace))
     };
     let mut rule = rule.ok_or_else(|| Mistake::new(text, NO_PREFIX))?;
     if let Some(reason) = likely_mistake(prefix) {
@@ -179,7 +181,7 @@ mod tests {
     fn a_rule_is_written_as_it_is_read() {
         for text in [
             "max-age=30d,max-messages=7,max-bytes=1GiB,delete-after=90m,own-limits=replace:logs/",
-            "max-age=1500ms,max-bytes=1000:a:b",
+            "max-age=1500ms,max-bytes=1000:a:b*",
             "delete-after=36500d:*",
             "own-limits=keep:logs/audit/",
             "own-limits=keep:a,b/50%/",
@@ -191,7 +193,7 @@ mod tests {
     #[test]
     fn quotes_line_ends_and_empty_entries_are_ignored() {
         let list = "\"max-age=60s:/a/*  max-bytes=1KiB:b\"\r\n";
-        assert_eq!(rules(list), ["max-age=1m:a/", "max-bytes=1KiB:b"]);
+        assert_eq!(rules(list), ["max-age=1m:a/", "max-bytes=1KiB:b*"]);
         assert_eq!(rules(" "), [""; 0]);
     }
 

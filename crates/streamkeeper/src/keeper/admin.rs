@@ -23,7 +23,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create(StreamName::new("chat/1")?, CreateRequest::text()).await?;
     /// let tree = keeper.tree().await;
     /// assert_eq!(tree.processes[0].name, "stream_supervisor");
@@ -56,7 +56,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, StreamActivity, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let request = CreateRequest::text().body("hello");
     /// keeper.create(StreamName::new("chat/1")?, request).await?;
     /// let page = keeper.processes(None, 100);
@@ -90,7 +90,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::Streamkeeper;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// assert!(keeper.quarantined().is_empty());
     /// # Ok(())
     /// # }
@@ -108,7 +108,7 @@ impl Streamkeeper {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let keeper = streamkeeper::Streamkeeper::builder().start().await?;
+    /// let keeper = streamkeeper::Streamkeeper::builder().memory().start().await?;
     /// assert!(keeper.delayed().is_empty());
     /// # Ok(())
     /// # }

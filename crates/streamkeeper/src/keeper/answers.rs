@@ -34,7 +34,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// use futures::{TryStreamExt, stream};
 /// use streamkeeper::{Answers, Streamkeeper};
 ///
-/// let answers = Answers::new(Streamkeeper::builder().start().await?);
+/// let answers = Answers::new(Streamkeeper::builder().memory().start().await?);
 /// let model = stream::iter(["data: Hel", "lo\n\n"].map(Ok::<_, std::io::Error>));
 /// // The first client leaves at once.
 /// drop(answers.keep("chats/7", model).await?);

@@ -1,28 +1,46 @@
 //! Configuration and start of a system.
 
+mod storage;
+
 use std::fmt;
-#[cfg(feature = "log")]
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ractor::ActorCell;
 use streamkeeper_protocol::stream::{RetentionRule, RetentionRules};
+use streamkeeper_protocol::{InvalidPrefix, Prefix};
 use streamkeeper_storage::Storage;
-use streamkeeper_storage_memory::MemoryStorage;
 use streamkeeper_supervisor::{ChildSpec, Intensity, LONGEST_WAIT, RestartPolicy};
 
+pub use self::storage::NoStorage;
+use self::storage::{ChosenStorage, HasStorage};
 use super::Streamkeeper;
-use crate::name::plain_prefix;
 use crate::registry::Policies;
 use crate::runtime::{ClockOptions, PrefixStorages, Runtime, SystemConfig};
-use crate::tree::{Owner, Starter, StorageSource, System};
+use crate::tree::{Owner, Starter, System};
 use crate::{Clock, ForkSources, StartError, SteadyClock, SubscribedStreams, Webhooks};
 
 /// The configuration of a system. Created by [`Streamkeeper::builder`].
-pub struct Builder {
-    /// `None`: memory.
-    storage: Option<StorageSource>,
+///
+/// A system needs a storage, so this does not compile without [`log`](Self::log),
+/// [`storage`](Self::storage) or [`memory`](Self::memory):
+///
+/// ```compile_fail,E0277
+/// let starting = streamkeeper::Streamkeeper::builder().start();
+/// ```
+///
+/// ```compile_fail,E0277
+/// let (child, keeper) = streamkeeper::Streamkeeper::builder().child_spec("streams");
+/// ```
+#[must_use = "a builder does nothing until it is started"]
+pub struct Builder<S = ChosenStorage> {
+    storage: S,
+    settings: Settings,
+}
+
+struct Settings {
+    /// The first invalid prefix, which fails the start.
+    invalid_prefix: Option<InvalidPrefix>,
     prefix_storages: PrefixStorages,
     fork_sources: Option<Arc<dyn ForkSources>>,
     parent: Option<ActorCell>,
@@ -36,41 +54,10 @@ pub struct Builder {
     seed: Option<u64>,
 }
 
-/// Number of times that a directory in use is tried again, and the pause before each. A system that
-/// was dropped or killed releases its directory in the background.
-#[cfg(feature = "log")]
-const LOCK_RETRIES: (u32, Duration) = (100, Duration::from_millis(20));
-
-/// Opens a log in a thread for blocking work: reading a large one takes seconds.
-#[cfg(feature = "log")]
-async fn open_log(dir: PathBuf) -> Result<Arc<dyn Storage>, StartError> {
-    use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError};
-    let place = dir.clone();
-    let (mut retries, pause) = LOCK_RETRIES;
-    let opening = move || loop {
-        match LogStorage::open(&place, LogOptions::default()) {
-            Err(OpenError::InUse) if retries > 0 => std::thread::sleep(pause),
-            opened => return opened,
-        }
-        retries -= 1;
-    };
-    let opened = match tokio::task::spawn_blocking(opening).await {
-        Ok(opened) => opened,
-        Err(_) => Err(OpenError::Io(std::io::Error::other("the thread that opened it has ended"))),
-    };
-    match opened {
-        Ok((log, report)) => {
-            tracing::info!(dir = %dir.display(), ?report, "opened the log");
-            Ok(Arc::new(log))
-        }
-        Err(error) => Err(StartError::Log { dir, error }),
-    }
-}
-
-impl Builder {
+impl Builder<NoStorage> {
     pub(super) fn new() -> Self {
-        Self {
-            storage: None,
+        let settings = Settings {
+            invalid_prefix: None,
             prefix_storages: PrefixStorages::new(),
             fork_sources: None,
             parent: None,
@@ -82,71 +69,15 @@ impl Builder {
             webhooks: None,
             subscribed: None,
             seed: None,
-        }
+        };
+        Self { storage: NoStorage, settings }
     }
+}
 
-    /// Sets the storage backend. Default: a new [`MemoryStorage`].
-    ///
-    /// The system [closes](Storage::close) and drops it at its end.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use streamkeeper::{MemoryStorage, Streamkeeper};
-    ///
-    /// let keeper =
-    ///     Streamkeeper::builder().storage(MemoryStorage::with_limit(1 << 20)).start().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn storage(self, storage: impl Storage) -> Self {
-        self.shared_storage(Arc::new(storage))
-    }
-
-    /// Sets a storage backend that is shared with others.
-    ///
-    /// At its end, the system drops its reference. It [closes](Storage::close) the storage only if
-    /// that was the last one.
-    pub fn shared_storage(self, storage: Arc<dyn Storage>) -> Self {
-        Self { storage: Some(StorageSource::Given(storage)), ..self }
-    }
-
-    /// Stores the streams durably, in a log in this directory. The directory is created if it does
-    /// not exist. Only one process at a time can open it. A relative path refers to the working
-    /// directory at the time of this call.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use std::time::Duration;
-    /// use streamkeeper::prelude::*;
-    ///
-    /// # let dir = tempfile::tempdir()?;
-    /// # let data = dir.path();
-    /// let keeper = Streamkeeper::builder().log(data).start().await?;
-    /// keeper.create("chat/1", CreateRequest::text().body("hello")).await?;
-    /// keeper.shutdown(Duration::from_secs(5)).await;
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// The directory is locked until the system ends: see [`Streamkeeper::shutdown`]. If it is in
-    /// use, the start waits for it for 2 s. The log reserves 96 MiB of disk space, even without
-    /// streams. To change that or other options, pass a
-    /// [`LogStorage`](crate::storage_log::LogStorage) to [`storage`](Self::storage).
-    #[cfg(feature = "log")]
-    pub fn log(self, dir: impl AsRef<Path>) -> Self {
-        let dir = dir.as_ref();
-        // A restart must find the same directory. If this fails, opening the log reports why.
-        let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-        let open = StorageSource::Reopened(Box::new(move || Box::pin(open_log(dir.clone()))));
-        Self { storage: Some(open), ..self }
-    }
-
-    /// Sets the storage of the streams whose names begin with `prefix`. The longest prefix wins; a
-    /// second call with the same prefix replaces the storage. All other streams, and the state of
-    /// subscriptions, are in the default [`storage`](Self::storage). A last segment of only stars
-    /// is dropped, so `secret/*` means `secret/`. Anywhere else, `*` is an ordinary character.
+impl<S> Builder<S> {
+    /// Sets the storage of the streams with a [`Prefix`], which must end with `/` or `*`. The
+    /// longest prefix wins; a second call with the same prefix replaces the storage. All other
+    /// streams, and the state of subscriptions, are in the default [`storage`](Self::storage).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -179,14 +110,17 @@ impl Builder {
     /// Like [`storage_for`](Self::storage_for), for a storage that is
     /// [shared](Self::shared_storage) with your program or with other prefixes.
     pub fn shared_storage_for(mut self, prefix: &str, storage: Arc<dyn Storage>) -> Self {
-        self.prefix_storages.insert(plain_prefix(prefix).to_owned(), storage);
+        if let Some(prefix) = self.checked(prefix) {
+            self.settings.prefix_storages.insert(prefix.into_string(), storage);
+        }
         self
     }
 
     /// Sets the service that resolves the sources of forks, for a system that serves only some of
     /// the streams in its storage. Default: the system serves all streams itself.
-    pub fn fork_sources(self, sources: Arc<dyn ForkSources>) -> Self {
-        Self { fork_sources: Some(sources), ..self }
+    pub fn fork_sources(mut self, sources: Arc<dyn ForkSources>) -> Self {
+        self.settings.fork_sources = Some(sources);
+        self
     }
 
     /// Links the system to a parent actor. Default: no parent.
@@ -197,8 +131,9 @@ impl Builder {
     ///
     /// A link restarts nothing, and a [`Supervisor`](streamkeeper_supervisor::Supervisor) does not
     /// list it as a child. For that, use [`child_spec`](Self::child_spec).
-    pub fn parent(self, parent: ActorCell) -> Self {
-        Self { parent: Some(parent), ..self }
+    pub fn parent(mut self, parent: ActorCell) -> Self {
+        self.settings.parent = Some(parent);
+        self
     }
 
     /// Sets the clock. Default: [`SteadyClock`], which ignores jumps of the machine's clock. With
@@ -218,19 +153,21 @@ impl Builder {
     ///     }
     /// }
     ///
-    /// let keeper = Streamkeeper::builder().clock(Stopped).seed(7).start().await?;
+    /// let keeper = Streamkeeper::builder().memory().clock(Stopped).seed(7).start().await?;
     /// assert_eq!(keeper.now(), Timestamp::from_millis(1_700_000_000_000));
     /// # Ok(())
     /// # }
     /// ```
-    pub fn clock(self, clock: impl Clock) -> Self {
-        Self { clock: Arc::new(clock), ..self }
+    pub fn clock(mut self, clock: impl Clock) -> Self {
+        self.settings.clock = Arc::new(clock);
+        self
     }
 
     /// Sets what a server knows about the clocks of other processes.
     #[doc(hidden)]
-    pub fn clock_options(self, clock_options: ClockOptions) -> Self {
-        Self { clock_options, ..self }
+    pub fn clock_options(mut self, clock_options: ClockOptions) -> Self {
+        self.settings.clock_options = clock_options;
+        self
     }
 
     /// Sets the restart policy of stream actors. Default: [`StandardPolicy::transient`].
@@ -243,13 +180,12 @@ impl Builder {
     ///
     /// [`StandardPolicy::transient`]: streamkeeper_supervisor::StandardPolicy::transient
     pub fn policy(mut self, policy: impl RestartPolicy) -> Self {
-        self.policies.set_default(policy);
+        self.settings.policies.set_default(policy);
         self
     }
 
-    /// Sets the restart policy, with its intensity and period, of the streams whose names begin
-    /// with `prefix`. The longest prefix wins; a second call with the same prefix replaces the
-    /// policy.
+    /// Sets the restart policy, with its intensity and period, of the streams with a [`Prefix`].
+    /// The longest prefix wins; a second call with the same prefix replaces the policy.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -260,6 +196,7 @@ impl Builder {
     ///
     /// let tolerant = StandardPolicy::transient().intensity(100, Duration::from_secs(60));
     /// let keeper = Streamkeeper::builder()
+    ///     .memory()
     ///     .policy_for("orders/", tolerant)
     ///     .policy_for("scratch/", StandardPolicy::temporary())
     ///     .start()
@@ -268,14 +205,18 @@ impl Builder {
     /// # }
     /// ```
     pub fn policy_for(mut self, prefix: &str, policy: impl RestartPolicy) -> Self {
-        self.policies.set(plain_prefix(prefix), policy);
+        if let Some(prefix) = self.checked(prefix) {
+            self.settings.policies.set(prefix.as_str(), policy);
+        }
         self
     }
 
-    /// Sets the [quarantine time](SystemConfig::quarantine_time) of the streams whose names begin
-    /// with `prefix`. The longest prefix wins.
+    /// Sets the [quarantine time](SystemConfig::quarantine_time) of the streams with a
+    /// [`Prefix`]. The longest prefix wins.
     pub fn quarantine_time_for(mut self, prefix: &str, time: Duration) -> Self {
-        self.policies.set_quarantine_time(plain_prefix(prefix), time.min(LONGEST_WAIT));
+        if let Some(prefix) = self.checked(prefix) {
+            self.settings.policies.set_quarantine_time(prefix.as_str(), time.min(LONGEST_WAIT));
+        }
         self
     }
 
@@ -285,7 +226,7 @@ impl Builder {
     /// Above the limit the system [ends](Streamkeeper::stopped). A
     /// [requested kill](Streamkeeper::kill_node) of such a child does not count.
     pub fn system_intensity(mut self, max_restarts: u32, period: Duration) -> Self {
-        self.policies.system_intensity = Intensity::new(max_restarts, period);
+        self.settings.policies.system_intensity = Intensity::new(max_restarts, period);
         self
     }
 
@@ -302,6 +243,7 @@ impl Builder {
     ///
     /// let month = Duration::from_secs(30 * 24 * 60 * 60);
     /// let keeper = Streamkeeper::builder()
+    ///     .memory()
     ///     .retention_rule(RetentionRule::for_prefix("builds/")?.delete_after(month))
     ///     .start()
     ///     .await?;
@@ -309,7 +251,7 @@ impl Builder {
     /// # }
     /// ```
     pub fn retention_rule(mut self, rule: RetentionRule) -> Self {
-        self.rules.insert(rule);
+        self.settings.rules.insert(rule);
         self
     }
 
@@ -321,35 +263,42 @@ impl Builder {
     /// use streamkeeper::{SystemConfig, Streamkeeper};
     ///
     /// let config = SystemConfig::default().pending_bytes(64 << 20);
-    /// let keeper = Streamkeeper::builder().config(config).start().await?;
+    /// let keeper = Streamkeeper::builder().memory().config(config).start().await?;
     /// # Ok(())
     /// # }
     /// ```
-    pub fn config(self, config: SystemConfig) -> Self {
-        Self { config, ..self }
+    pub fn config(mut self, config: SystemConfig) -> Self {
+        self.settings.config = config;
+        self
     }
 
     /// Sets the service that calls webhooks and signs tokens. Default: none; webhook subscriptions
     /// are then refused.
-    pub fn webhooks(self, webhooks: Arc<dyn Webhooks>) -> Self {
-        Self { webhooks: Some(webhooks), ..self }
+    pub fn webhooks(mut self, webhooks: Arc<dyn Webhooks>) -> Self {
+        self.settings.webhooks = Some(webhooks);
+        self
     }
 
     /// Sets the access to streams of other systems, for subscriptions that follow them. Default:
     /// none, all streams are in this system.
-    pub fn subscribed_streams(self, streams: Arc<dyn SubscribedStreams>) -> Self {
-        Self { subscribed: Some(streams), ..self }
+    pub fn subscribed_streams(mut self, streams: Arc<dyn SubscribedStreams>) -> Self {
+        self.settings.subscribed = Some(streams);
+        self
     }
 
     /// Sets the seed of stream ids and restart jitter. Default: random.
-    pub fn seed(self, seed: u64) -> Self {
-        Self { seed: Some(seed), ..self }
+    pub fn seed(mut self, seed: u64) -> Self {
+        self.settings.seed = Some(seed);
+        self
     }
 
     /// Starts the system on the current tokio runtime. If the call is dropped, the system ends in
     /// the background.
-    pub async fn start(mut self) -> Result<Streamkeeper, StartError> {
-        let parent = self.parent.take();
+    pub async fn start(mut self) -> Result<Streamkeeper, StartError>
+    where
+        S: HasStorage,
+    {
+        let parent = self.settings.parent.take();
         let owner = if parent.is_some() { Owner::Parent } else { Owner::Handles };
         let (keeper, starter) = self.build(owner);
         let run = starter.start().await?;
@@ -394,7 +343,7 @@ impl Builder {
     /// use streamkeeper::prelude::*;
     /// use streamkeeper::supervisor::{NoObserver, Supervisor, SupervisorFlags};
     ///
-    /// let (streams, keeper) = Streamkeeper::builder().child_spec("streams");
+    /// let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
     /// let flags = SupervisorFlags::default();
     /// let supervisor = Supervisor::start(flags, vec![streams], Arc::new(NoObserver), None).await?;
     /// keeper.create("chat/1", CreateRequest::text()).await?;
@@ -406,28 +355,43 @@ impl Builder {
     /// # Panics
     ///
     /// Outside of a tokio runtime.
-    pub fn child_spec(self, id: impl Into<String>) -> (ChildSpec, Streamkeeper) {
+    pub fn child_spec(self, id: impl Into<String>) -> (ChildSpec, Streamkeeper)
+    where
+        S: HasStorage,
+    {
         let (keeper, starter) = self.build(Owner::Supervisor);
         (starter.into_child_spec(id.into()), keeper)
     }
 
+    /// Returns the prefix if it is valid. Otherwise the start will fail.
+    fn checked(&mut self, prefix: &str) -> Option<Prefix> {
+        Prefix::new(prefix).map_err(|error| self.settings.invalid_prefix.get_or_insert(error)).ok()
+    }
+
     /// Creates a system that has not started yet.
-    fn build(self, owner: Owner) -> (Streamkeeper, Starter) {
-        let Self { storage, fork_sources, clock, policies, config, webhooks, subscribed, .. } =
-            self;
-        let seed = self.seed.unwrap_or_else(rand::random);
-        let runtime = Runtime::new(fork_sources, clock, self.clock_options, config, seed);
-        runtime.rules.set(self.rules);
+    fn build(self, owner: Owner) -> (Streamkeeper, Starter)
+    where
+        S: HasStorage,
+    {
+        let settings = self.settings;
+        let Settings { fork_sources, clock, policies, config, webhooks, subscribed, .. } = settings;
+        let seed = settings.seed.unwrap_or_else(rand::random);
+        let runtime = Runtime::new(fork_sources, clock, settings.clock_options, config, seed);
+        runtime.rules.set(settings.rules);
         let system = Arc::new(System::new(runtime, policies, webhooks, subscribed));
-        let memory = || StorageSource::Given(Arc::new(MemoryStorage::new()));
-        let storage = storage.unwrap_or_else(memory);
-        let starter = system.begin_life_cycle(owner, storage, self.prefix_storages);
+        let ChosenStorage(storage) = self.storage.into();
+        let starter = system.begin_life_cycle(
+            owner,
+            storage,
+            settings.prefix_storages,
+            settings.invalid_prefix,
+        );
         (Streamkeeper { system, _run: None, bound: None, account: None }, starter)
     }
 }
 
-impl fmt::Debug for Builder {
+impl<S> fmt::Debug for Builder<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Builder").field("config", &self.config).finish_non_exhaustive()
+        f.debug_struct("Builder").field("config", &self.settings.config).finish_non_exhaustive()
     }
 }

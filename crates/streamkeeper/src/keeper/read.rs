@@ -40,7 +40,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, ReadFrom, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text().body("hello")).await?;
     /// let mut from = ReadFrom::Start;
@@ -76,7 +76,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, ReadFrom, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("orders")?;
     /// keeper.create(&name, CreateRequest::json().body("[1, 22]")).await?;
     ///
@@ -105,7 +105,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("orders", CreateRequest::json().body("[1, 22]")).await?;
     ///
     /// let all = keeper.read_all("orders").await?;
@@ -139,7 +139,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// assert!(!keeper.exists("orders").await?);
     /// keeper.create("orders", CreateRequest::json()).await?;
     /// assert!(keeper.exists("orders").await?);
@@ -161,7 +161,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text().body("hello")).await?;
     /// let metadata = keeper.metadata(&name).await?;

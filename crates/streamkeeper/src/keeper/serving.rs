@@ -22,7 +22,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, ReadFrom, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("orders")?;
     /// keeper.create(&name, CreateRequest::json().body("[1, 22, 333]")).await?;
     ///
@@ -64,7 +64,7 @@ impl Streamkeeper {
     /// use streamkeeper::prelude::*;
     /// use streamkeeper::protocol::{Producer, ProducerId};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("log", CreateRequest::text()).await?;
     /// let id = ProducerId::parse(b"till-1")?;
     /// let append =
@@ -149,7 +149,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("chat/1", CreateRequest::text()).await?;
     /// keeper.create("orders", CreateRequest::json()).await?;
     /// let stopped = keeper.hand_over(|name| name.as_str().starts_with("chat/")).await;

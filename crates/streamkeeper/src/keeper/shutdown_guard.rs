@@ -17,7 +17,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::Streamkeeper;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let guard = keeper.shutdown_guard(Duration::from_secs(5));
     /// // ... whatever fails here ends the system, too ...
     /// assert!(guard.shutdown().await.is_clean());

@@ -51,7 +51,7 @@ impl Streamkeeper {
 /// };
 /// use streamkeeper::{ContentType, CreateRequest, StreamName, Streamkeeper};
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let json = || Some(ContentType::parse("application/json").unwrap());
 /// let wakes = CreateRequest { content_type: json(), ..Default::default() };
 /// keeper.create(StreamName::new("wakes")?, wakes).await?;

@@ -48,7 +48,7 @@ pub const EVENT_BACKLOG: usize = 1024;
 /// use futures::StreamExt;
 /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper, SupervisionEvent};
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let mut events = keeper.events();
 /// let name = StreamName::new("chat/1")?;
 /// keeper.create(&name, CreateRequest::text()).await?;

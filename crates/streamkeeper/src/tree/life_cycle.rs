@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use parking_lot::RwLock;
+use streamkeeper_protocol::InvalidPrefix;
 use streamkeeper_supervisor::{ChildStartError, ExitReason, ShutdownReport, Supervisor};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
@@ -100,13 +101,14 @@ impl System {
         owner: Owner,
         default: StorageSource,
         others: PrefixStorages,
+        invalid_prefix: Option<InvalidPrefix>,
     ) -> Starter {
         let storages = Storages::attach(&self.runtime, default, others);
         if let Some(layout) = storages.layout() {
             self.life_cycle.layout.get_or_init(|| layout);
         }
         let (starter, requests) = Starter::new();
-        let runner = Runner { system: self.clone(), owner, storages };
+        let runner = Runner { system: self.clone(), owner, storages, invalid_prefix };
         let system = self.clone();
         self.runtime.lasting.spawn_then("system", runner.live(requests), move |end| {
             if matches!(end, Err(ExitReason::Cancelled)) {
@@ -178,6 +180,8 @@ struct Runner {
     system: Arc<System>,
     owner: Owner,
     storages: Storages,
+    /// A mistake in the configuration, with which every start fails.
+    invalid_prefix: Option<InvalidPrefix>,
 }
 
 impl Runner {
@@ -214,6 +218,9 @@ impl Runner {
     }
 
     async fn start(&mut self) -> Result<Supervisor, StartError> {
+        if let Some(error) = &self.invalid_prefix {
+            return Err(error.clone().into());
+        }
         let system = &self.system;
         self.storages.open().await?;
         system.runtime.load_clock_history().await;

@@ -34,7 +34,7 @@ async fn heard(listener: Listener) -> (String, Update) {
 async fn a_relative_position_is_that_of_the_call_in_each_state_of_the_stream() {
     for state in ["active", "dormant", "killed", "absent"] {
         for (from, before) in [(ReadFrom::Now, ""), (ReadFrom::Last(1), "b")] {
-            let keeper = Streamkeeper::builder().start().await.unwrap();
+            let keeper = Streamkeeper::builder().memory().start().await.unwrap();
             if state != "absent" {
                 keeper.create("s", stream().body("a")).await.unwrap();
                 keeper.append("s", message("b")).await.unwrap();
@@ -58,7 +58,7 @@ async fn a_relative_position_is_that_of_the_call_in_each_state_of_the_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn a_listener_waits_for_a_new_stream_but_not_for_a_deleted_one() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     #[expect(clippy::async_yields_async, reason = "the task is awaited after the creation")]
     let waiting = async |name, from| {
         let mut listener = keeper.listener().wait_for_stream();
@@ -127,7 +127,7 @@ impl Actor for Collector {
 
 #[tokio::test(start_paused = true)]
 async fn an_actor_gets_each_message_once_across_all_kinds_of_restarts() {
-    let builders = [Streamkeeper::builder().policy(tolerant()), fragile()];
+    let builders = [Streamkeeper::builder().memory().policy(tolerant()), fragile()];
     for builder in builders {
         let (mut streams, keeper) = builder.child_spec("streams");
         streams.policy = Arc::new(tolerant());
@@ -187,7 +187,7 @@ impl Actor for Mailbox {
 
 #[tokio::test(start_paused = true)]
 async fn one_update_waits_at_a_time_and_a_subscription_ends_with_its_actor() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("s", stream()).await.unwrap();
     let (sender, mut mailbox) = mpsc::unbounded_channel();
     let (actor, _) = Actor::spawn(None, Mailbox, sender).await.unwrap();

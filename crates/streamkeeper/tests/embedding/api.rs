@@ -70,7 +70,7 @@ async fn values_are_written_and_read_as_json() {
 #[tokio::test]
 async fn metadata_has_age_count_and_size_and_is_serializable() {
     let clock = TestClock::at(5_000);
-    let builder = Streamkeeper::builder().clock(clock.clone()).seed(1);
+    let builder = Streamkeeper::builder().memory().clock(clock.clone()).seed(1);
     let keeper = builder.start().await.unwrap();
     let request = CreateRequest::json().retention(Retention::max_messages(2)).body("[1, 22]");
     keeper.create("a", request).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_condition_on_the_tail_lets_one_of_two_writers_through() {
 #[tokio::test]
 async fn a_writer_who_waits_for_room_is_let_in_when_a_permit_is_given_back() {
     let limits = SystemConfig::default().pending_bytes(8 << 10);
-    let keeper = Streamkeeper::builder().config(limits).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().config(limits).start().await.unwrap();
     keeper.create("a", CreateRequest::text()).await.unwrap();
     let all = keeper.permit(7 << 10).unwrap();
     let full = keeper.append("a", AppendRequest::text("now")).await.unwrap_err();
@@ -245,7 +245,7 @@ impl Actor for Parent {
 async fn a_system_hangs_under_an_actor_of_ones_own() {
     let (notify, ended) = oneshot::channel();
     let (parent, _) = Actor::spawn(None, Parent, notify).await.unwrap();
-    let keeper = Streamkeeper::builder().parent(parent.get_cell()).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().parent(parent.get_cell()).start().await.unwrap();
     keeper.create("a", CreateRequest::text()).await.unwrap();
     assert!(keeper.shutdown(Duration::from_secs(5)).await.is_clean());
     ended.await.expect("the parent is notified of the end");
@@ -296,7 +296,7 @@ async fn tiny_messages_are_read_in_pieces_and_a_small_page_is_whole_all_the_same
 /// The result without waiting is the same as that of a read.
 #[tokio::test]
 async fn a_small_page_of_an_active_stream_is_available_at_once() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let name = StreamName::new("a").unwrap();
     let at_hand = |from, max_bytes| keeper.page_at_hand(&name, from, max_bytes);
     assert!(at_hand(ReadFrom::Start, 99).is_none(), "its existence is not known yet");
@@ -324,7 +324,7 @@ async fn a_small_page_of_an_active_stream_is_available_at_once() {
 
 #[tokio::test]
 async fn others_run_while_a_large_body_is_framed() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let body = format!("[{}1]", "1,".repeat(1 << 20));
     keeper.create("appended", CreateRequest::json()).await.unwrap();
     let turns = std::cell::Cell::new(0);

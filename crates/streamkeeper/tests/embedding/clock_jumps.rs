@@ -17,7 +17,8 @@ const HOUR: i64 = 3_600_000;
 async fn start() -> (TestClock, Streamkeeper) {
     let wall = TestClock::following_tokio(BEGIN);
     let config = SystemConfig::default().retention_interval(Duration::from_millis(100));
-    let builder = Streamkeeper::builder().clock(SteadyClock::new(wall.clone())).config(config);
+    let builder =
+        Streamkeeper::builder().memory().clock(SteadyClock::new(wall.clone())).config(config);
     (wall, builder.start().await.unwrap())
 }
 
@@ -55,7 +56,7 @@ async fn what_is_to_be_kept_for_a_while_is_kept_for_that_while() {
 #[tokio::test(start_paused = true)]
 async fn a_date_passes_although_the_clock_of_a_test_stands_still() {
     let clock = SteadyClock::new(TestClock::at(BEGIN));
-    let keeper = Streamkeeper::builder().clock(clock).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().clock(clock).start().await.unwrap();
     let date = keeper.now().plus(Duration::from_secs(60));
     keeper.create("offer", CreateRequest::text().expires_at(date)).await.unwrap();
     sleep(Duration::from_secs(59)).await;
@@ -100,8 +101,12 @@ async fn a_read_or_a_trim_from_a_time_is_exact_while_the_clock_catches_up_and_af
     // The clock needs ten pauses to catch up by five minutes.
     for (lag, pauses) in [(0, 9), (HOUR / 12, 0), (HOUR / 12, 9), (5 * HOUR, 9)] {
         let wall = TestClock::following_tokio(BEGIN - lag);
-        let keeper =
-            Streamkeeper::builder().clock(SteadyClock::new(wall.clone())).start().await.unwrap();
+        let keeper = Streamkeeper::builder()
+            .memory()
+            .clock(SteadyClock::new(wall.clone()))
+            .start()
+            .await
+            .unwrap();
         keeper.create("log", CreateRequest::text()).await.unwrap();
         wall.step(lag);
         let mut times = Vec::new();

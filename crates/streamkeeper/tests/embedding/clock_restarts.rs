@@ -36,7 +36,7 @@ impl Machine {
             .shared_storage(self.storage.clone())
             .clock(SteadyClock::new(self.clock.clone()))
             .clock_options(self.options.clone())
-            .retention_rule(RetentionRule::for_prefix("idle").unwrap().delete_after(LIMIT));
+            .retention_rule(RetentionRule::for_prefix("idle*").unwrap().delete_after(LIMIT));
         builder.start().await.unwrap()
     }
 

@@ -64,8 +64,12 @@ async fn the_history_outlasts_dormancy_but_not_the_stream() {
 #[tokio::test(start_paused = true)]
 async fn the_newest_reports_are_kept_and_one_stream_cannot_displace_others() {
     let policy = StandardPolicy::transient().intensity(10_000, Duration::from_secs(60));
-    let keeper =
-        Streamkeeper::builder().policy(policy.backoff(Backoff::NONE)).start().await.unwrap();
+    let keeper = Streamkeeper::builder()
+        .memory()
+        .policy(policy.backoff(Backoff::NONE))
+        .start()
+        .await
+        .unwrap();
     let crash = async |stream: &str| {
         keeper.create(stream, crate::kit::stream()).await.unwrap();
         assert!(keeper.kill(stream));

@@ -12,7 +12,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::test(start_paused = true)]
 async fn the_default_clock_follows_paused_time_exactly() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let began = keeper.now();
     keeper.create("session", stream().ttl(HOUR)).await.unwrap();
     keeper.create("log", stream().retention(Retention::max_age(HOUR)).body("x")).await.unwrap();
@@ -39,11 +39,12 @@ async fn the_longest_durations_cause_no_panic() {
         .storage_patience(max)
         .retention_interval(max);
     let keeper = Streamkeeper::builder()
+        .memory()
         .config(config)
-        .quarantine_time_for("s", max)
+        .quarantine_time_for("s*", max)
         .system_intensity(3, max)
         .policy(StandardPolicy::transient().intensity(1, max))
-        .policy_for("late", StandardPolicy::transient().backoff(Backoff::doubling(max, max)))
+        .policy_for("late*", StandardPolicy::transient().backoff(Backoff::doubling(max, max)))
         .start()
         .await
         .unwrap();

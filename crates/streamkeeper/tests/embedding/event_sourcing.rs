@@ -127,7 +127,7 @@ async fn competing_decisions_take_turns_even_beside_one_that_is_no_longer_polled
 
 #[tokio::test(start_paused = true)]
 async fn a_load_returns_the_floats_that_were_appended() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let floats: Vec<f64> = (1..1000).map(|number| f64::from(number).sqrt() * 1e-3).collect();
     put(&keeper, "s", &serde_json::to_string(&floats).unwrap()).await;
     assert_eq!(keeper.load::<f64>("s").await.unwrap().items, floats);
@@ -135,7 +135,7 @@ async fn a_load_returns_the_floats_that_were_appended() {
 
 #[tokio::test(start_paused = true)]
 async fn a_decision_that_could_not_be_loaded_again_is_not_appended() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("s", CreateRequest::json()).await.unwrap();
     let decided = keeper.append_decided("s", |_| Ok::<_, String>(vec![1.0, f64::NAN])).await;
     assert!(matches!(decided, Err(DecideError::Serialize(_))), "{decided:?}");
@@ -214,7 +214,7 @@ impl Projection for Sums {
 #[tokio::test(start_paused = true)]
 async fn a_projection_applies_each_event_once_despite_kills_and_failed_commits() {
     for (is_unreliable, instances) in [(false, 1), (true, 1), (true, 3)] {
-        let (streams, keeper) = Streamkeeper::builder().child_spec("streams");
+        let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
         let sums = Sums::default();
         sums.0.lock().is_unreliable = is_unreliable;
         sums.0.lock().instances = instances;
@@ -302,7 +302,7 @@ async fn a_new_stream_with_an_old_name_is_projected_only_after_the_old_one_is_fo
 #[tokio::test(start_paused = true)]
 async fn a_projection_outlasts_an_outage_at_its_start_and_tells_its_supervisor_of_a_long_one() {
     for (outage, restarts) in [(MINUTE / 2, 0), (10 * MINUTE, 9)] {
-        let (streams, keeper) = Streamkeeper::builder().child_spec("streams");
+        let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
         let sums = Sums::default();
         let opened = sums.clone();
         let end = Instant::now() + outage;

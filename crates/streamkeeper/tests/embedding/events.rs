@@ -107,7 +107,7 @@ async fn a_failed_restart_is_a_crash_too() {
 #[tokio::test(start_paused = true)]
 async fn sleep_and_waking() {
     let limits = SystemConfig::default().dormant_after(Duration::from_secs(4));
-    let keeper = Streamkeeper::builder().config(limits).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().config(limits).start().await.unwrap();
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
     let mut events = keeper.events();
@@ -119,7 +119,7 @@ async fn sleep_and_waking() {
 
 #[tokio::test(start_paused = true)]
 async fn they_end_with_the_system() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let mut events = keeper.events();
     keeper.create(name("s"), stream()).await.unwrap();
     keeper.shutdown(Duration::from_secs(5)).await;
@@ -142,7 +142,7 @@ async fn two_systems_publish_their_own_events() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lagging_listener_receives_the_number_of_missed_events() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let mut events = keeper.events();
     for i in 0..EVENT_BACKLOG + 3 {
         keeper.create(&name(&format!("{i}")), stream()).await.unwrap();

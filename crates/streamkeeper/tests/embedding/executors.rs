@@ -69,7 +69,7 @@ fn the_log_names_a_missing_shutdown() {
     for shuts_down in [false, true] {
         let log = Log::of_this_thread();
         Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let keeper = Streamkeeper::builder().start().await.unwrap();
+            let keeper = Streamkeeper::builder().memory().start().await.unwrap();
             keeper.create("s", stream()).await.unwrap();
             if shuts_down {
                 keeper.shutdown(DEADLINE).await;

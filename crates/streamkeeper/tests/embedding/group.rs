@@ -135,7 +135,7 @@ async fn a_group_finds_the_commits_that_a_restart_left_unreported() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_that_was_added_at_the_second_attempt_is_not_reported_as_missing() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let mut group = keeper.group();
     group.add([name("s")], |_| ReadFrom::Start).await;
     keeper.create("s", stream().body("hello")).await.unwrap();

@@ -179,7 +179,7 @@ async fn it_delivers_durable_messages_of_a_quarantined_stream_and_retries() {
 #[tokio::test(start_paused = true)]
 async fn it_continues_after_a_dormant_period() {
     let limits = SystemConfig::default().dormant_after(Duration::from_secs(4));
-    let keeper = Streamkeeper::builder().config(limits).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().config(limits).start().await.unwrap();
     let s = name("s");
     keeper.create(&s, CreateRequest::text().body("a")).await.unwrap();
     tokio::time::sleep(Duration::from_secs(60)).await;

@@ -71,7 +71,7 @@ async fn a_dropped_write_leaves_no_gap() {
 #[tokio::test(start_paused = true)]
 async fn a_writer_waits_for_room() {
     let config = SystemConfig::default().pending_bytes(4096).pending_bytes_per_stream(4096);
-    let keeper = Streamkeeper::builder().config(config).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().config(config).start().await.unwrap();
     keeper.create("s", CreateRequest::text()).await.unwrap();
     let mut live = keeper.append_live("s", LiveAppendRequest::default()).await.unwrap();
     let others = keeper.permit(2500).unwrap();

@@ -44,6 +44,7 @@ mod owners;
 mod permits;
 mod pipeline;
 mod policies;
+mod prefixes;
 mod projection_histories;
 mod projection_waits;
 mod quarantine;

@@ -112,7 +112,7 @@ async fn the_next_check_repeats_the_work_of_a_killed_compaction_worker() {
 
 #[tokio::test(start_paused = true)]
 async fn the_restarts_of_a_stream_outlast_its_dormancy() {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("s", stream()).await.unwrap();
     assert!(keeper.kill("s"));
     sleep(10 * MINUTE).await;
@@ -131,7 +131,7 @@ impl RestartPolicy for Strict {
 
 #[tokio::test(start_paused = true)]
 async fn of_many_streams_the_tree_contains_those_that_have_crashed() {
-    let keeper = Streamkeeper::builder().policy_for("s7", Strict).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().policy_for("s7*", Strict).start().await.unwrap();
     for number in 0..500 {
         keeper.create(format!("s{number}"), stream()).await.unwrap();
     }
@@ -154,7 +154,8 @@ async fn of_many_streams_the_tree_contains_those_that_have_crashed() {
 #[tokio::test(start_paused = true)]
 async fn the_system_ends_after_as_many_escalations_as_it_was_given() {
     let policy = StandardPolicy::transient().intensity(0, MINUTE);
-    let builder = Streamkeeper::builder().policy(policy.on_exhausted(OnExhausted::Escalate));
+    let builder =
+        Streamkeeper::builder().memory().policy(policy.on_exhausted(OnExhausted::Escalate));
     let keeper = builder.system_intensity(7, MINUTE).start().await.unwrap();
     for _ in 0..8 {
         assert_eq!(keeper.health(), Ok(()));
@@ -179,7 +180,7 @@ impl Clock for Breakable {
 #[tokio::test(start_paused = true)]
 async fn the_streams_do_not_wait_for_the_restart_delay_of_a_later_node() {
     let broken = Arc::<AtomicBool>::default();
-    let builder = Streamkeeper::builder().clock(Breakable(broken.clone())).seed(1);
+    let builder = Streamkeeper::builder().memory().clock(Breakable(broken.clone())).seed(1);
     let keeper = builder.system_intensity(20, 60 * MINUTE).start().await.unwrap();
     keeper.create("s", stream().body("a")).await.unwrap();
     let queue = async || {

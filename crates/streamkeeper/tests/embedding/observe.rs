@@ -21,7 +21,7 @@ fn info(keeper: &Streamkeeper, s: &StreamName) -> StreamProcess {
 async fn the_tree_lists_its_processes_and_counts_the_streams() {
     let storage = Scripted::new();
     let none = StandardPolicy::transient().intensity(0, Duration::from_secs(60));
-    let builder = Streamkeeper::builder().shared_storage(storage.clone()).policy_for("bad", none);
+    let builder = Streamkeeper::builder().shared_storage(storage.clone()).policy_for("bad*", none);
     let keeper = builder.start().await.unwrap();
     for s in ["bad", "good", "better"] {
         keeper.create(name(s), stream()).await.unwrap();

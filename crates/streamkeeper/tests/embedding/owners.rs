@@ -20,7 +20,8 @@ use crate::kit::*;
 /// Returns a builder whose system fails with the first crash of a stream.
 pub(crate) fn fragile() -> Builder {
     let policy = StandardPolicy::transient().intensity(0, DEADLINE);
-    let builder = Streamkeeper::builder().policy(policy.on_exhausted(OnExhausted::Escalate));
+    let builder =
+        Streamkeeper::builder().memory().policy(policy.on_exhausted(OnExhausted::Escalate));
     builder.system_intensity(0, DEADLINE)
 }
 
@@ -94,7 +95,7 @@ async fn a_supervisor_that_gives_up_ends_the_system_with_the_cause() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_of_the_handle_is_not_followed_by_a_restart() {
-    let (child, keeper) = Streamkeeper::builder().child_spec("streams");
+    let (child, keeper) = Streamkeeper::builder().memory().child_spec("streams");
     let supervisor = supervise(vec![child]).await;
     assert!(keeper.shutdown(DEADLINE).await.is_clean());
     sleep(DEADLINE).await;

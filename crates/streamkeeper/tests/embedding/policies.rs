@@ -95,7 +95,7 @@ async fn kill(keeper: &Streamkeeper) {
 #[tokio::test(start_paused = true)]
 async fn a_stream_with_a_long_delay_can_be_read_restarted_and_deleted() {
     let policy = Fixed(Some(Verdict::Restart { after: 60 * MINUTE }));
-    let keeper = Streamkeeper::builder().policy(policy).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().policy(policy).start().await.unwrap();
     keeper.create("s", stream().body("a")).await.unwrap();
     kill(&keeper).await;
     let began = tokio::time::Instant::now();
@@ -118,7 +118,7 @@ async fn a_stream_with_a_long_delay_can_be_read_restarted_and_deleted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_policy_that_panics_is_named_in_the_error() {
-    let keeper = Streamkeeper::builder().policy(Fixed(None)).start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().policy(Fixed(None)).start().await.unwrap();
     keeper.create("s", stream()).await.unwrap();
     kill(&keeper).await;
     let error = keeper.append("s", message("x")).await.unwrap_err().to_string();
@@ -127,7 +127,7 @@ async fn a_policy_that_panics_is_named_in_the_error() {
 
 #[tokio::test(start_paused = true)]
 async fn a_quarantine_also_ends_after_live_reads_have_ended() {
-    let builder = Streamkeeper::builder().policy(Fixed(Some(Verdict::Quarantine)));
+    let builder = Streamkeeper::builder().memory().policy(Fixed(Some(Verdict::Quarantine)));
     let keeper = builder.start().await.unwrap();
     keeper.create("s", stream()).await.unwrap();
     kill(&keeper).await;

@@ -85,7 +85,8 @@ impl History {
         let policy = StandardPolicy::permanent().intensity(u32::MAX, MINUTE).backoff(Backoff::NONE);
         let awake_streams = *[3, 10_000].choose(&mut random).unwrap();
         let config = SystemConfig::default().awake_streams(awake_streams);
-        let builder = Streamkeeper::builder().seed(seed).config(config).policy(policy.clone());
+        let builder =
+            Streamkeeper::builder().memory().seed(seed).config(config).policy(policy.clone());
         let (mut streams, keeper) = builder.child_spec("streams");
         let opened = database.clone();
         let (mut projection, progress) =

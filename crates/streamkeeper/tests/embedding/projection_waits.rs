@@ -43,7 +43,7 @@ impl Projection for Offsets {
 }
 
 pub(crate) async fn start() -> (Streamkeeper, Supervisor, ProjectionProgress) {
-    let keeper = Streamkeeper::builder().start().await.unwrap();
+    let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let offsets = Offsets::default();
     let (child, progress) =
         keeper.projection_with_progress("offsets", "s/", move || Ok(offsets.clone()));

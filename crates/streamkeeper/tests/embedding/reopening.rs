@@ -12,8 +12,8 @@ use streamkeeper::supervisor::{
     ExitReason, NoObserver, OnExhausted, StandardPolicy, Supervisor, SupervisorFlags,
 };
 use streamkeeper::{
-    Builder, CreateRequest, LiveAppendRequest, ReadError, ReadFrom, StartError, StreamName,
-    Streamkeeper, Unavailable, Update,
+    Builder, CreateRequest, LiveAppendRequest, NoStorage, ReadError, ReadFrom, StartError,
+    StreamName, Streamkeeper, Unavailable, Update,
 };
 use tempfile::tempdir;
 
@@ -88,7 +88,7 @@ impl<S: Storage> Storage for Plain<S> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shutdown_frees_the_directory_while_handles_are_left() {
-    let ways: [fn(Builder, &Path) -> Builder; 4] = [
+    let ways: [fn(Builder<NoStorage>, &Path) -> Builder; 4] = [
         |builder, dir| builder.log(dir),
         |builder, dir| builder.storage(open(dir).unwrap()),
         |builder, dir| builder.shared_storage(Arc::new(open(dir).unwrap())),

@@ -18,7 +18,8 @@ fn allowing(restarts: u32, period: Duration) -> StandardPolicy {
 
 async fn start(policy: StandardPolicy) -> Streamkeeper {
     let config = SystemConfig::default().dormant_after(Duration::ZERO);
-    let keeper = Streamkeeper::builder().config(config).policy(policy).start().await.unwrap();
+    let keeper =
+        Streamkeeper::builder().memory().config(config).policy(policy).start().await.unwrap();
     keeper.create("s", stream()).await.unwrap();
     keeper
 }

@@ -195,7 +195,7 @@ async fn an_age_limit_never_drops_a_younger_message_whatever_the_marks_are() {
             clock.advance(Duration::from_secs(step));
             keeper.append("s", message("x")).await.unwrap();
             if number == 50 {
-                keeper.retention().set_rules([below("s").retention(Retention::max_age(max_age))]);
+                keeper.retention().set_rules([below("s*").retention(Retention::max_age(max_age))]);
             }
             compacted(&keeper).await;
             let kept = read(&keeper, "s").await.len();
@@ -210,7 +210,7 @@ async fn an_age_limit_never_drops_a_younger_message_whatever_the_marks_are() {
 #[tokio::test(start_paused = true)]
 async fn a_trim_that_a_withdrawn_rule_has_planned_is_not_made() {
     let storage = Scripted::new();
-    let keeper = start(&storage, &[last(1, "s")]).await;
+    let keeper = start(&storage, &[last(1, "s*")]).await;
     abc(&keeper, "s", stream()).await;
     let gate = Arc::new(Semaphore::new(0));
     let waiting = gate.clone();
@@ -219,7 +219,7 @@ async fn a_trim_that_a_withdrawn_rule_has_planned_is_not_made() {
     let check = spawn(async move { retention.check_now().await });
     settle().await;
 
-    keeper.retention().set_rules([last(2, "s")]);
+    keeper.retention().set_rules([last(2, "s*")]);
     gate.add_permits(1);
     check.await.unwrap().unwrap();
     assert_eq!(read(&keeper, "s").await, "bc");
@@ -228,7 +228,7 @@ async fn a_trim_that_a_withdrawn_rule_has_planned_is_not_made() {
 #[tokio::test(start_paused = true)]
 async fn a_preview_changes_nothing_and_predicts_the_removal() {
     let storage = Scripted::new();
-    let keeper = start(&storage, &[below("p/exempt")]).await;
+    let keeper = start(&storage, &[below("p/exempt*")]).await;
     abc(&keeper, "p/idle", stream()).await;
     pass(60 * MINUTE).await;
     abc(&keeper, "p/exempt", stream()).await;
@@ -264,7 +264,7 @@ async fn a_preview_changes_nothing_and_predicts_the_removal() {
     assert!(!keeper.has_task(&name("p/large")));
     assert_eq!(compacted(&keeper).await.dropped_messages, 0);
 
-    keeper.retention().set_rules([below("p/exempt"), rule]);
+    keeper.retention().set_rules([below("p/exempt*"), rule]);
     let status = compacted(&keeper).await;
     assert_eq!((status.deleted_streams, status.dropped_messages), (1, 38));
     assert_eq!(status.dropped_bytes, previews[1].removed_bytes);

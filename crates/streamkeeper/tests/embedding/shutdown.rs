@@ -174,7 +174,7 @@ async fn what_is_down_stays_down() {
     let keeper = Streamkeeper::builder()
         .shared_storage(storage.clone())
         .policy(StandardPolicy::transient().backoff(slow))
-        .policy_for("kept-down", StandardPolicy::transient().intensity(0, DEADLINE))
+        .policy_for("kept-down*", StandardPolicy::transient().intensity(0, DEADLINE))
         .start()
         .await
         .unwrap();

@@ -79,7 +79,8 @@ async fn disk_usage_previews_and_checks_count_what_can_be_read() {
         let dir = tempfile::tempdir().unwrap();
         let builder = Streamkeeper::builder();
         let is_log = seed % 2 == 0;
-        let keeper = if is_log { builder.log(dir.path()) } else { builder }.start().await.unwrap();
+        let keeper =
+            if is_log { builder.log(dir.path()) } else { builder.memory() }.start().await.unwrap();
         let readable = change_randomly(&keeper, &mut SmallRng::seed_from_u64(seed)).await;
         let distinct: BTreeSet<&u64> = readable.values().flatten().collect();
         let bytes = distinct.len() as u64 * BYTES;

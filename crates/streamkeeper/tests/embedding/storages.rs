@@ -88,7 +88,7 @@ async fn stored(storage: &MemoryStorage) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn the_longest_prefix_selects_the_storage_and_lists_cover_all() {
     let pair = Pair::default();
-    let builder = pair.builder("p/").shared_storage_for("p/kept", pair.default.clone());
+    let builder = pair.builder("p/").shared_storage_for("p/kept*", pair.default.clone());
     let keeper = builder.start().await.unwrap();
     let names = ["a", "p", "p/1", "p/kept", "p/z", "z"];
     for name in names {
@@ -104,8 +104,8 @@ async fn the_longest_prefix_selects_the_storage_and_lists_cover_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_star_is_a_wildcard_only_after_the_last_slash() {
-    for (prefix, selected) in [("p/*", &["p/*", "p/1"][..]), ("p*", &["p*1"])] {
+async fn a_star_selects_all_names_that_begin_with_its_text() {
+    for (prefix, selected) in [("p/*", &["p/*", "p/1"][..]), ("p*", &["p*1", "p/*", "p/1", "p1"])] {
         let pair = Pair::default();
         let keeper = pair.builder(prefix).start().await.unwrap();
         for name in ["p/1", "p/*", "p*1", "p1"] {
@@ -173,7 +173,7 @@ async fn a_prefix_that_would_hide_streams_fails_the_start_and_names_them() {
 
 #[tokio::test(start_paused = true)]
 async fn erasing_and_health_concern_the_storage_of_each_stream() {
-    let builder = Streamkeeper::builder().storage_for("plain/", Minimal::default());
+    let builder = Streamkeeper::builder().memory().storage_for("plain/", Minimal::default());
     let keeper =
         builder.storage_for("small/", MemoryStorage::with_limit(10)).start().await.unwrap();
     let all = || EraseRequest::new().range(ReadFrom::Start, ReadFrom::Now);
@@ -226,7 +226,7 @@ async fn a_subscription_covers_all_storages_and_keeps_its_state_in_the_default_o
     let pair = Pair::default();
     let start = async || {
         // This prefix matches the names of subscriptions too.
-        let builder = pair.builder("p/").storage_for("_", MemoryStorage::new());
+        let builder = pair.builder("p/").storage_for("_*", MemoryStorage::new());
         builder.start().await.unwrap()
     };
     let keeper = start().await;

@@ -38,7 +38,7 @@ impl Fixture {
         let storage = Scripted::new();
         let config = SystemConfig::default().quarantine_time(Duration::from_secs(1));
         let builder = Streamkeeper::builder().shared_storage(storage.clone()).config(config);
-        let builder = builder.policy(Always(verdict)).quarantine_time_for("s", HOUR);
+        let builder = builder.policy(Always(verdict)).quarantine_time_for("s*", HOUR);
         let keeper = builder.start().await.unwrap();
         let s = name("s");
         keeper.create(&s, request).await.unwrap();

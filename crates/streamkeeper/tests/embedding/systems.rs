@@ -54,7 +54,7 @@ async fn many_come_and_go() {
     let mut tasks = tokio::task::JoinSet::new();
     for i in 0..40 {
         tasks.spawn(async move {
-            let keeper = Streamkeeper::builder().start().await.unwrap();
+            let keeper = Streamkeeper::builder().memory().start().await.unwrap();
             let s = name("s");
             keeper.create(&s, stream()).await.unwrap();
             keeper.append(&s, message(format!("{i}"))).await.unwrap();

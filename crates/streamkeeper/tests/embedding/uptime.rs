@@ -11,7 +11,8 @@ const SECOND: Duration = Duration::from_secs(1);
 
 async fn aged(age: Duration, config: SystemConfig) -> Streamkeeper {
     let clock = SteadyClock::new(TestClock::following_tokio(1_800_000_000_000));
-    let keeper = Streamkeeper::builder().clock(clock).config(config).start().await.unwrap();
+    let keeper =
+        Streamkeeper::builder().memory().clock(clock).config(config).start().await.unwrap();
     settle().await;
     advance(age).await;
     settle().await;

@@ -276,7 +276,7 @@ mod tests {
             noise in prop::sample::select(vec![0, 10, 100]),
         ) {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            let keeper = runtime.block_on(streamkeeper::Streamkeeper::builder().start()).unwrap();
+            let keeper = runtime.block_on(streamkeeper::Streamkeeper::builder().memory().start()).unwrap();
             let cache = DerivedCache::new(1 << 20, &keeper);
             let stream = stream(noise);
             for (start, length, piece_bytes) in pages {

@@ -269,7 +269,7 @@ mod tests {
     /// Searches 3 MiB for a message that is not there. Returns the response and the number of turns
     /// that another task had meanwhile. Each of them moves the clock.
     async fn search(step: Duration) -> (Response, usize) {
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let messages = vec![format!("{{\"text\":\"{}\"}}", "x".repeat(1012)); 3 << 10];
         let body = format!("[{}]", messages.join(","));
         keeper.create("log", CreateRequest::json().body(body)).await.unwrap();

@@ -205,7 +205,7 @@ mod tests {
     ];
 
     async fn decoded(coding: Coding, body: &[u8], limit: usize) -> Result<Bytes, &'static str> {
-        let keeper = streamkeeper::Streamkeeper::builder().start().await.unwrap();
+        let keeper = streamkeeper::Streamkeeper::builder().memory().start().await.unwrap();
         let mut permit = streamkeeper::server::ServerExt::permit(&keeper, body.len()).unwrap();
         let body = Bytes::copy_from_slice(body);
         let decoded = decode(coding, body, limit, &mut permit, &Semaphore::new(1)).await;
@@ -227,7 +227,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_large_bodies_wait_for_a_window() {
-        let keeper = streamkeeper::Streamkeeper::builder().start().await.unwrap();
+        let keeper = streamkeeper::Streamkeeper::builder().memory().start().await.unwrap();
         let mut permit = streamkeeper::server::ServerExt::permit(&keeper, 0).unwrap();
         let windows = Semaphore::new(0);
         let small = decode(Coding::Zstd, zstd(b"small").into(), 99, &mut permit, &windows);

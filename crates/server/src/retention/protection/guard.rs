@@ -304,8 +304,10 @@ mod tests {
             let origin = RuleOrigin { source, ..RuleOrigin::default() };
             let guard = RuleGuard::open(Some(note.clone()), &rules, &origin).await;
             let rules = guard.in_effect();
-            let builder =
-                rules.iter().cloned().fold(Streamkeeper::builder(), Builder::retention_rule);
+            let builder = rules
+                .iter()
+                .cloned()
+                .fold(Streamkeeper::builder().memory(), Builder::retention_rule);
             let process = Self { guard, keeper: builder.start().await.expect("a system") };
             process.guard.check(&process.keeper).await;
             process

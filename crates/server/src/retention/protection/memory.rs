@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use streamkeeper::RetentionRule;
 use streamkeeper::protocol::stream::RetentionRules;
+use streamkeeper::{Prefix, RetentionRule};
 
 use super::{RuleOrigin, RuleSource};
 
@@ -92,10 +92,7 @@ impl TryFrom<(String, String)> for Written {
 
     fn try_from((settings, prefix): (String, String)) -> Result<Self, Self::Error> {
         let given = crate::config::retention_rule::parse(&format!("{settings}:*"))?;
-        if prefix.is_empty() {
-            return Ok(Self(given));
-        }
-        let mut rule = RetentionRule::for_prefix(&prefix)?.retention(given.retention);
+        let mut rule = RetentionRule::new(Prefix::from_plain(prefix)).retention(given.retention);
         rule.delete_after = given.delete_after;
         rule.replaces_own_limits = given.replaces_own_limits;
         Ok(Self(rule))

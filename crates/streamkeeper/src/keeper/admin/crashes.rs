@@ -17,7 +17,7 @@ impl Streamkeeper {
     /// use streamkeeper::prelude::*;
     /// use streamkeeper::supervisor::ExitReason;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("orders", CreateRequest::text()).await?;
     /// keeper.kill("orders");
     /// keeper.append("orders", AppendRequest::text("after the restart")).await?;

@@ -64,7 +64,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("chat", CreateRequest::text().body("hello")).await?;
     /// keeper.create("draft", CreateRequest::fork_of(StreamName::new("chat")?)).await?;
     ///

@@ -103,7 +103,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("logs/build/1", CreateRequest::text().body("hello")).await?;
     /// let usage = keeper.disk_usage("logs/", 10).await?;
     /// assert_eq!(usage.entries[0].name, "logs/build/");

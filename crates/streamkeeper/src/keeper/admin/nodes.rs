@@ -34,7 +34,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::Streamkeeper;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// assert!(keeper.kill_node("retention_supervisor/scheduler").await);
     /// assert!(!keeper.kill_node("stream_supervisor/no/such/stream").await);
     /// # Ok(())

@@ -24,7 +24,7 @@ use crate::{
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use streamkeeper::prelude::*;
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let request = CreateRequest::text().retention(Retention::max_messages(2));
 /// keeper.create("sensor/1", request).await?;
 /// for value in ["20.1", "20.4", "20.2"] {
@@ -65,7 +65,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("orders", CreateRequest::json().body("[1, 2, 3]")).await?;
     /// let trimmed = keeper.trim("orders", ReadFrom::Last(1)).await?;
     /// assert_eq!(trimmed.messages, 2);
@@ -190,7 +190,7 @@ impl RetentionScheduler {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let request = CreateRequest::json().retention(Retention::max_messages(1)).body("[1, 2]");
     /// keeper.create("latest", request).await?;
     /// keeper.retention().compact("latest").await?;
@@ -214,7 +214,7 @@ impl RetentionScheduler {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let request = CreateRequest::json().retention(Retention::max_messages(1)).body("[1, 2]");
     /// keeper.create("latest", request).await?;
     /// assert!(keeper.retention().is_due("latest").await?);
@@ -243,7 +243,7 @@ impl RetentionScheduler {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let request = CreateRequest::json().retention(Retention::max_messages(1));
     /// keeper.create("latest", request).await?;
     /// assert_eq!(keeper.retention().streams(None, 10).names[0].as_str(), "latest");

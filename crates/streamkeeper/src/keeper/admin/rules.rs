@@ -24,7 +24,7 @@ impl RetentionScheduler {
     /// use streamkeeper::RetentionRule;
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("logs/1", CreateRequest::json().body("[1, 2, 3]")).await?;
     ///
     /// let rule = RetentionRule::for_prefix("logs/")?.retention(Retention::max_messages(1));

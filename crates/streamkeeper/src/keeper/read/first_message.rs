@@ -28,7 +28,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("chat/1", CreateRequest::text()).await?;
     /// assert_eq!(keeper.first_message_at("chat/1").await?, None);
     /// let before = keeper.now();

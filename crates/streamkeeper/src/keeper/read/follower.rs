@@ -33,7 +33,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::{AppendRequest, CreateRequest, ReadFrom, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text()).await?;
     /// let writer = keeper.clone();
@@ -127,7 +127,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::{CreateRequest, ReadFrom, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("orders", CreateRequest::json().body("[1, 22]")).await?;
     /// let wait = Duration::from_secs(30);
     /// let news = keeper.read_messages_live("orders", ReadFrom::Start, 1 << 20, wait).await?;
@@ -152,7 +152,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, ReadFrom, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text().body("hello").closed()).await?;
     /// let mut follower = keeper.follow(&name, ReadFrom::Start, 1 << 20).await?;

@@ -49,7 +49,7 @@ const LOOKUPS_AT_ONCE: usize = 16;
 /// use streamkeeper::prelude::*;
 /// use streamkeeper::{GroupUpdate, StreamName};
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// keeper.create("chat/1", CreateRequest::text().body("hello")).await?;
 ///
 /// let mut group = keeper.group();

@@ -33,7 +33,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// for name in ["chat/1", "chat/2", "orders"] {
     ///     keeper.create(StreamName::new(name)?, CreateRequest::text()).await?;
     /// }

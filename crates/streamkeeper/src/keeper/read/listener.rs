@@ -40,7 +40,7 @@ pub const LISTENER_PAGE_BYTES: u64 = 256 << 10;
 /// use futures::StreamExt;
 /// use streamkeeper::{AppendRequest, CreateRequest, ReadFrom, StreamName, Streamkeeper, Update};
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// let name = StreamName::new("chat/1")?;
 /// keeper.create(&name, CreateRequest::text().body("hello")).await?;
 ///
@@ -166,7 +166,7 @@ impl Listener {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("chat/1", CreateRequest::text().body("hello")).await?;
     /// let mut listener = keeper.listener();
     /// listener.listen("chat/1", ReadFrom::Start);

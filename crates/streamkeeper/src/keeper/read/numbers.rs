@@ -51,7 +51,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("events", CreateRequest::json().body(r#"["a", "b", "c"]"#)).await?;
     ///
     /// let second = keeper.find_message("events", 1).await?;
@@ -114,7 +114,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, ReadFrom, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("events", CreateRequest::json().body(r#"["a", "b", "c"]"#)).await?;
     /// let page = keeper.read("events", ReadFrom::Start, 1 << 20).await?;
     /// assert_eq!(keeper.message_number("events", page.next_offset).await?, 3);

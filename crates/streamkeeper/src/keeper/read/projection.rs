@@ -21,12 +21,13 @@ use std::sync::Arc;
 use futures::TryFutureExt;
 use serde::de::DeserializeOwned;
 use streamkeeper_protocol::stream::Trimmed;
-use streamkeeper_protocol::{Offset, StreamName};
-use streamkeeper_supervisor::{ChildFailure, ChildSpec, FittedDelays, StandardPolicy};
+use streamkeeper_protocol::{Offset, Prefix, StreamName};
+use streamkeeper_supervisor::{
+    ChildFailure, ChildSpec, ChildStartError, FittedDelays, StandardPolicy,
+};
 
 use self::progress::ProgressSender;
 pub use self::progress::{ProgressError, ProjectionProgress};
-use crate::name::plain_prefix;
 use crate::{LoadError, Streamkeeper};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -130,7 +131,7 @@ impl Streamkeeper {
     /// new events go first. The child renews no TTL, and keeps running while the system restarts.
     /// It is transient, and ends when the system shuts down or you call
     /// [`end_live_reads`](Self::end_live_reads). It continues during a [drain](Self::begin_drain).
-    /// A prefix may end in `/*`, as for [`storage_for`](crate::Builder::storage_for).
+    /// Its start fails unless the [`Prefix`] ends with `/` or `*`.
     ///
     /// ```
     /// use std::collections::HashMap;
@@ -158,7 +159,7 @@ impl Streamkeeper {
     ///
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() {
-    /// let (streams, keeper) = Streamkeeper::builder().child_spec("streams");
+    /// let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
     /// let balances = keeper.projection("balances", "accounts/", || Ok(Balances::default()));
     /// let children = vec![streams, balances];
     /// # }
@@ -181,13 +182,25 @@ impl Streamkeeper {
         open: impl Fn() -> Outcome<P> + Send + Sync + 'static,
     ) -> (ChildSpec, ProjectionProgress) {
         let keeper = self.clone();
-        let prefix = plain_prefix(prefix).to_owned();
+        let prefix = Prefix::new(prefix);
         let open = Arc::new(open);
-        let (sender, progress) = ProgressSender::new(self, &prefix);
+        let (sender, progress) =
+            ProgressSender::new(self, prefix.as_ref().map_or("", Prefix::as_str));
         let policy = FittedDelays::new(StandardPolicy::transient());
-        let child = ChildSpec::task(id, policy, move |context| {
-            let run = task::start(keeper.clone(), &prefix, open.clone(), sender.clone(), context);
-            run.map_err(ChildFailure::new)
+        let child = ChildSpec::with_parent(id, policy, move |parent| {
+            let started = prefix.clone().map_err(ChildStartError::failed).and_then(|prefix| {
+                parent.spawn(|context| {
+                    let run = task::start(
+                        keeper.clone(),
+                        prefix.as_str(),
+                        open.clone(),
+                        sender.clone(),
+                        context,
+                    );
+                    run.map_err(ChildFailure::new)
+                })
+            });
+            async move { Ok(started?.into()) }
         });
         (child, progress)
     }

@@ -27,7 +27,7 @@ impl Streamkeeper {
     /// use streamkeeper::prelude::*;
     /// use tokio::io::AsyncReadExt;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("build.log", CreateRequest::text().body("compiling\n")).await?;
     /// let mut log = keeper.read_raw("build.log", ReadFrom::Start).await?;
     /// keeper.append("build.log", AppendRequest::text("done\n").and_close()).await?;

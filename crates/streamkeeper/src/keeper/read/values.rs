@@ -56,7 +56,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("account", CreateRequest::json().body("[70, 30]")).await?;
     ///
     /// let history = keeper.load::<i64>("account").await?;

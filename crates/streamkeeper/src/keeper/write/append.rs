@@ -27,7 +27,7 @@ impl Streamkeeper {
     /// use streamkeeper::protocol::{Producer, ProducerId};
     /// use streamkeeper::{AppendRequest, CreateRequest, AppendOutcome, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text()).await?;
     /// let appended = keeper.append(&name, AppendRequest::text("hello")).await?;
@@ -64,7 +64,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("inbox/ada", CreateRequest::text()).await?;
     /// let requests = ["inbox/ada", "inbox/missing"].map(|name| (name, AppendRequest::text("Hi")));
     /// let results = keeper.append_many(requests).await;
@@ -120,7 +120,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("log", CreateRequest::text()).await?;
     /// let append = keeper.append_when_room("log", AppendRequest::text("line\n"));
     /// tokio::time::timeout(Duration::from_secs(10), append).await??;
@@ -161,7 +161,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{AppendRequest, CreateRequest, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text()).await?;
     /// assert!(keeper.close(&name).await?.closed);

@@ -30,7 +30,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::{CreateRequest, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("sessions/42")?;
     /// let request = CreateRequest::json().ttl(Duration::from_secs(3600)).body("[1, 2]");
     /// assert!(keeper.create(&name, request.clone()).await?.fresh);

@@ -57,7 +57,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("account", CreateRequest::json().body("100")).await?;
     ///
     /// let withdraw = |history: &[i64]| match history.iter().sum::<i64>() {

@@ -23,7 +23,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, ReadError, StreamName, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let name = StreamName::new("chat/1")?;
     /// keeper.create(&name, CreateRequest::text()).await?;
     /// keeper.delete(&name).await?;
@@ -59,7 +59,7 @@ impl Streamkeeper {
     /// use std::time::Duration;
     /// use streamkeeper::prelude::*;
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("session", CreateRequest::json().ttl(Duration::from_secs(60))).await?;
     /// assert_eq!(keeper.remove_expired().await?, 0);
     /// # Ok(())

@@ -174,7 +174,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, EraseRequest, ReadFrom, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let body = r#"[{"user": "ada"}, {"user": "bob"}]"#;
     /// keeper.create("chat", CreateRequest::json().body(body)).await?;
     ///

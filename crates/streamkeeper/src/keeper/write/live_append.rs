@@ -46,7 +46,7 @@ impl Streamkeeper {
     /// use streamkeeper::prelude::*;
     /// use streamkeeper::{ContentType, LiveAppendRequest};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let events = ContentType::parse("text/event-stream")?;
     /// keeper.create("answer", CreateRequest::of(events)).await?;
     ///

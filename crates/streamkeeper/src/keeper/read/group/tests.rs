@@ -16,7 +16,7 @@ fn name(text: &str) -> StreamName {
 }
 
 async fn system() -> Streamkeeper {
-    Streamkeeper::builder().start().await.unwrap()
+    Streamkeeper::builder().memory().start().await.unwrap()
 }
 
 /// Each stream is written and closed by its own task. The reader sees every byte and every end,

@@ -105,7 +105,7 @@ impl Streamkeeper {
     ///
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// let (_, ended) = Actor::spawn(None, Printer, keeper.clone()).await?;
     /// keeper.create("chat", CreateRequest::text().body("hello").closed()).await?;
     /// ended.await?;

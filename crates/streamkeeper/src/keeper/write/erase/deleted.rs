@@ -27,7 +27,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("users/ada", CreateRequest::text().body("secret")).await?;
     /// keeper.delete("users/ada").await?;
     /// keeper.erase_deleted("users/ada").await?;

@@ -87,7 +87,7 @@ impl Streamkeeper {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use streamkeeper::{CreateRequest, EraseError, Streamkeeper};
     ///
-    /// let keeper = Streamkeeper::builder().start().await?;
+    /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("users/ada/chat", CreateRequest::text().body("secret")).await?;
     /// keeper.delete("users/ada/chat").await?;
     /// assert!(keeper.erase_deleted_by_prefix("users/ada/*").await?.warning.is_some());

@@ -235,7 +235,7 @@ mod tests {
             let headers = json!({ "operation": "upsert" });
             json!({ "type": "t", "key": (n % 20).to_string(), "value": value, "headers": headers })
         };
-        let keeper = Streamkeeper::builder().start().await.unwrap();
+        let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let body = Value::from_iter((0..60).map(change)).to_string();
         keeper.create("table", CreateRequest::json().folded().body(body)).await.unwrap();
 

@@ -30,7 +30,7 @@ const PIECE_BYTES: usize = 64 << 10;
 /// use streamkeeper::prelude::*;
 /// use tokio::io::AsyncWriteExt;
 ///
-/// let keeper = Streamkeeper::builder().start().await?;
+/// let keeper = Streamkeeper::builder().memory().start().await?;
 /// keeper.create("build.log", CreateRequest::text()).await?;
 /// let request = LiveAppendRequest::default().and_close();
 /// let mut log = keeper.append_live("build.log", request).await?.into_writer();
