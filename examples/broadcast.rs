@@ -149,7 +149,10 @@ mod tests {
 
         events.remove(30);
         let stored = keeper.read_all("events").await.unwrap();
-        assert_eq!(Vec::from_iter(stored.iter().map(|it| it.json::<String>().unwrap())), events);
+        assert_eq!(
+            Vec::from_iter(stored.iter().filter_map(|it| it.value::<String>().unwrap())),
+            events
+        );
         keeper.shutdown(DEADLINE).await;
     }
 

@@ -26,7 +26,7 @@ const read = async (name, query) => (await fetch(`${base}/${name}?message-offset
 
 /** Makes the server file its journal, which folds the tables in it. An erasure does that. */
 async function cut() {
-  await send("cuts", "POST", {}, [1])
+  await send("cuts", "POST", {}, [10])
   await send("cuts", "PATCH", { "stream-erase": "now-1" })
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use crate::stream::StreamConfig;
-use crate::{SseEncoding, json};
+use crate::{ContentType, SseEncoding, json};
 
 const NULL: &[u8] = b"null";
 const TAB: u8 = b'\t';
@@ -43,6 +43,25 @@ pub fn erase(message: &mut [u8], config: &StreamConfig) {
         }
         SseEncoding::Base64 => message.fill(0),
     }
+}
+
+/// Whether readers could tell the blank of a message from a value. The blank of a single digit is
+/// `0` without padding, in JSON and in a line of newline-delimited JSON.
+///
+/// ```
+/// use streamkeeper_protocol::{ContentType, blank};
+///
+/// assert!(blank::fits(b"10", &ContentType::json()));
+/// assert!(!blank::fits(b"7", &ContentType::json()));
+/// ```
+pub fn fits(message: &[u8], content_type: &ContentType) -> bool {
+    let is_digit = |line: &[u8]| matches!(line, [b'0'..=b'9'] | [b'0'..=b'9', b'\r']);
+    !(is_json_value(content_type) && message.split(|byte| *byte == b'\n').any(is_digit))
+}
+
+/// Whether the blanks of a stream are JSON values, and so may not [fit](fits).
+pub fn is_json_value(content_type: &ContentType) -> bool {
+    content_type.is_json() || content_type.is_json_lines()
 }
 
 /// Overwrites a stored change of a table with a *placeholder*: a deletion of the same `type`, whose
@@ -93,8 +112,8 @@ fn between_breaks(mut text: &mut [u8]) -> &mut [u8] {
 
 /// Deserializes a JSON message without its comma; `None` if it was [erased](erase).
 ///
-/// Stored JSON has no spaces outside of strings, so padding identifies a blank. The blanks of
-/// messages with one or four bytes have none, and count as erased only if they are no valid `T`.
+/// Stored JSON has no spaces outside of strings, so padding identifies a blank. A `null`
+/// or `0` without padding counts as erased only if it is no valid `T`.
 ///
 /// ```
 /// use streamkeeper_protocol::blank;
@@ -177,6 +196,21 @@ mod tests {
         }
         assert_eq!(erased("text/event-stream", false, "\n\ndata: x"), "\n\n       ");
         assert_eq!(erased("text/plain", false, "\n"), "\n");
+    }
+
+    #[test]
+    fn only_a_single_digit_of_json_has_no_room_for_a_blank() {
+        for (content_type, message, has_room) in [
+            ("application/json", "7", false),
+            ("application/json", "-7", true),
+            ("application/json", "[7]", true),
+            ("application/x-ndjson", "10\n7\r\n", false),
+            ("application/x-ndjson", "10\n70\n", true),
+            ("text/plain", "7", true),
+        ] {
+            let content_type = content_type.parse().unwrap();
+            assert_eq!(fits(message.as_bytes(), &content_type), has_room, "{message:?}");
+        }
     }
 
     #[test]

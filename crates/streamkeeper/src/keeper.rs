@@ -88,7 +88,17 @@ use crate::{IntoStreamName, SystemConfig, Unavailable};
 /// # Ok(())
 /// # }
 /// ```
+///
+/// The compiler warns of a handle that is dropped at once:
+///
+/// ```compile_fail
+/// #![deny(unused_must_use)]
+/// async fn start() {
+///     streamkeeper::Streamkeeper::builder().memory().start().await.unwrap();
+/// }
+/// ```
 #[derive(Clone)]
+#[must_use = "the system shuts down when its last handle is dropped"]
 pub struct Streamkeeper {
     system: Arc<System>,
     /// The run of a system that belongs to its handles. It stops with the last of them.
@@ -127,7 +137,6 @@ impl Streamkeeper {
     /// # Ok(())
     /// # }
     /// ```
-    #[must_use]
     pub fn bound_to(&self, incarnation: StreamId) -> Self {
         Self { bound: Some(incarnation), ..self.clone() }
     }

@@ -28,7 +28,9 @@ fn text_or_bytes<S: Serializer>(data: &Bytes, serializer: S) -> Result<S::Ok, S:
 }
 
 impl Message {
-    /// Deserializes the message from JSON. If messages may be erased, use [`value`](Self::value).
+    /// Deserializes the message from JSON, or returns `None` if it was
+    /// [erased](crate::Streamkeeper::erase). An erased message of four bytes looks like `null`, so
+    /// it counts as erased only if that is no valid `T`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -43,20 +45,12 @@ impl Message {
     /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("orders", CreateRequest::json()).await?;
     /// keeper.append("orders", AppendRequest::json_of(&Order { id: 7 })?).await?;
-    /// let order: Order = keeper.read_all("orders").await?[0].json()?;
-    /// assert_eq!(order.id, 7);
+    /// let order = keeper.read_all("orders").await?[0].value::<Order>()?;
+    /// assert_eq!(order.map(|order| order.id), Some(7));
     /// # Ok(())
     /// # }
     /// ```
-    pub fn json<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
-        serde_json::from_slice(&self.data)
-    }
-
-    /// Deserializes the message from JSON, or returns `None` if it was
-    /// [erased](crate::Streamkeeper::erase).
-    ///
-    /// An erased message of one byte looks like `0`, and one of four bytes like `null`. These two
-    /// count as erased only if they are no valid `T`.
+    #[doc(alias = "json")]
     pub fn value<T: DeserializeOwned>(&self) -> Result<Option<T>, serde_json::Error> {
         blank::value(&self.data)
     }

@@ -15,9 +15,9 @@ pub enum ExitReason {
     Shutdown,
     /// A kill signal ended it, without `post_stop`.
     Killed,
-    /// It panicked, or returned an error other than [`ChildFailure`]: ractor reports both alike.
+    /// It panicked, or an actor returned a bare text as its error: ractor reports both alike.
     Panicked(String),
-    /// It returned a [`ChildFailure`].
+    /// It returned an error.
     Failed(String),
     /// Its task was aborted from outside.
     Cancelled,
@@ -59,10 +59,14 @@ impl ExitReason {
         }
     }
 
+    /// ractor reports a panic as an error made from its message. That type is private to the
+    /// standard library, and only its `Debug` form, a quoted text, tells it from other errors.
     fn from_error(error: &ActorProcessingErr) -> Self {
-        match error.downcast_ref::<ChildFailure>() {
-            Some(failure) => Self::Failed(failure.to_string()),
-            None => Self::Panicked(error.to_string()),
+        let message = error.to_string();
+        if format!("{error:?}") == format!("{message:?}") {
+            Self::Panicked(message)
+        } else {
+            Self::Failed(message)
         }
     }
 }
@@ -80,9 +84,8 @@ impl fmt::Display for ExitReason {
 
 /// An error with which a child fails deliberately.
 ///
-/// ractor reports a panic and an `Err` from a callback alike. This type is recognized and becomes
-/// [`ExitReason::Failed`]; any other error is indistinguishable from a panic and becomes
-/// [`ExitReason::Panicked`].
+/// It becomes [`ExitReason::Failed`]. In an actor, use it instead of a bare text such as
+/// `Err("no".into())`, which ractor reports like a panic.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ChildFailure(String);
@@ -91,5 +94,19 @@ impl ChildFailure {
     /// Creates a failure. The cause is logged and passed to the restart policy.
     pub fn new(cause: impl fmt::Display) -> Self {
         Self(cause.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_any_type_is_a_failure_and_not_a_panic() {
+        let reason = |error: ActorProcessingErr| ExitReason::from_error(&error).to_string();
+        let invalid = "x".parse::<u8>().unwrap_err();
+        assert_eq!(reason(invalid.into()), "failed: invalid digit found in string");
+        assert_eq!(reason(ChildFailure::new("no").into()), "failed: no");
+        assert_eq!(reason("a \"bug\"\n".into()), "panicked: a \"bug\"\n");
     }
 }

@@ -61,8 +61,8 @@
 //! | it stopped itself; a task returned `Ok` | `Normal` | restart | forget | forget |
 //! | it was drained, or stopped with a reason | `Shutdown` | restart | forget | forget |
 //! | it was killed | `Killed` | restart | restart | forget |
-//! | a panic, or an error of any type | `Panicked` | restart | restart | forget |
-//! | a [`ChildFailure`], which is also a task's `Err` | `Failed` | restart | restart | forget |
+//! | a panic, or an actor's error that is a bare text | `Panicked` | restart | restart | forget |
+//! | any other error, such as a [`ChildFailure`] | `Failed` | restart | restart | forget |
 //! | its task was aborted | `Cancelled` | restart | restart | forget |
 //! | it could not be started again | `StartFailed` | restart | restart | forget |
 //!

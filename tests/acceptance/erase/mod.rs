@@ -99,6 +99,19 @@ async fn a_refused_request_erases_nothing() {
 }
 
 #[tokio::test]
+async fn a_single_digit_is_refused_because_its_blank_would_be_a_number() {
+    let server = Shared::with(ERASING);
+    for (content_type, body) in
+        [("application/json", "[50,4]"), ("application/x-ndjson", "50\n4\n")]
+    {
+        let stream = Stream::create(server.address(), content_type).await;
+        stream.append(body).await;
+        erase(&stream, "-1..now", "").await.expect_problem(409, "message_too_short");
+        assert_eq!(stream.text().await, body);
+    }
+}
+
+#[tokio::test]
 async fn forks_lose_the_messages_of_their_source_but_cannot_erase_them() {
     let server = Shared::with(ERASING);
     let source = letters(&server).await;

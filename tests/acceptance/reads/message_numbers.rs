@@ -194,6 +194,7 @@ async fn forks_keep_their_numbers_when_their_sources_are_trimmed() {
         let page = from(&source, number, "").await.expect(200);
         assert_eq!(page.text().replace(',', ", "), format!("{:?}", Vec::from_iter(number..6)));
     }
-    patch(&source, "Stream-Erase", "message:5").await;
-    assert_eq!(source.text().await, "[0,1,2,3,4,0]");
+    source.append("60").await;
+    patch(&source, "Stream-Erase", "message:6").await;
+    assert_eq!(source.text().await, "[0,1,2,3,4,5,0 ]");
 }

@@ -205,7 +205,8 @@ impl Program {
                     group.add([name], |_| offset.map_or(ReadFrom::Start, ReadFrom::At)).await;
                 }
                 GroupUpdate::Page(page) => {
-                    let events: Vec<_> = page.messages().map(|it| it.json().unwrap()).collect();
+                    let events: Vec<_> =
+                        page.messages().map(|it| it.value().unwrap().unwrap()).collect();
                     self.apply(&name, events, page.next_offset).await.unwrap();
                 }
                 _ => {}

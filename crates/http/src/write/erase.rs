@@ -149,6 +149,7 @@ impl From<EraseError> for Problem {
             EraseError::Inherited { .. } | EraseError::Shared { .. } => {
                 (StatusCode::CONFLICT, "message_inherited")
             }
+            EraseError::TooShort { .. } => (StatusCode::CONFLICT, "message_too_short"),
             EraseError::KeptForForks { .. } => (StatusCode::CONFLICT, "kept_for_forks"),
             EraseError::Unsupported => (StatusCode::NOT_IMPLEMENTED, "erase_unsupported"),
             _ => (StatusCode::BAD_REQUEST, "invalid_offset"),

@@ -109,8 +109,7 @@ impl Streamkeeper {
     /// keeper.create("orders", CreateRequest::json().body("[1, 22]")).await?;
     ///
     /// let all = keeper.read_all("orders").await?;
-    /// let numbers: Vec<u32> = all.iter().map(|message| message.json()).collect::<Result<_, _>>()?;
-    /// assert_eq!(numbers, [1, 22]);
+    /// assert_eq!((all.len(), all[1].value::<u32>()?), (2, Some(22)));
     /// # Ok(())
     /// # }
     /// ```

@@ -57,11 +57,12 @@ async fn values_are_written_and_read_as_json() {
     // Uses the stream's own content type.
     keeper.append("orders", AppendRequest::messages(r#"{"id": 4}"#)).await.unwrap();
     let all = keeper.read_all("orders").await.unwrap();
-    let ids: Vec<u32> = all.iter().map(|message| message.json::<Order>().unwrap().id).collect();
+    let ids: Vec<u32> =
+        all.iter().map(|message| message.value::<Order>().unwrap().unwrap().id).collect();
     assert_eq!(ids, [1, 2, 3, 4]);
     let page = keeper.read("orders", ReadFrom::Start, 1 << 20).await.unwrap();
     assert_eq!(page.payloads(), [r#"{"id":1},{"id":2}"#, r#"{"id":3}"#, r#"{"id":4}"#]);
-    assert!(all[0].json::<u32>().is_err());
+    assert!(all[0].value::<u32>().is_err());
     let untyped = AppendRequest { body: "5".into(), ..Default::default() };
     let refused = keeper.append("orders", untyped).await;
     assert_eq!(refused, Err(AppendRejection::MissingContentType.into()));

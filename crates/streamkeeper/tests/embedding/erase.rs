@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use streamkeeper::storage::Revision;
-use streamkeeper::{CreateRequest, EraseRequest, ReadFrom, Streamkeeper};
+use streamkeeper::{CreateRequest, EraseError, EraseRequest, ReadFrom, Streamkeeper};
 
 use crate::kit::Scripted;
 
@@ -22,6 +22,21 @@ async fn many_separate_messages_are_erased_by_one_rewrite() {
     let all = EraseRequest::new().range(ReadFrom::Start, ReadFrom::Now);
     let erased = keeper.erase("log", all.matching("u=1".parse().unwrap())).await.unwrap();
     assert_eq!((erased.messages, keeper.revision()), (70_000, Revision::new(1, false)));
+}
+
+#[tokio::test]
+async fn a_request_that_names_a_single_digit_erases_nothing() {
+    let (keeper, _) = log_of(&["50", "4", "30"]).await;
+    let digit = keeper.read_all("log").await.unwrap()[1].start;
+    let all = EraseRequest::new().range(ReadFrom::Start, ReadFrom::Now);
+    let error = keeper.erase("log", all).await.unwrap_err();
+    assert!(matches!(error, EraseError::TooShort { start, .. } if start == digit), "{error}");
+    assert!(error.to_string().contains("delete the stream"), "{error}");
+    assert_eq!(keeper.load::<u64>("log").await.unwrap().items, [50, 4, 30]);
+
+    let others = EraseRequest::new().message(ReadFrom::Start).message(ReadFrom::Last(1));
+    keeper.erase("log", others).await.unwrap();
+    assert_eq!(keeper.load::<u64>("log").await.unwrap().items, [4]);
 }
 
 #[tokio::test]

@@ -47,6 +47,20 @@ async fn put_trimmed(keeper: &Streamkeeper, name: &str) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_decision_fails_on_erased_messages_unless_it_accepts_them() {
+    let keeper = keeper(&Scripted::new()).await;
+    put(&keeper, "s", "[100, -70]").await;
+    erase(&keeper, "s", 1).await;
+    let withdraw = |history: &[i64]| if history == [100] { Ok(vec![-60]) } else { Err("too low") };
+    let error = keeper.append_decided("s", withdraw).await.unwrap_err();
+    assert!(matches!(error, DecideError::Erased) && !error.is_retryable(), "{error}");
+    assert_eq!(keeper.load::<i64>("s").await.unwrap().items, [100]);
+
+    keeper.append_decided_skipping_erased("s", withdraw).await.unwrap();
+    assert_eq!(keeper.load::<i64>("s").await.unwrap().items, [100, -60]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_load_skips_erased_messages_and_refuses_an_incomplete_history() {
     let keeper = keeper(&Scripted::new()).await;
     put(&keeper, "s", "[0, 20, 300, 4000, 50000, 6]").await;
@@ -54,7 +68,7 @@ async fn a_load_skips_erased_messages_and_refuses_an_incomplete_history() {
         erase(&keeper, "s", number).await;
     }
     let loaded = keeper.load::<u64>("s").await.unwrap();
-    assert_eq!(loaded.items, [0, 6]);
+    assert_eq!((loaded.items, loaded.erased), (vec![0, 6], 4));
     assert_eq!(loaded.next_offset, keeper.metadata("s").await.unwrap().next_offset);
 
     put(&keeper, "s", r#""text""#).await;

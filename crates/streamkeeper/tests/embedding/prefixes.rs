@@ -35,7 +35,7 @@ async fn a_builder_starts_only_if_its_prefixes_end_with_a_slash_or_a_star() {
         assert!(error.contains("`cart/`"), "{error}");
     }
     for builder in ["cart/", "cart*", "*"].into_iter().flat_map(builders) {
-        builder.start().await.unwrap();
+        assert!(builder.start().await.is_ok());
     }
 }
 

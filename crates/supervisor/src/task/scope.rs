@@ -39,6 +39,7 @@ use crate::{ExitReason, ShutdownReport};
 /// # }
 /// ```
 #[derive(Clone)]
+#[must_use = "its tasks are killed when the last clone is dropped"]
 pub struct TaskScope {
     owner: Arc<Owner>,
 }

@@ -62,6 +62,7 @@ pub const LISTENER_PAGE_BYTES: u64 = 256 << 10;
 /// # Ok(())
 /// # }
 /// ```
+#[must_use = "a listener delivers nothing after it is dropped"]
 pub struct Listener {
     keeper: Streamkeeper,
     options: Options,
@@ -139,7 +140,6 @@ impl Listener {
     /// at an offset, because then the stream was deleted.
     ///
     /// Messages that are trimmed before the listener first reads the new stream are not reported.
-    #[must_use]
     pub fn wait_for_stream(self) -> Self {
         Self { options: Options { waits_for_stream: true, ..self.options }, ..self }
     }

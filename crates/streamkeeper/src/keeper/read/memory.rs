@@ -105,7 +105,6 @@ impl Streamkeeper {
     /// Returns a handle whose large pages carry a [`Reservation`]. Its caller must pass each page on
     /// or drop it before the next read.
     #[doc(hidden)]
-    #[must_use]
     pub fn charged_to(&self, account: Arc<ReadAccount>) -> Self {
         Self { account: Some(account), ..self.clone() }
     }

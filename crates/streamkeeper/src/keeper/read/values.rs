@@ -12,6 +12,8 @@ use crate::{IntoStreamName, Page, ReadError, Streamkeeper};
 pub struct Values<T> {
     /// The values in the order of the stream, without the [erased](crate::Message::value) ones.
     pub items: Vec<T>,
+    /// The number of erased messages that were skipped.
+    pub erased: u64,
     /// The stream's tail. Pass it to [`if_match`](crate::AppendRequest::if_match) to append only if
     /// the stream still ends there.
     pub next_offset: Offset,
@@ -86,25 +88,31 @@ impl Streamkeeper {
         let name = &name.into_stream_name().map_err(ReadError::from)?;
         let mut from = from.into();
         let mut items = Vec::new();
+        let mut erased = 0;
         loop {
             let page = self.read(name, from, READ_ALL_PAGE_BYTES).await?;
-            add_values(&mut items, &page)?;
+            erased += add_values(&mut items, &page)?;
             if page.up_to_date {
-                return Ok(Values { items, next_offset: page.next_offset });
+                return Ok(Values { items, erased, next_offset: page.next_offset });
             }
             from = ReadFrom::At(page.next_offset);
         }
     }
 }
 
-/// Deserializes the messages of a page that are not erased, up to the first invalid one.
+/// Deserializes the messages of a page that are not erased, up to the first invalid one. Returns
+/// the number of erased ones.
 pub(super) fn add_values<T: DeserializeOwned>(
     values: &mut Vec<T>,
     page: &Page,
-) -> Result<(), LoadError> {
+) -> Result<u64, LoadError> {
+    let mut erased = 0;
     for message in page.messages() {
         let invalid = |error| LoadError::Invalid { offset: message.start, error };
-        values.extend(message.value().map_err(invalid)?);
+        match message.value().map_err(invalid)? {
+            Some(value) => values.push(value),
+            None => erased += 1,
+        }
     }
-    Ok(())
+    Ok(erased)
 }

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use streamkeeper_protocol::Offset;
 use streamkeeper_protocol::stream::AppendRejection;
 
-use crate::{AppendError, AppendRequest, IntoStreamName, LoadError, Streamkeeper};
+use crate::{AppendError, AppendRequest, IntoStreamName, LoadError, Streamkeeper, Values};
 
 /// The reason why [`Streamkeeper::append_decided`] failed.
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +17,11 @@ pub enum DecideError<E> {
     /// The history could not be loaded. Nothing was appended.
     #[error(transparent)]
     Load(#[from] LoadError),
+    /// The history has erased messages, so the decision could be wrong. Nothing was appended.
+    #[error(
+        "the history has erased messages, so nothing was decided or appended; if the decision does not need them, call `append_decided_skipping_erased`"
+    )]
+    Erased,
     /// The decided values cannot be serialized, or could not be loaded again, like `f64::NAN`.
     /// Nothing was appended.
     #[error("the decided values cannot be stored as JSON, and nothing was appended: {0}")]
@@ -32,7 +37,7 @@ impl<E> DecideError<E> {
         match self {
             Self::Load(error) => error.is_retryable(),
             Self::Append(error) => error.is_retryable(),
-            Self::Refused(_) | Self::Serialize(_) => false,
+            Self::Refused(_) | Self::Erased | Self::Serialize(_) => false,
         }
     }
 
@@ -45,7 +50,8 @@ impl<E> DecideError<E> {
 
 impl Streamkeeper {
     /// [Loads](Self::load) a JSON stream, and atomically appends the values that `decide` returns
-    /// for its history. Returns the new tail. No values append nothing.
+    /// for its history. Returns the new tail. No values append nothing. Fails if messages of the
+    /// history were trimmed or [erased](DecideError::Erased).
     ///
     /// If another writer has appended in the meantime, `decide` is called again with the longer
     /// history, so it should have no side effects. Such calls take turns, so each decides about
@@ -74,11 +80,34 @@ impl Streamkeeper {
         name: impl IntoStreamName,
         mut decide: impl FnMut(&[T]) -> Result<Vec<T>, E>,
     ) -> Result<Offset, DecideError<E>> {
+        let decide = |history: &Values<T>| match history.erased {
+            0 => decide(&history.items).map_err(DecideError::Refused),
+            _ => Err(DecideError::Erased),
+        };
+        self.decide_and_append(name, decide).await
+    }
+
+    /// Like [`append_decided`](Self::append_decided), for a decision that is also right without
+    /// the erased messages.
+    pub async fn append_decided_skipping_erased<T: Serialize + DeserializeOwned, E>(
+        &self,
+        name: impl IntoStreamName,
+        mut decide: impl FnMut(&[T]) -> Result<Vec<T>, E>,
+    ) -> Result<Offset, DecideError<E>> {
+        let decide = |history: &Values<T>| decide(&history.items).map_err(DecideError::Refused);
+        self.decide_and_append(name, decide).await
+    }
+
+    async fn decide_and_append<T: Serialize + DeserializeOwned, E>(
+        &self,
+        name: impl IntoStreamName,
+        mut decide: impl FnMut(&Values<T>) -> Result<Vec<T>, DecideError<E>>,
+    ) -> Result<Offset, DecideError<E>> {
         let name = &name.into_stream_name().map_err(AppendError::from)?;
         let mut history = self.load(name).await?;
         let mut contender = None;
         loop {
-            let values = decide(&history.items).map_err(DecideError::Refused)?;
+            let values = decide(&history)?;
             if values.is_empty() {
                 return Ok(history.next_offset);
             }
@@ -91,6 +120,7 @@ impl Streamkeeper {
             contender.get_or_insert_with(|| self.system.runtime.contenders.join(name)).wait().await;
             let newer = self.load_from(name, history.next_offset).await?;
             history.items.extend(newer.items);
+            history.erased += newer.erased;
             history.next_offset = newer.next_offset;
         }
     }

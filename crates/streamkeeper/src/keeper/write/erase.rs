@@ -94,6 +94,15 @@ pub enum EraseError {
     /// The request has a filter, and the stream is not JSON.
     #[error("a filter needs a stream of application/json; nothing was erased")]
     NotJson,
+    /// A JSON message is a single digit. Its blank would be `0`, which readers take for a value.
+    #[error(
+        "the message that begins at {start} is a single digit, which leaves no room for a blank that readers can recognize: leave it out, or delete the stream; nothing was erased"
+    )]
+    #[non_exhaustive]
+    TooShort {
+        /// The start of the first such message.
+        start: Offset,
+    },
     /// The stream is a fork, and a source can still read one of the messages.
     #[error(
         "the messages before {own} are inherited, and a source still has some of them: erase them there, which changes all its forks; nothing was erased"
@@ -181,7 +190,7 @@ impl Streamkeeper {
     /// let all = EraseRequest::new().range(ReadFrom::Start, ReadFrom::Now);
     /// let erased = keeper.erase("chat", all.matching("user=ada".parse()?)).await?;
     /// assert_eq!(erased.messages, 1);
-    /// assert!(keeper.read_all("chat").await?[0].json::<serde_json::Value>()?.is_null());
+    /// assert_eq!(keeper.read_all("chat").await?[0].value::<serde_json::Value>()?, None);
     /// # Ok(())
     /// # }
     /// ```
@@ -215,6 +224,7 @@ impl Streamkeeper {
         if !shared.is_empty() {
             return Err(EraseError::Shared { sources: shared });
         }
+        search.check_room_for_blanks().await?;
         let mut found = EraseReport::default();
         for stream in streams.iter().rev() {
             search.erase_in(stream, &mut found).await?;

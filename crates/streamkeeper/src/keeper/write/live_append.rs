@@ -109,6 +109,7 @@ impl Streamkeeper {
 ///
 /// Holds no permit and no actor between two calls.
 #[derive(Debug)]
+#[must_use = "the append ends when this is dropped"]
 pub struct LiveAppend {
     keeper: Streamkeeper,
     name: StreamName,

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use streamkeeper_protocol::json::Blank;
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_protocol::{Filter, Offset, ReadFrom};
+use streamkeeper_protocol::{Filter, Offset, ReadFrom, blank};
 
 use super::forks::{Source, first_own};
 use super::{EraseError, EraseReport, EraseRequest};
@@ -139,6 +139,23 @@ impl<'a> Search<'a> {
         Ok(is_found)
     }
 
+    /// Refuses the request if it names a message whose blank readers would take for a value.
+    pub(super) async fn check_room_for_blanks(&self) -> Result<(), EraseError> {
+        let content_type = &self.live.config.content_type;
+        if !blank::is_json_value(content_type) {
+            return Ok(());
+        }
+        let mut too_short = None;
+        let mut visit = |message: Range<u64>, data: &[u8]| {
+            if !blank::fits(data, content_type) && self.names(&message, data) {
+                too_short = Some(self.live.offset(message.start));
+            }
+            too_short.is_none()
+        };
+        self.scan(0..self.live.tail, false, &mut visit).await?;
+        too_short.map_or(Ok(()), |start| Err(EraseError::TooShort { start }))
+    }
+
     /// Erases the named messages that a stream stores, oldest first, and counts them.
     pub(super) async fn erase_in(
         &self,
@@ -243,7 +260,7 @@ mod tests {
         let newest = all.matching("value.odd=1,value.n>=40".parse().unwrap());
         assert_eq!(keeper.erase("table", newest).await.unwrap().messages, 30);
         let left = keeper.read_all("table").await.unwrap();
-        let left: Vec<Value> = left.iter().map(|message| message.json().unwrap()).collect();
+        let left: Vec<Value> = left.iter().filter_map(|message| message.value().unwrap()).collect();
         assert_eq!(left, Vec::from_iter((0..60).step_by(2).map(change)));
     }
 }

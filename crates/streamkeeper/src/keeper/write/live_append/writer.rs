@@ -40,6 +40,7 @@ const PIECE_BYTES: usize = 64 << 10;
 /// # Ok(())
 /// # }
 /// ```
+#[must_use = "the append ends when this is dropped"]
 pub struct LiveWriter(State);
 
 enum State {
