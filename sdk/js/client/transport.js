@@ -3,6 +3,8 @@
 // proxy and CA, and costs a fraction of `fetch` itself. Redirects are never followed here.
 "use strict"
 
+const { authorOf } = require("./foreign.js")
+
 /** @typedef {Pick<Headers, "get" | "has">} ReplyHeaders Names are in lower case. */
 /**
  * @typedef {{ method: string, headers: Record<string, string>, body?: string, isFrequent?: boolean
@@ -32,7 +34,7 @@ const soon =
     ? (Reflect.get(globalThis, "setImmediate") ?? setTimeout)
     : setTimeout
 
-/** @type {{ fetch?: unknown, isOriginal?: boolean, isOfNext?: boolean }} */
+/** @type {{ fetch?: unknown, author?: ReturnType<typeof authorOf> }} */
 let known = {}
 
 /** The last URL, parsed. Most requests go to the batch route. */
@@ -48,13 +50,8 @@ const isNext = () => "__nextPatched" in fetch
  * @returns {Dispatcher | undefined}
  */
 function dispatcherFor({ isFrequent }) {
-  if (known.fetch !== fetch) {
-    const source = String(fetch)
-    const isOriginal = /internal\/deps\/undici|lazyUndici/.test(source)
-    // An application's wrapper may have the mark of Next.js too, but not its code.
-    known = { fetch, isOriginal, isOfNext: isNext() && source.includes("revalidate") }
-  }
-  const mayBypass = known.isOriginal || (isFrequent && known.isOfNext)
+  if (known.fetch !== fetch) known = { fetch, author: authorOf(fetch) }
+  const mayBypass = known.author === "node" || (isFrequent && known.author === "next")
   return mayBypass && canShare ? Reflect.get(globalThis, DISPATCHER) : undefined
 }
 

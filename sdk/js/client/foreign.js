@@ -1,0 +1,24 @@
+// @ts-check
+// All decisions that rest on the texts of other people's programs, which offer nothing better.
+"use strict"
+
+/**
+ * Other servers of the protocol send no error code for a missing stream, but a sentence.
+ * @param {string} body
+ */
+const saysMissing = (body) => /^stream (not found|is gone)/i.test(body)
+
+/**
+ * Who has written this `fetch`. Only its source shows that: an application's wrapper may copy every
+ * property of the function that it wraps. A source that is not recognized only costs speed.
+ *
+ * @param {Function} fetch
+ * @returns {"node" | "next" | "other"}
+ */
+function authorOf(fetch) {
+  const source = String(fetch)
+  if (/internal\/deps\/undici|lazyUndici/.test(source)) return "node"
+  return "__nextPatched" in fetch && source.includes("revalidate") ? "next" : "other"
+}
+
+module.exports = { authorOf, saysMissing }
