@@ -37,6 +37,13 @@ const hasStatus = (error, ...statuses) =>
 const isAbort = (error) => Object(error).name === "AbortError"
 
 /**
+ * Next.js throws such an error through `fetch` or `cookies`, for example to learn that a page is
+ * dynamic. It must reach the caller unchanged.
+ * @param {unknown} error
+ */
+const isControlFlow = (error) => Boolean(Object(error).digest)
+
+/**
  * A callback of the application as a function that neither throws nor rejects.
  *
  * @template T
@@ -51,4 +58,4 @@ const guarded = (callback, report) => (value) =>
 const guardedOnError = (onError) =>
   guarded(onError, (own, error) => console.error("`onError` has thrown", own, "for", error))
 
-module.exports = { AnswerError, guarded, guardedOnError, hasStatus, isAbort }
+module.exports = { AnswerError, guarded, guardedOnError, hasStatus, isAbort, isControlFlow }

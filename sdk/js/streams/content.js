@@ -2,10 +2,21 @@
 // Turns the data of a stream into messages, text or bytes.
 "use strict"
 
+const { newDecoder } = require("../client/text.js")
+
 /** @typedef {import("./index").Content<any>} Data */
 
 const NO_BYTES = new Uint8Array()
 const utf8 = new TextDecoder()
+
+/** The server accepts UTF-8 in a stream of ASCII. */
+const UTF_8 = /^(utf-?8|(us-)?ascii)$/i
+
+/**
+ * Charsets with one byte for each character. In all others, an offset may lie inside a character
+ * without showing it, and decoders disagree.
+ */
+const SINGLE_BYTE = /^(iso[-_]?8859|latin|windows-125|cp125|koi8)/i
 
 /**
  * @param {Partial<Data>} [data]
@@ -17,10 +28,12 @@ const dataOf = ({ messages = [], text = "", bytes = NO_BYTES } = {}) => ({ messa
 const isEmpty = ({ messages, text, bytes }) => !messages.length && !text && !bytes.length
 
 /**
- * Returns a decoder that keeps a byte order mark, or nothing for an unknown charset.
+ * Returns a decoder that keeps a byte order mark, or nothing if the text is delivered as bytes.
  * @param {string} [charset]
  */
 function textDecoder(charset = "utf-8") {
+  if (UTF_8.test(charset)) return newDecoder()
+  if (!SINGLE_BYTE.test(charset)) return undefined
   try {
     return new TextDecoder(charset, { ignoreBOM: true })
   } catch {
@@ -93,7 +106,10 @@ class Content {
    * @param {boolean} isLast
    */
   decode(bytes, isLast) {
-    if (this.#decoder) return dataOf({ text: this.#decoder.decode(bytes, { stream: !isLast }) })
+    if (this.#decoder) {
+      const text = this.#decoder.decode(bytes, { stream: true })
+      return dataOf({ text: isLast ? text + this.#decoder.decode() : text })
+    }
     if (!this.isJson) return dataOf({ bytes })
     return dataOf({ messages: bytes.length ? parseMessages(utf8.decode(bytes)) : [] })
   }

@@ -2,6 +2,7 @@
 // The error of a reader, and the rule for which responses are the server's own refusals.
 "use strict"
 
+const { saysMissing } = require("../client/foreign.js")
 const { parseObject } = require("../client/text.js")
 
 /** @typedef {import("./index").StreamErrorCode} Code */
@@ -48,6 +49,8 @@ class Detour extends Error {}
  * @param {string} body
  */
 function errorOf({ status, headers }, body) {
+  const advice = adviceFor(status, headers)
+  if (advice) return new StreamError("refused", `${status} ${advice}`, { status })
   const isProblem = headers.get("content-type")?.startsWith("application/problem+json")
   const problem = isProblem ? parseObject(body) : undefined
   const earliestOffset = headers.get("stream-earliest-offset") ?? undefined
@@ -60,13 +63,25 @@ function errorOf({ status, headers }, body) {
 }
 
 /**
+ * The cure for a status that no retry changes, whoever has sent it.
+ * @param {number} status
+ * @param {Headers} headers
+ */
+function adviceFor(status, headers) {
+  if (status === 301) return `moved to ${headers.get("location")?.split("?")[0]}. Use that URL`
+  if (status === 414 || status === 431)
+    return "the URL or the headers are too long. For many streams, use a prefix"
+  return undefined
+}
+
+/**
  * Other servers of the protocol send no code, but a sentence or a header.
  * @param {string} body
  * @param {string | undefined} earliestOffset
  */
 function impliedCode(body, earliestOffset) {
   if (earliestOffset) return "offset_trimmed"
-  return /^stream (not found|is gone)/i.test(body) ? "stream_not_found" : undefined
+  return saysMissing(body) ? "stream_not_found" : undefined
 }
 
 /**

@@ -28,6 +28,9 @@ export interface ReadOptions {
   /**
    * The headers of each request, such as `Authorization`. Outside of browsers, history arrives
    * uncompressed. On a slow network, add `Accept-Encoding: gzip`.
+   *
+   * A redirect passes them to no other origin. Browsers hide the target, so with `headers` they
+   * follow no redirect.
    */
   headers?: Renewable<Record<string, string> | Headers | undefined>
   /** As for `fetch`. To send cookies to another origin, pass `"include"`. */
@@ -80,7 +83,7 @@ export interface Content<Message = unknown> {
    * arrives with the second one. Erased text arrives as spaces.
    */
   text: string
-  /** The data of any other stream, including text in a charset that the runtime does not know. */
+  /** The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one. */
   bytes: Uint8Array
 }
 
@@ -116,8 +119,9 @@ export type UpdateStatus =
 /**
  * New data of one of many streams, a change of its status, or both.
  *
- * The server sends text that begins or ends inside a character like binary data. An update with
- * `bytes` therefore also contains them as `text`. Read the member that fits the stream's type.
+ * The server sends text that begins or ends inside a character like binary data, and does not name
+ * a stream's charset. An update with `bytes` therefore also contains them as `text`, decoded as
+ * UTF-8. For other charsets, and for binary streams, read `bytes`.
  */
 export interface Update<Message = unknown> extends Content<Message> {
   /** The name of the stream. */

@@ -15,22 +15,25 @@ const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = content
  *   { messages?: unknown[], text?: string, base64?: string }} SentUpdate
  */
 
-/**
- * Returns whether a query asks for a stream.
- * @param {URLSearchParams} query
- * @returns {(name: string) => boolean}
- */
-function selection(query) {
-  const names = new Set(query.getAll("stream"))
-  const prefix = query.get("prefix") ?? (names.size ? undefined : "")
-  return (name) => names.has(name) || (prefix !== undefined && name.startsWith(prefix))
+/** The streams that a query asks for. */
+class Selection {
+  /** @param {URLSearchParams} query */
+  constructor(query) {
+    this.names = new Set(query.getAll("stream"))
+    this.prefix = query.get("prefix") ?? (this.names.size ? undefined : "")
+  }
+
+  /** @param {string} name */
+  has(name) {
+    return this.names.has(name) || (this.prefix !== undefined && name.startsWith(this.prefix))
+  }
 }
 
 class ManyStreams {
   #prefix
   #streams
-  /** Whether the last request has asked for a stream. */
-  #isAskedFor = selection(new URLSearchParams())
+  /** The streams that the last request has asked for. */
+  #selection = new Selection(new URLSearchParams())
   #hasToldUpToDate = false
   #hasEvent = false
   #mayBeBuffered = false
@@ -60,7 +63,7 @@ class ManyStreams {
     if (this.#prefix !== undefined) query.set("prefix", this.#prefix)
     const named = query.getAll("stream")
     for (const name of this.#streams) if (!named.includes(name)) query.append("stream", name)
-    this.#isAskedFor = selection(query)
+    this.#selection = new Selection(query)
     this.#hasEvent = false
     this.#lateAt = performance.now() + idleMs / 2
     // There are no long-polls. A proxy that buffers passes the events on when the server ends the
@@ -70,7 +73,8 @@ class ManyStreams {
 
   /** @type {import("./read.js").Reader<Updates>["formOf"]} */
   formOf({ status, headers }) {
-    if (status === 204) return "page"
+    // New streams may appear below a prefix, so only a proxy sends 204 there.
+    if (status === 204 && this.#selection.prefix === undefined) return "page"
     return hasEvents(headers) ? "events" : undefined
   }
 
@@ -90,7 +94,7 @@ class ManyStreams {
     const { updates: sent, upToDate = false, deleted } = JSON.parse(data)
     if (!id || !Array.isArray(sent)) throw new Error("an event has no id or no updates")
     const names = [...sent.map(({ stream }) => stream), ...(deleted?.except ?? [])]
-    if (!names.every(this.#isAskedFor))
+    if (!names.every((stream) => this.#selection.has(stream)))
       throw new StreamError("refused", `the response contains other streams. ${QUERY_ADVICE}`)
     const updates = deleted ? this.#deleteAllExcept(deleted.except) : []
     /** @type {{ messages: unknown[] }[] | undefined} */

@@ -4,7 +4,7 @@
 "use strict"
 
 const { Content, dataOf, fromBase64, isEmpty, join, parseMessages } = require("./content.js")
-const { Detour, StreamError } = require("./error.js")
+const { Detour, QUERY_ADVICE, StreamError } = require("./error.js")
 const { hasEvents } = require("../client/events.js")
 
 /** @typedef {import("./index").Batch<any>} Batch */
@@ -111,7 +111,11 @@ class OneStream {
       isUpToDate: headers.get("stream-up-to-date") === "true",
       isClosed: headers.get("stream-closed") === "true",
     }
-    const batch = this.#advance(this.#decode(bytes, position), position)
+    const data = this.#decode(bytes, position)
+    const hasData = (content.isJson ? data.messages : bytes).length > 0
+    if (hasData && position.offset === this.offset)
+      throw new StreamError("refused", `the response repeats earlier data. ${QUERY_ADVICE}`)
+    const batch = this.#advance(data, position)
     if (!position.isUpToDate) this.#pageBytes = Math.min(2 * this.#pageBytes, PAGE_BYTES.most)
     return batch
   }

@@ -2,10 +2,11 @@
 // Sends the requests of a reader, until it is finished or cancelled, or the server refuses.
 "use strict"
 
+const { isControlFlow } = require("../client/error.js")
+const { EventParser } = require("../client/events.js")
 const { sleep } = require("../client/time.js")
 const { Connection } = require("./connection.js")
 const { Detour, StreamError, errorOf } = require("./error.js")
-const { EventParser } = require("../client/events.js")
 const { Retries, retryAfterMs } = require("./retries.js")
 
 /** @typedef {import("./index").ReadOptions} Options */
@@ -52,6 +53,15 @@ function parseUrl(url) {
 
 /** @param {unknown} value */
 const renew = (value) => (typeof value === "function" ? value() : value)
+
+/**
+ * The signals of React Native have neither this method nor a reason.
+ * @param {AbortSignal | undefined} signal
+ */
+function throwIfAborted(signal) {
+  if (!signal?.aborted) return
+  throw signal.reason ?? Object.assign(new Error("The read was aborted."), { name: "AbortError" })
+}
 
 /** @param {import("./index").Status} status */
 const warn = ({ error }) => error && console.warn(`Trying again. ${error.message}`)
@@ -107,7 +117,7 @@ class Session {
     scope.addEventListener?.("online", interrupt)
     try {
       while (!this.#reader.isFinished) {
-        signal?.throwIfAborted()
+        throwIfAborted(signal)
         this.#pause = new AbortController()
         const pauseMs = yield* this.#attempt()
         if (pauseMs && !this.#reader.isFinished) await sleep(pauseMs, this.#pause.signal)
@@ -133,9 +143,9 @@ class Session {
     let failure
     this.#plan = undefined
     try {
-      const { url, init, firstByteMs } = await this.#prepare(connection)
+      const { url, outgoing, firstByteMs } = await this.#prepare(connection)
       began = performance.now()
-      const response = await connection.open(url, init, firstByteMs)
+      const response = await connection.open(url, outgoing, firstByteMs)
       const form = response.ok && reader.formOf(response)
       if (!form) {
         const body = await connection.readAll(MAX_ERROR_BYTES)
@@ -149,7 +159,7 @@ class Session {
       for (let bytes; form === "events" && (bytes = await connection.read()); ) {
         this.#report()
         for (const event of parser.push(bytes)) {
-          signal?.throwIfAborted()
+          throwIfAborted(signal)
           const batch = reader.takeEvent(event)
           if (batch) yield batch
           if (reader.isFinished) return 0
@@ -158,7 +168,8 @@ class Session {
         if (parser.isInsideEvent) connection.expectWithin(firstByteMs)
       }
     } catch (cause) {
-      signal?.throwIfAborted()
+      throwIfAborted(signal)
+      if (isControlFlow(cause)) throw cause
       failure = this.#describe(cause)
     } finally {
       connection.close()
@@ -181,15 +192,17 @@ class Session {
     try {
       const url = parseUrl(await connection.wait(renew(this.#url)))
       this.#name = url.origin + url.pathname
-      const headers = new Headers(await connection.wait(renew(given)))
+      const configured = new Headers(await connection.wait(renew(given)))
       const plan = this.#reader.prepare(url.searchParams, this.#idleMs)
       this.#plan = plan
-      // Node.js needs more time to decompress than to parse. Browsers ignore this header.
-      if (!headers.has("accept-encoding")) headers.set("accept-encoding", "identity")
-      if (plan.accept) headers.set("accept", plan.accept)
-      return { url, init: { headers, credentials }, firstByteMs: plan.firstByteMs }
+      const own = {
+        // Node.js needs more time to decompress than to parse. Browsers ignore this header.
+        "accept-encoding": configured.get("accept-encoding") ?? "identity",
+        ...(plan.accept && { accept: plan.accept }),
+      }
+      return { url, outgoing: { configured, own, credentials }, firstByteMs: plan.firstByteMs }
     } catch (cause) {
-      if (cause instanceof Detour) throw cause
+      if (cause instanceof Detour || isControlFlow(cause)) throw cause
       const message = `the function \`url\` or \`headers\` has failed: ${cause}`
       throw new StreamError("unavailable", message, { cause })
     }

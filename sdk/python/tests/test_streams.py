@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 from contextlib import contextmanager
+from decimal import Decimal
 
 import httpx
 import pytest
@@ -190,7 +191,10 @@ def test_a_trimmed_reader_can_continue_at_the_offset_of_the_error(url):
     ("type", "data", "expected"),
     [
         ("text/plain; charset=ISO-8859-1", b"\x80\xe9", ("€é", b"")),
-        ('text/plain; charset="utf-16le"', b"c\0\xe9\0", ("cé", b"")),
+        ('text/plain; charset="windows-1251"', b"\xe4\xe0", ("да", b"")),
+        ("text/plain; charset=us-ascii", "cé".encode(), ("cé", b"")),
+        ("text/plain; charset=utf-16", b"c\0", ("", b"c\0")),
+        ("text/plain; charset=shift_jis", b"\x87\x40", ("", b"\x87\x40")),
         ("text/plain", b"c\xc3", ("c\ufffd", b"")),
         ("text/plain; charset=zlib", b"c", ("", b"c")),
     ],
@@ -218,3 +222,89 @@ def test_follow_many_refuses_the_other_streams_of_a_filtered_query(server, url, 
             with pytest.raises(StreamError, match="forwards the query") as caught:
                 next(iter(follow_many(gateway.url, **options)))
             assert caught.value.code == "refused"
+
+
+def test_a_proxy_that_drops_the_query_causes_an_error_and_no_repetition(server, url, name):
+    send("PUT", url, "[1,2]")
+    with Gateway(server.url, forwarding()) as gateway:
+        batches = iter(follow(f"{gateway.url}/{name}"))
+        assert next(batches).messages == [1, 2]
+        with pytest.raises(StreamError, match="forwards the query"):
+            next(batches)
+
+
+def test_a_long_integer_is_delivered(server, url, name):
+    digits = "7" * 4301
+    send("PUT", url, f"[0,{digits},1]", stream_closed="true")
+    [batch] = follow(url)
+    update = next(iter(follow_many(server.url, streams=[name]))).updates[0]
+    assert batch.messages == update.messages == [0, Decimal(digits), 1]
+    assert type(batch.messages[2]) is int
+
+
+@pytest.mark.parametrize("count", [3, 1000])
+def test_a_request_that_is_too_long_is_refused(server, count):
+    streams = [f"{number:0100}" for number in range(count)]
+    with Gateway(server.url, lambda _: 414) as gateway:
+        with pytest.raises(StreamError, match="too long") as caught:
+            list(follow_many(gateway.url, streams=streams))
+        assert caught.value.code == "refused"
+
+
+def test_the_204_of_a_proxy_does_not_end_the_read_of_a_prefix(server, url, name):
+    send("PUT", url, "1")
+    with Gateway(server.url, lambda _: 204 if len(gateway.requests) == 1 else None) as gateway:
+        assert next(iter(follow_many(gateway.url, prefix=name))).updates[0].messages == [1]
+
+
+@pytest.mark.parametrize("loop", ["sync", "async"])
+def test_only_307_and_308_are_followed_and_headers_reach_no_other_origin(server, url, name, loop):
+    send("PUT", url, "1", stream_closed="true")
+
+    async def collect(batches):
+        return [batch async for batch in batches]
+
+    def read(status, base=None):
+        def redirect(_):
+            location = f"{base or front.url}/{name}"
+            return (status, {"location": location}) if len(front.requests) == 1 else None
+
+        with Gateway(server.url, redirect) as front:
+            batches = follow(f"{front.url}/{name}", headers={"X-Api-Key": "secret"})
+            [batch] = list(batches) if loop == "sync" else asyncio.run(collect(batches))
+            assert batch.messages == [1]
+            return [request.headers["x-api-key"] for request in front.requests]
+
+    with Gateway(server.url) as other:
+        assert read(308) == read(302, other.url) == ["secret", "secret"]
+        with pytest.raises(StreamError, match=f"301 moved to {other.url}/{name}"):
+            read(301, other.url)
+        assert other.requests == []
+        assert read(307, other.url) == ["secret"]
+        assert [request.headers["x-api-key"] for request in other.requests] == [None]
+
+
+def test_proxy_variables_apply_only_with_trust_env(server, url, monkeypatch):
+    send("PUT", url, "1", stream_closed="true")
+    with Gateway(server.url) as proxy, socket.socket() as closed:
+        monkeypatch.setenv("http_proxy", proxy.url.replace("/v1/stream", ""))
+        monkeypatch.setenv("no_proxy", "fc00::/7")
+        closed.bind(("127.0.0.1", 0))
+        urls = iter([f"http://127.0.0.1:{closed.getsockname()[1]}/news", url])
+        statuses = []
+        assert list(follow(lambda: next(urls), on_status=statuses.append))
+        assert proxy.requests == []
+        assert "trust_env=True" in str(statuses[0].error)
+
+        for variable in ("no_proxy", "NO_PROXY"):
+            monkeypatch.delenv(variable, raising=False)
+        assert list(follow(url, trust_env=True))
+        assert len(proxy.requests) == 1
+
+
+def test_a_later_close_delivers_an_incomplete_last_character(url):
+    send("PUT", url, b"c\xc3", "text/plain")
+    batches = iter(follow(url))
+    assert next(batches).text == "c"
+    send("POST", url, stream_closed="true")
+    assert [batch.text for batch in batches] == ["\ufffd"]

@@ -188,8 +188,9 @@ test("a table arrives folded, and then with each change", async () => {
 
 test("text has its charset, and an incomplete last character is not dropped", async () => {
   for (const [type, bytes, text] of [
-    ["text/plain; charset=ISO-8859-1", [0x63, 0xe9], "cé"],
-    ['text/plain; charset="utf-16le"', [0x63, 0, 0xe9, 0], "cé"],
+    ["text/plain; charset=ISO-8859-1", [0x63, 0xe9, 0x80], "cé€"],
+    ['text/plain; charset="windows-1251"', [0xe4, 0xe0], "да"],
+    ["text/plain; charset=us-ascii", [0x63, 0xc3, 0xa9], "cé"],
     ["text/plain", [0x63, 0xc3], "c\ufffd"],
   ]) {
     const stream = await newStream(type)
@@ -197,7 +198,106 @@ test("text has its charset, and an incomplete last character is not dropped", as
     for (const byte of bytes) await stream.append(Buffer.of(byte))
     await stream.close()
     assert.equal(await reading, text, type)
+    assert.equal(await textOf(follow(stream.url)), text, type)
   }
+})
+
+test("text in another charset of several bytes arrives as bytes", async () => {
+  for (const charset of ["utf-16", "shift_jis"]) {
+    const stream = await newStream(`text/plain; charset=${charset}`, Buffer.of(0x87, 0x40))
+    const { text, bytes } = await next(follow(stream.url))
+    assert.deepEqual([text, ...bytes], ["", 0x87, 0x40])
+  }
+})
+
+test("a proxy that drops the query causes an error, and no repetition", async (context) => {
+  const stream = await newStream("application/json", "[1,2]")
+  const front = await proxy(context, server, forwarding())
+  const batches = follow(front.url + stream.path, { onStatus() {} })
+  assert.deepEqual((await next(batches)).messages, [1, 2])
+  await assert.rejects(batches.next(), { code: "refused", message: /forwards the query/ })
+})
+
+test("a `fetch` without `body` and a signal without methods work", async (context) => {
+  const stream = await newStream("application/json", "[1,2]")
+  const original = fetch
+  context.mock.method(globalThis, "fetch", async (...given) => {
+    const response = await original(...given)
+    const whole = await response.arrayBuffer()
+    const { ok, status, headers } = response
+    return { ok, status, headers, text() {}, arrayBuffer: async () => whole }
+  })
+  const signal = Object.assign(new EventTarget(), { aborted: false })
+  const batches = follow(stream.url, { signal, idleTimeout: 500, onStatus() {} })
+  assert.deepEqual((await next(batches)).messages, [1, 2])
+  const later = next(batches)
+  await stream.append("3")
+  assert.deepEqual((await later).messages, [3])
+  signal.aborted = true
+  await assert.rejects(batches.next(), { name: "AbortError" })
+})
+
+test("an exception with which Next.js controls a page is passed on", async (context) => {
+  const control = Object.assign(new Error("Dynamic server usage"), { digest: "DYNAMIC" })
+  const fail = () => Promise.reject(control)
+  context.mock.method(globalThis, "fetch", fail)
+  for (const options of [{}, { headers: fail }])
+    await assert.rejects(follow(server.url, options).next(), (error) => error === control)
+})
+
+test("a request that is too long is refused", async () => {
+  const streams = Array.from({ length: 1000 }, () => `${randomUUID()}/${randomUUID()}`)
+  const batches = followMany(`${server.url}/v1/stream`, { streams })
+  await assert.rejects(batches.next(), { code: "refused", message: /too long/ })
+})
+
+test("a proxy's 204 does not end the read of a prefix", async (context) => {
+  const prefix = randomUUID()
+  await newStream("application/json", "1", prefix)
+  const front = await proxy(context, server, (_, response) => {
+    return front.requests.length === 1 && response.writeHead(204).end()
+  })
+  const batches = followMany(`${front.url}/v1/stream`, { prefix, onStatus() {} })
+  assert.deepEqual((await next(batches)).updates[0].messages, [1])
+  await batches.return()
+})
+
+test("only 307 and 308 are followed, and `headers` reach no other origin", async (context) => {
+  const stream = await newStream("text/plain", "a")
+  await stream.close()
+  const other = await proxy(context, server)
+  const headers = { "x-api-key": "secret" }
+  async function read(status, origin) {
+    const front = await proxy(context, server, ({ url }, response) => {
+      const location = (origin ?? "") + url
+      return front.requests.length === 1 && response.writeHead(status, { location }).end()
+    })
+    assert.equal(await textOf(follow(front.url + stream.path, { headers, onStatus() {} })), "a")
+    return front.requests.map(({ headers }) => headers["x-api-key"])
+  }
+  assert.deepEqual(await read(308), ["secret", "secret"])
+  assert.deepEqual(await read(302, other.url), ["secret", "secret"])
+  await assert.rejects(read(301, other.url), {
+    code: "refused",
+    message: new RegExp(`301 moved to ${other.url}${stream.path}\\. `),
+  })
+  assert.deepEqual(other.requests, [])
+  assert.deepEqual(await read(307, other.url), ["secret"])
+  assert.equal(other.requests[0].headers["x-api-key"], undefined)
+})
+
+test("a browser follows a hidden redirect only without `headers`", async (context) => {
+  const stream = await newStream("text/plain", "a")
+  await stream.close()
+  const original = fetch
+  context.mock.method(globalThis, "fetch", async (url, init) =>
+    init.redirect === "manual" ? { type: "opaqueredirect" } : original(url, init),
+  )
+  assert.equal(await textOf(follow(stream.url)), "a")
+  const aborter = new AbortController()
+  const onStatus = ({ error }) => aborter.abort(error)
+  const options = { headers: { "x-api-key": "secret" }, onStatus, signal: aborter.signal }
+  await assert.rejects(all(follow(stream.url, options)), /Use the final URL/)
 })
 
 test("signed URLs work for pages, events and long-polls", async (context) => {

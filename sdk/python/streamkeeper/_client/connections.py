@@ -28,12 +28,12 @@ NETWORK_ERRORS = (OSError, httpcore.NetworkError, httpcore.ProtocolError, httpco
 """Failures after which a request may be repeated. `ssl.SSLError` is an `OSError`."""
 
 ATTEMPT_SECONDS = 10.0
+MAX_REDIRECTS = 5
 
 _IDLE_SECONDS = 55.0
 """Below the 60 s of common load balancers. A new connection with TLS costs two round trips."""
 _MAX_IDLE = 128
 _MAX_APPENDS = 32
-_MAX_REDIRECTS = 5
 _PLAIN_URL = re.compile(r"(https?://[^/?#]+)((?:/\.?[\w~-][\w.~-]*)+(?:\?[\w.=&-]+)?)", re.ASCII)
 """A URL whose path and query need no normalization, which would cost a sixth of a request."""
 
@@ -194,7 +194,7 @@ async def send(
     and body.
     """
     home = _origin(url)
-    for _ in range(_MAX_REDIRECTS):
+    for _ in range(MAX_REDIRECTS):
         # The credential is only for the configured server.
         own = options.headers if _origin(url) == home else {}
         idle = pool(options, url)

@@ -6,10 +6,19 @@ import codecs
 import json
 import re
 from contextlib import suppress
+from decimal import Decimal
 from encodings import utf_8
 from typing import Any, NamedTuple
 
 _CHARSET = re.compile(r'charset="?([^";\s]+)')
+
+_UTF_8 = re.compile(r"utf-?8|(us-)?ascii")
+"""The server accepts UTF-8 in a stream of ASCII."""
+
+_SINGLE_BYTE = re.compile(r"iso[-_]?8859|latin|windows-125|cp125|koi8")
+"""Charsets with one byte for each character. In all others, an offset may lie inside a character
+without showing it, and decoders disagree.
+"""
 
 
 class Data(NamedTuple):
@@ -19,19 +28,36 @@ class Data(NamedTuple):
 
 
 def text_decoder(charset: str = "utf-8") -> codecs.IncrementalDecoder:
-    """Raises `LookupError` for an unknown charset."""
-    # This refuses codecs that are no charsets, such as `zlib`.
-    b" ".decode(charset, "replace")
+    """Raises `LookupError` if the text is delivered as bytes."""
+    if _UTF_8.fullmatch(charset):
+        return utf_8.IncrementalDecoder("replace")
+    if not _SINGLE_BYTE.match(charset):
+        raise LookupError(charset)
     # On the web, and so for the server, these names mean windows-1252.
     is_latin1 = codecs.lookup(charset).name == "iso8859-1"
     return codecs.getincrementaldecoder("cp1252" if is_latin1 else charset)("replace")
+
+
+def parse_json(text: bytes) -> Any:
+    """An integer with more digits than Python converts becomes a `Decimal`."""
+    try:
+        return json.loads(text.decode())
+    except ValueError:
+        return json.loads(text.decode(), parse_int=_parse_integer)
+
+
+def _parse_integer(digits: str) -> int | Decimal:
+    try:
+        return int(digits)
+    except ValueError:
+        return Decimal(digits)
 
 
 def parse_marked(text: bytes) -> Any:
     """Parses JSON with another value for each blank. A blank is `null` or `0` followed by spaces,
     and stored JSON has no other spaces outside of strings. Strings change too, but remain valid.
     """
-    return json.loads(text.replace(b"null ", b"true ").replace(b"0 ", b"1 "))
+    return parse_json(text.replace(b"null ", b"true ").replace(b"0 ", b"1 "))
 
 
 def without_blanks(messages: list[Any], marked: list[Any]) -> list[Any]:
@@ -40,7 +66,7 @@ def without_blanks(messages: list[Any], marked: list[Any]) -> list[Any]:
 
 
 def parse_messages(text: bytes) -> list[Any]:
-    messages = json.loads(text.decode())
+    messages = parse_json(text)
     if not isinstance(messages, list):
         raise ValueError("the data of a JSON stream is no array")
     return messages if all(messages) else without_blanks(messages, parse_marked(text))

@@ -8,6 +8,8 @@ from typing import Any, Literal
 
 import httpx
 
+from .._client.responses import says_missing
+
 StreamErrorCode = Literal[
     "not_found",
     "deleted",
@@ -41,6 +43,7 @@ _CODES: dict[str, StreamErrorCode] = {
 _QUOTED_CHARACTERS = 300
 
 QUERY_ADVICE = "Check that each proxy forwards the query unchanged"
+TOO_LONG = "the URL or the headers are too long. For many streams, use a prefix"
 
 
 class StreamError(Exception):
@@ -80,6 +83,8 @@ def error_of(status: int, headers: httpx.Headers, body: bytes) -> StreamError:
     """Describes a response without data. It is `unavailable` unless the server itself has refused:
     a proxy may send any status while the server restarts.
     """
+    if advice := _advice_for(status, headers):
+        return StreamError("refused", f"{status} {advice}", status)
     problem = _problem(headers, body)
     earliest = headers.get("stream-earliest-offset")
     code = _code_of(status, problem.get("code") or _implied_code(body, earliest))
@@ -89,6 +94,13 @@ def error_of(status: int, headers: httpx.Headers, body: bytes) -> StreamError:
         prefix = "without stream data: " if code == "unavailable" else ""
         detail = prefix + repr(body.decode(errors="replace"))
     return StreamError(code, f"{status} {detail[:_QUOTED_CHARACTERS]}", status, earliest)
+
+
+def _advice_for(status: int, headers: httpx.Headers) -> str | None:
+    """The cure for a status that no retry changes, whoever has sent it."""
+    if status == 301:
+        return f"moved to {headers.get('location', '').partition('?')[0]}. Use that URL"
+    return TOO_LONG if status in (414, 431) else None
 
 
 def _problem(headers: httpx.Headers, body: bytes) -> dict[str, Any]:
@@ -104,8 +116,7 @@ def _implied_code(body: bytes, earliest_offset: str | None) -> str | None:
     """Other servers of the protocol send no code, but a sentence or a header."""
     if earliest_offset:
         return "offset_trimmed"
-    is_missing = body.lower().startswith((b"stream not found", b"stream is gone"))
-    return "stream_not_found" if is_missing else None
+    return "stream_not_found" if says_missing(body) else None
 
 
 def _code_of(status: int, problem: object) -> StreamErrorCode:

@@ -32,9 +32,10 @@ class Settings:
     on_status: Callable[[Status], object] | None
     idle_timeout: float
     tls: ssl.SSLContext | None
+    trust_env: bool
 
     def client_options(self) -> dict[str, Any]:
-        return {"verify": self.tls or _default_tls(), "follow_redirects": True}
+        return {"verify": self.tls or _default_tls(), "trust_env": self.trust_env}
 
     def report(self, status: Status) -> None:
         """Calls `on_status`, which may be `async`. Logs its exception."""
@@ -64,14 +65,16 @@ class Follower(Generic[Item]):
         settings = self._settings
         if inspect.iscoroutinefunction(settings.on_status):
             raise TypeError("an async `on_status` needs `async for`")
-        session = Session(self._new_reader(), settings.idle_timeout, settings.report)
+        session = Session(
+            self._new_reader(), settings.idle_timeout, settings.report, settings.trust_env
+        )
         with httpx.Client(**settings.client_options()) as client:
             while not session.reader.is_finished:
                 failure = None
                 try:
                     url = _renew(settings.url)
                     request = session.prepare(client, url, _renew(settings.headers))
-                    with closing(client.send(request, stream=True)) as response:
+                    with closing(_send(session, client, request)) as response:
                         yield from _read(session, response)
                 except FAILURES as error:
                     failure = error
@@ -80,7 +83,9 @@ class Follower(Generic[Item]):
     async def __aiter__(self) -> AsyncGenerator[Item, None]:
         # This is one generator, because Python would close nested ones in any order.
         settings = self._settings
-        session = Session(self._new_reader(), settings.idle_timeout, settings.report)
+        session = Session(
+            self._new_reader(), settings.idle_timeout, settings.report, settings.trust_env
+        )
         async with httpx.AsyncClient(**settings.client_options()) as client:
             while not session.reader.is_finished:
                 failure = None
@@ -89,6 +94,9 @@ class Follower(Generic[Item]):
                     url = await _renew_async(settings.url, settings.idle_timeout)
                     headers = await _renew_async(settings.headers, settings.idle_timeout)
                     response = await client.send(session.prepare(client, url, headers), stream=True)
+                    while request := session.redirected(response):
+                        await response.aclose()
+                        response = await client.send(request, stream=True)
                     session.begin(response)
                     pieces = response.aiter_bytes()
                     while not session.reader.is_finished:
@@ -105,6 +113,14 @@ class Follower(Generic[Item]):
                     if response:
                         await response.aclose()
                 await asyncio.sleep(session.end(failure))
+
+
+def _send(session: Session[Item], client: httpx.Client, request: httpx.Request) -> httpx.Response:
+    response = client.send(request, stream=True)
+    while redirected := session.redirected(response):
+        response.close()
+        response = client.send(redirected, stream=True)
+    return response
 
 
 def _read(session: Session[Item], response: httpx.Response) -> Generator[Item, None, None]:

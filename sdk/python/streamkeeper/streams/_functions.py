@@ -29,6 +29,7 @@ def follow(
     wait_for_stream: bool = False,
     idle_timeout: float = _IDLE_SECONDS,
     tls: ssl.SSLContext | None = None,
+    trust_env: bool = False,
 ) -> Follower[Batch]:
     """Delivers the data of a stream once and in order: first what is stored, then each new append.
 
@@ -47,7 +48,8 @@ def follow(
             `"now-50"` for the last 50 messages, or a time such as `"@2026-11-27T12:00:00Z"`. The
             default is the URL's `offset`, or else `"-1"`.
         headers: The headers of each request, or a function as for `url`. History arrives
-            uncompressed. On a slow network, add `Accept-Encoding: gzip`.
+            uncompressed. On a slow network, add `Accept-Encoding: gzip`. A redirect passes them to
+            no other origin.
         on_status: Called when the reader has connected, and whenever it fails for a new reason. A
             routine change of connections is not reported. By default, failures are warnings of the
             logger `streamkeeper`.
@@ -57,12 +59,13 @@ def follow(
         idle_timeout: Seconds without a byte after which a connection is replaced. It should exceed
             the server's `--sse-keep-alive`.
         tls: The settings for HTTPS, such as your own authority or a client certificate.
+        trust_env: Whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
 
     Raises:
         ValueError: At once, if an argument is invalid. A wrong type causes a `TypeError`.
     """
     start = _offset(offset)
-    settings = _settings(url, headers, on_status, idle_timeout, tls)
+    settings = _settings(url, headers, on_status, idle_timeout, tls, trust_env)
     return Follower(lambda: OneStream(start, wait_for_stream), settings)
 
 
@@ -78,6 +81,7 @@ def follow_many(
     on_status: Callable[[Status], object] | None = None,
     idle_timeout: float = _IDLE_SECONDS,
     tls: ssl.SSLContext | None = None,
+    trust_env: bool = False,
 ) -> Follower[Updates]:
     """Like `follow`, for many streams on one connection. Without `prefix` and `streams`, it follows
     all streams.
@@ -95,7 +99,7 @@ def follow_many(
         raise TypeError("`streams` must be a list of names")
     names = None if streams is None else list(streams)
     start = _offset(offset)
-    settings = _settings(url, headers, on_status, idle_timeout, tls)
+    settings = _settings(url, headers, on_status, idle_timeout, tls, trust_env)
     return Follower(lambda: ManyStreams(start, prefix, names), settings)
 
 
@@ -111,6 +115,7 @@ def _settings(
     on_status: Callable[[Status], object] | None,
     idle_timeout: float,
     tls: ssl.SSLContext | None,
+    trust_env: bool,
 ) -> Settings:
     """Refuses the mistakes that no retry can correct."""
     if not callable(url):
@@ -119,4 +124,6 @@ def _settings(
         parse_headers(headers)
     if not idle_timeout > 0:
         raise ValueError("`idle_timeout` must be seconds above 0")
-    return Settings(url, headers, on_status, min(idle_timeout, _LONGEST_IDLE_SECONDS), tls)
+    return Settings(
+        url, headers, on_status, min(idle_timeout, _LONGEST_IDLE_SECONDS), tls, trust_env
+    )

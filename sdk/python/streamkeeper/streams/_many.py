@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
-import json
 import time
 from base64 import b64decode
 from codecs import IncrementalDecoder
-from typing import Any, Callable, Sequence
+from typing import Any, Sequence
 
 import httpx
 
 from .._client.events import Event, has_events
-from ._content import parse_marked, text_decoder, without_blanks
+from ._content import parse_json, parse_marked, text_decoder, without_blanks
 from ._errors import QUERY_ADVICE, Detour, StreamError
 from ._reader import Form, Plan, Verdict
 from ._types import Update, Updates
+
+
+class _Selection:
+    """The streams that a query asks for."""
+
+    def __init__(self, query: httpx.QueryParams) -> None:
+        self.names = set(query.get_list("stream"))
+        self.prefix: str | None = query.get("prefix", None if self.names else "")
+
+    def has(self, name: str) -> bool:
+        return name in self.names or (self.prefix is not None and name.startswith(self.prefix))
 
 
 class ManyStreams:
@@ -24,7 +34,7 @@ class ManyStreams:
         self.is_finished = streams is not None and not streams and prefix is None
         self._prefix = prefix
         self._streams = streams or ()
-        self._is_asked_for = _selection(httpx.QueryParams())
+        self._selection = _Selection(httpx.QueryParams())
         self._has_told_up_to_date = False
         self._has_event = False
         self._may_be_buffered = False
@@ -43,7 +53,7 @@ class ManyStreams:
         if self._streams:
             names = dict.fromkeys([*query.get_list("stream"), *self._streams])
             query = query.merge({"stream": list(names)})
-        self._is_asked_for = _selection(query)
+        self._selection = _Selection(query)
         self._has_event = False
         self._late_at = time.monotonic() + idle_seconds / 2
         # There are no long-polls. A proxy that buffers passes the events on when the server ends
@@ -51,7 +61,8 @@ class ManyStreams:
         return Plan(query, (2 if self._may_be_buffered else 1) * idle_seconds, is_live=True)
 
     def form_of(self, status: int, headers: httpx.Headers) -> Form | None:
-        if status == 204:
+        # New streams may appear below a prefix, so only a proxy sends 204 there.
+        if status == 204 and self._selection.prefix is None:
             return "page"
         return "events" if has_events(headers) else None
 
@@ -69,10 +80,10 @@ class ManyStreams:
             return None
         if not event.id:
             raise ValueError("an event has no id")
-        sent = json.loads(event.data.decode())
+        sent = parse_json(event.data)
         remaining = sent["deleted"]["except"] if "deleted" in sent else None
         names = [update["stream"] for update in sent["updates"]] + (remaining or [])
-        if not all(map(self._is_asked_for, names)):
+        if not all(map(self._selection.has, names)):
             raise StreamError("refused", f"the response contains other streams. {QUERY_ADVICE}")
         updates = [] if remaining is None else self._delete_all_except(set(remaining))
         updates += map(self._take, sent["updates"], _messages_of(sent["updates"], event.data))
@@ -112,13 +123,6 @@ class ManyStreams:
         elif "offset" in sent:
             self._known[stream] = None if is_whole else decoder
         return Update(stream, sent.get("offset"), status, messages, text, data)
-
-
-def _selection(query: httpx.QueryParams) -> Callable[[str], bool]:
-    """Returns whether a query asks for a stream."""
-    names = set(query.get_list("stream"))
-    prefix = query.get("prefix", None if names else "")
-    return lambda name: name in names or (prefix is not None and name.startswith(prefix))
 
 
 def _messages_of(updates: list[Any], text: bytes) -> list[list[Any]]:

@@ -13,7 +13,7 @@ import httpx
 
 from .._client.events import Event, has_events
 from ._content import Content, Data, parse_messages
-from ._errors import Detour, StreamError
+from ._errors import QUERY_ADVICE, Detour, StreamError
 from ._reader import Form, Plan, Verdict
 from ._types import Batch
 
@@ -113,7 +113,11 @@ class OneStream:
             headers.get("stream-up-to-date") == "true",
             headers.get("stream-closed") == "true",
         )
-        batch = self._advance(self._decode(body, position), position)
+        data = self._decode(body, position)
+        has_data = bool(data.messages if self._content.is_json else body)
+        if has_data and position.offset == self.offset:
+            raise StreamError("refused", f"the response repeats earlier data. {QUERY_ADVICE}")
+        batch = self._advance(data, position)
         if not position.is_up_to_date:
             self._page_bytes = min(2 * self._page_bytes, _MOST_PAGE_BYTES)
         return batch

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import time
+import urllib.request
 from typing import Any, Callable, Generic, Iterator, TypeVar
 
 import httpx
 
+from .._client.connections import MAX_REDIRECTS
 from .._client.events import EventParser
-from ._errors import Detour, StreamError, error_of
+from ._errors import TOO_LONG, Detour, StreamError, error_of
 from ._reader import Form, Plan, Reader, Verdict
 from ._retries import Retries, retry_after
 from ._types import Status
@@ -48,16 +50,21 @@ def failed_function(cause: Exception) -> StreamError:
 
 
 class Session(Generic[Item]):
-    """One loop. For each request, call `prepare`, `begin`, `take` for each piece of the body,
-    `finish` at its end, and always `end`.
+    """One loop. For each request, call `prepare`, `redirected`, `begin`, `take` for each piece of
+    the body, `finish` at its end, and always `end`.
     """
 
     def __init__(
-        self, reader: Reader[Item], idle_seconds: float, on_status: Callable[[Status], None]
+        self,
+        reader: Reader[Item],
+        idle_seconds: float,
+        on_status: Callable[[Status], None],
+        trust_env: bool,
     ) -> None:
         self.reader = reader
         self._idle_seconds = idle_seconds
         self._on_status = on_status
+        self._trust_env = trust_env
         self._retries = Retries()
         self._name = "the stream"
         """The URL without its query, which may contain a credential."""
@@ -68,6 +75,9 @@ class Session(Generic[Item]):
     def _reset(self) -> None:
         self._plan: Plan | None = None
         self._response: httpx.Response | None = None
+        self._configured: list[str] = []
+        """The names of the application's headers."""
+        self._redirects = 0
         self._form: Form | None = None
         self._parser = EventParser()
         self._body = bytearray()
@@ -86,12 +96,34 @@ class Session(Generic[Item]):
         self._name = str(target.copy_with(query=None, fragment=None))
         self._plan = plan = self.reader.prepare(target.params, self._idle_seconds)
         self._began = time.monotonic()
+        self._configured = list(fields)
         # On a fast network, compression only slows a replay.
         fields.setdefault("accept-encoding", "identity")
         if plan.accept:
             fields["accept"] = plan.accept
-        target = target.copy_with(params=plan.query)
+        try:
+            target = target.copy_with(params=plan.query)
+        except httpx.InvalidURL as cause:
+            raise StreamError("refused", TOO_LONG) from cause
         return client.build_request("GET", target, headers=fields, timeout=plan.first_byte_seconds)
+
+    def redirected(self, response: httpx.Response) -> httpx.Request | None:
+        """The same request at another place, if the response asks for that. The application's
+        headers go to no other origin.
+        """
+        request = response.next_request
+        if (
+            not request
+            or response.status_code not in (307, 308)
+            or self._redirects == MAX_REDIRECTS
+        ):
+            return None
+        self._redirects += 1
+        if (request.url.scheme, request.url.netloc) != (response.url.scheme, response.url.netloc):
+            for name in self._configured:
+                if name != "host":
+                    request.headers.pop(name, None)
+        return request
 
     def begin(self, response: httpx.Response) -> None:
         """Takes the head of the response."""
@@ -161,9 +193,15 @@ class Session(Generic[Item]):
             error = StreamError(cause.code, f"{prefix}{cause}", cause.status, cause.earliest_offset)
             error.__cause__ = cause.__cause__
         else:
-            error = StreamError("unavailable", f"{prefix}{cause!r}")
+            error = StreamError("unavailable", f"{prefix}{cause!r}{self._proxy_advice(cause)}")
             error.__cause__ = cause
         return error
+
+    def _proxy_advice(self, cause: Exception) -> str:
+        is_unreachable = isinstance(cause, (httpx.ConnectError, httpx.ConnectTimeout))
+        if is_unreachable and not self._trust_env and urllib.request.getproxies():
+            return ". To use the proxy of the environment, pass `trust_env=True`"
+        return ""
 
     def _report(self, error: StreamError | None) -> None:
         """Reports a change of the status."""

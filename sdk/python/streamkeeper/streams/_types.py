@@ -23,7 +23,8 @@ class Batch:
 
     messages: list[Any] = field(default_factory=list)
     """The messages of an `application/json` stream, without erased ones. The exceptions are erased
-    messages of one or four bytes, which cannot be told from the values `0` and `None`.
+    messages of one or four bytes, which cannot be told from the values `0` and `None`. An integer
+    with more digits than Python converts (4,300) is a `Decimal`.
     """
 
     text: str = ""
@@ -32,15 +33,17 @@ class Batch:
     """
 
     bytes: builtins.bytes = b""
-    """The data of any other stream, including text in a charset that Python does not know."""
+    """The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one.
+    """
 
 
 @dataclass(frozen=True)
 class Update:
     """New data of one of many streams, a change of its status, or both.
 
-    The server sends text that begins or ends inside a character like binary data. An update with
-    `bytes` therefore also contains them as `text`. Read the member that fits the stream's type.
+    The server sends text that begins or ends inside a character like binary data, and does not name
+    a stream's charset. An update with `bytes` therefore also contains them as `text`, decoded as
+    UTF-8. For other charsets, and for binary streams, read `bytes`.
     """
 
     stream: str
