@@ -17,6 +17,7 @@ COPY --from=build --chown=nonroot:nonroot /out/data /data
 USER 65532
 VOLUME /data
 EXPOSE 4437
+# The server listens on every interface, so it starts only with --keys, --jwks or --anonymous.
 # These variables override a configuration file. To change one, set the variable or use its flag.
 ENV STREAMKEEPER_LISTEN=:4437 \
     STREAMKEEPER_ADMIN_LISTEN=127.0.0.1:4438 \

@@ -96,7 +96,7 @@ jobs:
           for processor in x86_64 aarch64; do
             deploy/build-image target/release-files/*-"$processor"-linux.tar.gz "streamkeeper:$processor"
           done
-          docker run --detach --read-only --publish 127.0.0.1:4437:4437 streamkeeper:x86_64
+          docker run --detach --read-only --publish 127.0.0.1:4437:4437 streamkeeper:x86_64 --anonymous '*:*'
           curl --fail --retry 5 --retry-all-errors -X PUT localhost:4437/v1/stream/hello
       - name: Publish them as one image
         if: github.event_name == 'push'

@@ -2,6 +2,7 @@
 # A pod that stops sends its last data, or ends with status 1.
 # The loss of a node costs about the last second; see docs/operations/object-storage.md.
 config:
+  keys: /etc/streamkeeper/secrets/keys.json
   archive: s3://my-bucket/streams
   # Older history stays in the bucket. A new pod downloads this much, and the journal.
   local-bytes: 2GB
@@ -9,6 +10,8 @@ config:
 # kubectl create secret generic bucket --from-literal=AWS_REGION=... --from-literal=AWS_ACCESS_KEY_ID=... \
 #   --from-literal=AWS_SECRET_ACCESS_KEY=...
 envSecretName: bucket
+# kubectl create secret generic keys --from-file=keys.json
+secretName: keys
 
 storage:
   persistent: false

@@ -1,6 +1,6 @@
 image:
   repository: streamkeeper
-  # Default: the version of the chart. Begin your own tag with the server's version, because the probes depend on it.
+  # Default: the version of the chart.
   tag: ""
   pullPolicy: IfNotPresent
 
@@ -9,14 +9,15 @@ imagePullSecrets: []
 
 # The configuration, as in deploy/streamkeeper.toml. The chart sets `listen`, `admin-listen` and `data-dir`.
 # Here they only cause a warning. A `listen` on loopback is refused, because the pod would be reachable all the same.
-# A key whose value is null or "" is omitted, so its default applies. Only `keys: ""` is refused.
+# A key whose value is null or "" is omitted, so its default applies. Only `keys: ""` and `jwks: ""` are refused.
+# Set `keys`, `jwks` or `anonymous`, because the server does not start without one of them.
 # `drain-delay` is 5s unless it is given here. The pod's grace period follows from it and from `shutdown-timeout`.
 # `allow-host` is the names of the service, unless it is given here: name the host of an ingress together with them.
 config:
   log-format: json
 
-# Operators: the observer, the API, metrics. Whoever reaches it is one unless config has keys, so it is for the pod itself
-# (kubectl port-forward). With keys, ":4438" lets Prometheus in.
+# Operators: the observer, the API, metrics. The default is for the pod itself (kubectl port-forward). With keys,
+# ":4438" lets Prometheus in.
 adminListen: 127.0.0.1:4438
 
 # Alerts, for the Prometheus Operator. They need adminListen ":4438".

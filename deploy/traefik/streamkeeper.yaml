@@ -1,4 +1,4 @@
-# The route to Streamkeeper. Start Streamkeeper with --public-url https://streams.example, and with
+# The route to Streamkeeper. Start Streamkeeper with --keys and --public-url https://streams.example, and with
 # --cors-origin https://app.example for each other origin whose pages use it.
 #
 # Over HTTP/1.1, Traefik passes on the refusal of a live append only at the end of the body. Writers that must stop at

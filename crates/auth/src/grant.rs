@@ -81,7 +81,6 @@ impl AccessGrant {
     ///
     /// Returns `None` if a claim is missing, in the cases of [`Self::for_subject`], and if two
     /// different placeholders have no slash between them.
-    #[doc(hidden)]
     pub fn for_claims(&self, claim: impl Fn(&str) -> Option<String>) -> Option<Self> {
         let (Scope::Name(text) | Scope::Prefix(text)) = &self.scope;
         let mut values = Vec::new();

@@ -19,9 +19,8 @@ use serde_json::Value;
 use streamkeeper_protocol::Timestamp;
 
 use self::claims::Claims;
-#[doc(hidden)]
 pub use self::fault::{ClaimFault, TokenFault};
-use crate::{AccessGrant, Principal, Rejected};
+use crate::{AccessGrant, Grants, Principal, Rejected};
 
 /// The difference between clocks that is tolerated.
 pub const LEEWAY: Duration = Duration::from_secs(60);
@@ -45,7 +44,6 @@ pub struct TokenPolicy {
 }
 
 /// The tokens that a server accepts, and the grants that they receive.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct TokenRules {
     /// The required issuer and audience.
@@ -54,8 +52,8 @@ pub struct TokenRules {
     pub has_audience_fallback: bool,
     /// The grants of every valid token, with placeholders for claims.
     pub grants: Vec<AccessGrant>,
-    /// Whether the grants in `scope` and `authorization_details` are ignored.
-    pub ignores_own_grants: bool,
+    /// Whether the grants in `scope` and `authorization_details` count too.
+    pub accepts_own_grants: bool,
 }
 
 /// The public keys of an issuer.
@@ -171,56 +169,26 @@ impl std::fmt::Debug for TokenKeys {
     }
 }
 
-/// The reason why a token is not accepted.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum JwtError {
-    /// The token is invalid.
-    Rejected(Rejected),
-    /// The key set does not have the key that signed the token. A newer set may have it.
-    UnknownKey,
-}
-
-impl From<Rejected> for JwtError {
-    fn from(rejected: Rejected) -> Self {
-        Self::Rejected(rejected)
-    }
-}
-
 /// Whether a text looks like a token: three parts with dots between them.
 pub fn looks_like_token(text: &str) -> bool {
     text.len() <= MAX_TOKEN_BYTES && text.split('.').count() == 3
 }
 
-/// The principal of a token.
-///
-/// # Errors
-///
-/// The token has another issuer or audience than the policy requires, is not signed by one of the
-/// keys, has expired, or is not valid yet.
-pub fn verify(
-    token: &str,
-    keys: &TokenKeys,
-    policy: &TokenPolicy,
-    now: Timestamp,
-) -> Result<Principal, JwtError> {
-    let rules = TokenRules {
-        policy: policy.clone(),
-        has_audience_fallback: false,
-        grants: Vec::new(),
-        ignores_own_grants: false,
-    };
-    rules.verify(token, keys, now).map_err(|fault| match fault {
-        TokenFault::UnknownKey => JwtError::UnknownKey,
-        fault => fault.rejected().into(),
-    })
-}
-
 /// Whether a token says that it has expired, so that no key can make it valid. Its signature is not
 /// checked.
-#[doc(hidden)]
 pub fn has_expired(token: &str, now: Timestamp) -> bool {
-    let Ok(json) = decode(token.split('.').nth(1).unwrap_or_default()) else { return false };
+    let json = unverified_claims(token);
     Claims::parse(&json).is_ok_and(|claims| claims.expires_at().is_ok_and(|end| end <= now))
+}
+
+/// The grants in a token's `scope` or `authorization_details`, to explain a refusal. Its signature
+/// is not checked.
+pub fn own_grants(token: &str) -> Grants {
+    Claims::parse(&unverified_claims(token)).map_or(Grants::NONE, |claims| claims.own_grants())
+}
+
+fn unverified_claims(token: &str) -> Vec<u8> {
+    decode(token.split('.').nth(1).unwrap_or_default()).unwrap_or_default()
 }
 
 impl TokenRules {

@@ -3,8 +3,6 @@
 mod file;
 mod issue;
 mod table;
-#[doc(hidden)]
-pub mod tenant;
 
 pub use file::{KeyEntry, KeyFile, KeyFileError, LockedKeyFile};
 pub use issue::{IssuedKey, KeyState, NewKey, revoke};

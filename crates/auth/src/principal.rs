@@ -43,7 +43,7 @@ impl Principal {
     }
 }
 
-/// Reason why a credential is rejected. The client only learns that it was rejected.
+/// Reason why a credential is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Rejected {
@@ -71,6 +71,9 @@ pub enum Rejected {
     /// The credential must not be used for this request.
     #[error("misused")]
     Misused,
+    /// The key's tenant does not end with a slash, so it would include other tenants.
+    #[error("tenant")]
+    Tenant,
 }
 
 impl Rejected {
@@ -85,6 +88,7 @@ impl Rejected {
             Self::Revoked => "revoked",
             Self::NotForUs => "not_for_us",
             Self::Misused => "misused",
+            Self::Tenant => "tenant",
         }
     }
 }

@@ -23,23 +23,31 @@ pub const EXPIRES: &str = "ds-expires";
 /// The parameter with the signature.
 pub const SIGNATURE: &str = "ds-signature";
 
-/// The parameter that marks a URL which names its operation. Those of earlier releases do not.
-pub const VERSION: &str = "ds-v";
+/// The parameter with the version of the signature.
+const VERSION: &str = "ds-v";
 /// The parameter of a URL that had `live=sse` when it was signed.
 pub const LIVE: &str = "ds-live";
 
 /// Whether signing adds a parameter with this name to a URL.
-#[doc(hidden)]
 pub fn is_parameter(name: &str) -> bool {
     [KEY, EXPIRES, SIGNATURE, VERSION, LIVE].contains(&name)
 }
 
-/// Parameters that readers change.
-const UNSIGNED: [&str; 5] = ["offset", "live", "cursor", "timeout", SIGNATURE];
-
-/// Parameters that only shape the response. Earlier releases signed them.
-const SHAPING: [&str; 6] =
-    ["missing", "closed", "keep-alive", "page-size", "message-offsets", "view"];
+/// Parameters that are not signed: those that readers change, and those that only shape the
+/// response.
+const UNSIGNED: [&str; 11] = [
+    SIGNATURE,
+    "offset",
+    "live",
+    "cursor",
+    "timeout",
+    "missing",
+    "closed",
+    "keep-alive",
+    "page-size",
+    "message-offsets",
+    "view",
+];
 
 /// Bytes that are percent-encoded in the signed text: all but the unreserved characters (RFC 3986,
 /// section 2.3).
@@ -94,13 +102,8 @@ impl<'a> SignedUrl<'a> {
     ) -> Result<(), Rejected> {
         let signature = URL_SAFE_NO_PAD.decode(self.signature).map_err(|_| Rejected::Malformed)?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, signing_key);
-        let is_signed = |text: String| hmac::verify(&key, text.as_bytes(), &signature).is_ok();
-        if !is_signed(signed_text(method, path, query, &SHAPING))
-            && !is_signed(signed_text(method, path, query, &[]))
-            && !is_signed(literal_text(method, path, query))
-        {
-            return Err(Rejected::Mismatch);
-        }
+        let text = signed_text(method, path, query);
+        hmac::verify(&key, text.as_bytes(), &signature).map_err(|_| Rejected::Mismatch)?;
         if now < self.expires_at { Ok(()) } else { Err(Rejected::Expired) }
     }
 }
@@ -134,17 +137,19 @@ pub fn sign(
     let id = secret.id;
     let query = format!("{query}{separator}{KEY}={id}&{EXPIRES}={seconds}&{VERSION}=2{live}");
     let key = hmac::Key::new(hmac::HMAC_SHA256, &secret.signing_key());
-    let signature = hmac::sign(&key, signed_text(method, path, &query, &SHAPING).as_bytes());
+    let signature = hmac::sign(&key, signed_text(method, path, &query).as_bytes());
     format!("{path}?{query}&{SIGNATURE}={}", URL_SAFE_NO_PAD.encode(signature))
 }
 
 /// The text that is signed, identical for every percent-encoding of a URL. Its lines are
 /// unambiguous: no part contains a line break.
-fn signed_text(method: &str, path: &str, query: &str, omitted: &[&str]) -> String {
+fn signed_text(method: &str, path: &str, query: &str) -> String {
     let path = percent_encode(&decoded(path), PATH).to_string();
-    let is_signed = |name: &str| !UNSIGNED.contains(&name) && !omitted.contains(&name);
-    let signed = parameters(query).filter(|[name, _]| is_signed(name));
-    text(method, &path, signed.map(|parameter| parameter.join("=")).collect())
+    let signed = parameters(query).filter(|[name, _]| !UNSIGNED.contains(&name.as_str()));
+    let mut signed: Vec<String> = signed.map(|parameter| parameter.join("=")).collect();
+    // Clients and proxies may change their order.
+    signed.sort_unstable();
+    format!("{method}\n{path}\n{}", signed.join("&"))
 }
 
 /// The names and values of a query, in the encoding of the signed text.
@@ -155,19 +160,6 @@ fn parameters(query: &str) -> impl Iterator<Item = [String; 2]> {
         [name, value]
             .map(|text| percent_encode(&decoded(&text.replace('+', " ")), PARAMETER).to_string())
     })
-}
-
-/// The text that earlier releases signed: the URL as it was written.
-fn literal_text(method: &str, path: &str, query: &str) -> String {
-    let parameters = query.split('&');
-    let signed = parameters.filter(|one| !one.is_empty() && !UNSIGNED.contains(&name(one)));
-    text(method, path, signed.map(str::to_owned).collect())
-}
-
-fn text(method: &str, path: &str, mut parameters: Vec<String>) -> String {
-    // Clients and proxies may change their order.
-    parameters.sort_unstable();
-    format!("{method}\n{path}\n{}", parameters.join("&"))
 }
 
 fn decoded(text: &str) -> Vec<u8> {

@@ -73,7 +73,7 @@ impl Credentials {
     pub(crate) fn token_flags(&self) -> Vec<String> {
         let issuer = format!("--jwt-issuer={ISSUER}");
         let audience = format!("--jwt-audience={AUDIENCE}");
-        vec![issuer, audience, self.flag("--jwks", "jwks.json")]
+        vec![issuer, audience, self.flag("--jwks", "jwks.json"), "--jwt-token-grants".to_owned()]
     }
 
     pub(crate) fn tls_flags(&self) -> Vec<String> {

@@ -1,13 +1,11 @@
 //! `streamkeeper config`: prints and checks the configuration that a server would start with.
 
-use std::ffi::OsString;
 use std::io::{self, Write};
 
 use clap::{ArgMatches, Args, Command, Subcommand};
 use streamkeeper_server::ServerConfig;
-use streamkeeper_server::config::adjusted::{adjusted_values, unknown_variables};
 use streamkeeper_server::config::file::{ConfigFile, Source, flags, is_switch};
-use streamkeeper_server::config::{DIFFERENT_IF_OMITTED, RestartRule, Settings};
+use streamkeeper_server::config::{RestartRule, Settings, variable};
 use url::Url;
 
 use crate::terminal::exit::Failure;
@@ -44,11 +42,11 @@ impl Config {
                 let checked = matches.subcommand_matches("config");
                 let checked = checked.and_then(|matches| matches.subcommand_matches("check"));
                 if let Some(checked) = checked {
-                    warnings(cli, checked).into_iter().for_each(note);
-                    let settings = Settings::with_file((*config).clone(), checked, file);
+                    warnings(cli).into_iter().for_each(note);
+                    let settings = Settings::new((*config).clone(), checked, file);
                     settings.warnings().iter().for_each(note);
                 }
-                RestartRule::warnings(&config.routes.restart_policy).into_iter().for_each(note);
+                RestartRule::warnings(&config.operation.restart_policy).into_iter().for_each(note);
                 trial::start(&config)?;
                 writeln!(out, "the configuration is valid")
             }
@@ -104,8 +102,7 @@ fn show(
             (false, [one]) => one.clone(),
             (false, several) => format!("[{}]", several.join(", ")),
         };
-        let comment = if !is_given && DIFFERENT_IF_OMITTED.contains(&name) { "# " } else { "" };
-        writeln!(out, "{comment}{name} = {value} # {source}")?;
+        writeln!(out, "{name} = {value} # {source}")?;
     }
     Ok(())
 }
@@ -130,13 +127,9 @@ fn without_secret(value: &str) -> String {
     value.split(',').map(shown).collect::<Vec<_>>().join(",")
 }
 
-/// Warnings about a valid configuration.
-pub(crate) fn warnings(cli: &Command, matches: &ArgMatches) -> Vec<String> {
-    let text = |text: OsString| text.to_string_lossy().into_owned();
-    let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-    let mut warnings = adjusted_values(matches);
-    warnings.extend(unknown_variables(cli, variables));
-    warnings
+/// Warnings about variables that no flag has.
+pub(crate) fn warnings(cli: &Command) -> Vec<String> {
+    variable::unknown(cli, variable::of_process())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::process;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use streamkeeper_server::config::file::{ConfigFile, load};
-use streamkeeper_server::config::{Settings, ignore_empty_variables};
+use streamkeeper_server::config::{Settings, variable};
 use streamkeeper_server::logging::is_journal;
 
 use crate::cli::{Cli, Command};
@@ -52,7 +52,7 @@ pub(crate) fn settings() -> Result<Settings, String> {
         Some(Command::Serve(config)) => *config,
         _ => cli.serve,
     };
-    Ok(Settings::with_file(config, matches, &loaded.file))
+    Ok(Settings::new(config, matches, &loaded.file))
 }
 
 /// The error message without clap's hints, which are for interactive use.
@@ -64,5 +64,5 @@ fn reason(error: clap::Error) -> String {
 
 /// The command line as it is parsed: empty variables count as unset.
 fn command() -> clap::Command {
-    ignore_empty_variables(read_alike(arranged(Cli::command())))
+    variable::ignore_empty(read_alike(arranged(Cli::command())))
 }

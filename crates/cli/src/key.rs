@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ring::rand::SystemRandom;
-use streamkeeper_auth::keys::{IssuedKey, NewKey, revoke, tenant};
+use streamkeeper_auth::keys::{IssuedKey, NewKey, revoke};
 use streamkeeper_auth::{AccessGrant, KeyEntry, KeyFile};
 use streamkeeper_server::{Clock, SystemClock};
 
@@ -61,9 +61,8 @@ struct Create {
     #[arg(long, value_name = "TEXT")]
     name: Option<String>,
 
-    /// Prefix that the server adds to all stream names of the key's holder, such as acme/. The
-    /// holder can only access these streams. End it with a slash, or acme would include acme-labs/.
-    /// Grants apply to the names without the prefix
+    /// Prefix that the server adds to all stream names of the key's holder, such as acme/. It
+    /// ends with a slash. The holder can only access these streams. Grants apply to the names without the prefix
     #[arg(long, value_name = "PREFIX")]
     tenant: Option<String>,
 
@@ -117,12 +116,11 @@ pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
 
 impl Create {
     fn run(self, path: &Path) -> Result<(), Box<dyn Error>> {
-        let warning = self.tenant.as_deref().and_then(tenant::of_new_key);
         let key = NewKey {
             grants: self.grants.into_iter().collect(),
             lifetime: self.expires,
             name: self.name,
-            tenant: self.tenant.unwrap_or_default(),
+            tenant: self.tenant,
             signs: self.sign,
             certificate: self.certificate.clone(),
         };
@@ -131,9 +129,6 @@ impl Create {
         match secret {
             None => writeln!(io::stdout(), "{id}: holders of a certificate for {name}")?,
             Some(secret) => writeln!(io::stdout(), "{}", secret.reveal())?,
-        }
-        if let Some(warning) = warning {
-            writeln!(io::stderr(), "warning: created the key {id}, but {warning}")?;
         }
         Ok(())
     }

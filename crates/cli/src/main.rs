@@ -40,12 +40,12 @@ use terminal::exit::Failure;
 
 fn main() -> ExitCode {
     let Invocation { cli, matches, file } = Invocation::read();
-    let warnings = |matches| config::warnings(&Cli::command(), matches);
+    let warnings = || config::warnings(&Cli::command());
     match cli.command {
-        None => serve::run(Settings::with_file(cli.serve, &matches, &file), &warnings(&matches)),
+        None => serve::run(Settings::new(cli.serve, &matches, &file), &warnings()),
         Some(Command::Serve(config)) => {
             let matches = matches.subcommand_matches("serve").unwrap_or(&matches);
-            serve::run(Settings::with_file(*config, matches, &file), &warnings(matches))
+            serve::run(Settings::new(*config, matches, &file), &warnings())
         }
         Some(Command::Config(config)) => ended(config.run(&Cli::command(), &matches, &file)),
         // Without a log, which would bury the demo's own lines below those of each crash.

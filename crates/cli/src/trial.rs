@@ -34,6 +34,7 @@ pub(crate) fn start(config: &ServerConfig) -> Result<(), Failure> {
     }
     block_on(async {
         addresses(config).await.map_err(Failure::general)?;
+        Server::check_exposure(config).await.map_err(Failure::general)?;
         let started = Server::start(&without_effects(config)).await;
         started.map(drop).map_err(Failure::general)
     })

@@ -3,16 +3,15 @@
 
 #[cfg(feature = "acme")]
 pub mod acme;
-pub mod adjusted;
 pub mod archive;
 pub mod auth;
 pub mod cluster;
 pub mod connections;
 pub(crate) mod derived;
 mod durations;
+pub(crate) mod exposure;
 pub mod file;
 pub(crate) mod file_changes;
-mod given;
 pub mod limits;
 pub mod listen;
 pub mod live_appends;
@@ -25,6 +24,7 @@ mod prefix;
 pub mod quota;
 pub mod reads;
 pub(crate) mod reload_report;
+mod removed;
 pub mod restart_rule;
 pub mod retention_rule;
 pub mod routes;
@@ -34,11 +34,9 @@ pub mod storage;
 pub mod text;
 pub mod tls;
 pub mod value;
-mod variable;
+pub mod variable;
 pub mod web;
 pub mod webhooks;
-
-use std::env;
 
 use clap::{Args, Command, FromArgMatches};
 use streamkeeper::REQUEST_OVERHEAD;
@@ -49,8 +47,6 @@ pub use archive::ArchiveConfig;
 pub use auth::AuthConfig;
 pub use cluster::{ClusterConfig, NatsConfig};
 pub use connections::ConnectionConfig;
-#[doc(hidden)]
-pub use given::DIFFERENT_IF_OMITTED;
 pub use limits::LimitConfig;
 pub use listen::ListenAddress;
 pub use live_appends::LiveAppendConfig;
@@ -113,7 +109,7 @@ pub struct ServerConfig {
     /// Limits of live appends.
     #[command(flatten)]
     pub live_appends: LiveAppendConfig,
-    /// Operation: the configuration file, retention tasks, shutdown, proxies and the public URL.
+    /// Operation: the configuration file, restart policies, retention, shutdown, proxies and the public URL.
     #[command(flatten)]
     pub operation: OperationConfig,
     /// URL paths.
@@ -144,8 +140,6 @@ impl ServerConfig {
             (self.tls.has_acme() && self.storage.directory().is_none())
                 .then_some("--acme-domain keeps its certificate in --data-dir, so it needs --storage log"),
             self.auth.jwt.contradiction(),
-            (!self.routes.jwt_grant.is_empty() && self.auth.jwt.jwks.is_none())
-                .then_some("--jwt-grant applies to tokens, so it needs --jwt-issuer, --jwt-audience and --jwks"),
             (self.connections.redirect_listen.is_some() && !self.tls.is_on())
                 .then_some("--redirect-listen needs TLS, because it redirects clients to HTTPS: give --tls-cert and --tls-key"),
             self.archive.contradiction(&self.storage),
@@ -157,7 +151,7 @@ impl ServerConfig {
             .next()
             .map(str::to_owned)
             .or_else(|| self.too_small_for_a_body())
-            .or_else(|| retention_rule::contradiction(&self.routes.retention_rule))
+            .or_else(|| retention_rule::contradiction(&self.operation.retention_rule))
     }
 
     /// Checks that the limits of memory have room for the largest body.
@@ -187,26 +181,11 @@ impl Default for ServerConfig {
     }
 }
 
-/// Values of flags that contradict each other.
+/// Values of flags that contradict each other, or that are unsafe together.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ContradictoryConfig {
     message: String,
-}
-
-/// Makes a command treat empty environment variables as unset.
-///
-/// Templates of containers and units often set every variable and leave some of them empty.
-pub fn ignore_empty_variables(command: Command) -> Command {
-    let command = command.mut_args(|flag| {
-        let value = flag.get_env().and_then(env::var_os);
-        if value.is_some_and(|value| value.is_empty()) {
-            flag.env(None::<&'static str>)
-        } else {
-            flag
-        }
-    });
-    command.mut_subcommands(ignore_empty_variables)
 }
 
 #[cfg(test)]

@@ -55,16 +55,12 @@ pub use error::{AuthError, RunError, ServerStartError, TlsError};
 pub use operators::reload::Reload;
 pub use operators::shutdown;
 pub use peer::{ClientCertificate, Peer};
-#[doc(hidden)]
 pub use platform::available_memory;
 pub use platform::descriptors;
-#[doc(hidden)]
 pub use retention::protection;
 pub use server::{Server, listen, run};
 pub use streamkeeper::{Clock, SystemClock, Timestamp};
-#[doc(hidden)]
 pub use streamkeeper::{RuleEffect, RulePreview, StreamPreview};
 pub use streamkeeper_webhook::KeyringError;
-#[doc(hidden)]
 pub use telemetry::descriptions as metric_descriptions;
 pub use telemetry::logging;

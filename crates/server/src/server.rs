@@ -69,8 +69,20 @@ impl Server {
         Self::open(config, &RuleOrigin::default()).await
     }
 
+    /// Checks that a setting says who may use the server, if other machines could reach it.
+    /// [`start`](Self::start) does the same.
+    ///
+    /// # Errors
+    ///
+    /// No setting says so, or a host name cannot be resolved.
+    pub async fn check_exposure(config: &ServerConfig) -> Result<(), ServerStartError> {
+        Sockets::default().check_exposure(config).await
+    }
+
     async fn open(config: &ServerConfig, origin: &RuleOrigin) -> Result<Self, ServerStartError> {
         config.check()?;
+        let mut sockets = Sockets::inherit()?;
+        sockets.check_exposure(config).await?;
         let config = &memory::fitted(config).with_capped_durations();
         // Before the storage opens files, because it raises the limit of open files.
         let limits = ConnectionLimits::of(config, longest_live(config));
@@ -79,14 +91,14 @@ impl Server {
 
         // A start that cannot listen must not fence the server that has the archive. Without
         // one, clients are refused until the storage is open, so that they try another server.
-        let sockets = match config.archive.archive {
-            Some(_) => Some(Sockets::open(config).await?),
-            None => None,
-        };
+        let listens_early = config.archive.archive.is_some();
+        if listens_early {
+            sockets.bind(config).await?;
+        }
 
         let mut opened = storage::open(config).await?;
         let (webhooks, shared_keys) = webhooks::open(config, opened.shared.clone()).await?;
-        let rules = retention_rule::all(&config.routes.retention_rule).collect();
+        let rules = retention_rule::all(&config.operation.retention_rule).collect();
         let notes = opened.notes(&config.storage);
         // Before any stream writes: another server may have the archive.
         let archive = match opened.archived.take() {
@@ -103,10 +115,9 @@ impl Server {
         gatekeeper.count_in(&opened.storage, &keeper);
 
         let joined = async {
-            let sockets = match sockets {
-                Some(sockets) => sockets,
-                None => Sockets::open(config).await?,
-            };
+            if !listens_early {
+                sockets.bind(config).await?;
+            }
             let node = match &opened.shared {
                 Some(shared) => shared.join(config, &keeper, &sockets.addresses()).await?,
                 None => None,
@@ -188,9 +199,8 @@ impl Server {
         &self.health.backend.keeper
     }
 
-    /// Adds routes, which take precedence over the server's pages (`/`, `/streams`, `/assets`).
-    /// `/healthz`, `/readyz` and the paths of `--base-path` are reserved. With added routes, the
-    /// default of `--base-path` is only `/v1/stream`. A fallback is ignored.
+    /// Adds routes, which take precedence over the server's pages (`/`, `/assets`). `/healthz`,
+    /// `/readyz` and the paths of `--base-path` are reserved. A fallback is ignored.
     #[must_use]
     pub fn with_routes(mut self, routes: Router) -> Self {
         self.routes.added = self.routes.added.merge(routes);

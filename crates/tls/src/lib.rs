@@ -75,7 +75,6 @@ pub fn system_roots() -> RootCertStore {
 }
 
 /// The cryptography of all connections. It is that of `ring`, which our other crates need anyway.
-#[doc(hidden)]
 #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
 pub fn crypto_provider() -> CryptoProvider {
     ring::default_provider()

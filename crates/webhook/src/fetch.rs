@@ -20,7 +20,6 @@ pub struct Fetcher {
 
 /// A URL from the server's configuration. Unlike a client's URL, it may lead into the private
 /// network, and there it may use plain HTTP.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct OperatorUrl(WebhookUrl);
 
@@ -67,7 +66,6 @@ impl Fetcher {
     }
 
     /// Like [`Self::get`], for a URL to which the policy does not apply.
-    #[doc(hidden)]
     pub async fn get_own(&self, url: &OperatorUrl, max_bytes: usize) -> Result<Vec<u8>, String> {
         self.fetch(&url.0, max_bytes).await
     }

@@ -35,7 +35,6 @@ mod token;
 mod webhooks;
 
 pub use fetch::Fetcher;
-#[doc(hidden)]
 pub use fetch::OperatorUrl;
 pub use guard::{Resolve, SystemResolver, UrlPolicy, UrlRejection};
 pub use keyring::{KeyOptions, Keyring, KeyringError, PUBLISH_AHEAD, REPLAY_WINDOW};

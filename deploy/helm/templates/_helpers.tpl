@@ -6,13 +6,16 @@
 {{- end }}
 {{- $config := dict "allow-host" $names "drain-delay" "5s" "shutdown-timeout" "10s" }}
 {{- range $key, $value := .Values.config }}
-{{- if and (eq $key "keys") (eq (toJson $value) `""`) }}
-{{- fail "config.keys is \"\", as from an unset variable, and the server would be open to everyone. Name the key file, or remove the value" }}
+{{- if and (has $key (list "keys" "jwks")) (eq (toJson $value) `""`) }}
+{{- fail (printf "config.%s is \"\", as from an unset variable, so the server would lack these credentials. Set the value, or remove it" $key) }}
 {{- end }}
 {{- if not (include "streamkeeper.isEmpty" (list $value)) }}
 {{- if kindIs "slice" $value }}{{ $value = without $value nil "" }}{{ end }}
 {{- $_ := set $config (replace "_" "-" $key) $value }}
 {{- end }}
+{{- end }}
+{{- if not (or (get $config "keys") (get $config "jwks") (get $config "anonymous") .Values.envSecretName) }}
+{{- fail "everyone who reaches the Service could read, write and delete all streams. To require a key: --set secretName=keys --set config.keys=/etc/streamkeeper/secrets/keys.json (see docs/operations/kubernetes.md). To allow that to everyone: --set 'config.anonymous=*:*'" }}
 {{- end }}
 {{- $listen := get $config "listen" | join "," }}
 {{- if regexMatch "^((127\\.|localhost|\\[::1\\])[^,]*,?)+$" $listen }}
@@ -75,17 +78,6 @@ or does not start, even if an upgrade has changed only one of the two objects.
 {{- fail (printf "adminListen needs a fixed port, such as 127.0.0.1:4438 or :4438, not %q" $address) }}
 {{- end }}
 {{- printf "http://%s" (regexReplaceAll "^(0\\.0\\.0\\.0)?:" $address "127.0.0.1:" | replace "[::]" "[::1]") }}
-{{- end }}
-
-{{/*
-The version of the image, if it is known to contain `streamkeeper probe`: its tag is a version from 0.1.6 to that of the chart.
-Users build their own images, so any other tag may name an older server.
-*/}}
-{{- define "streamkeeper.probeVersion" }}
-{{- $tag := .Values.image.tag | default .Chart.AppVersion | toString }}
-{{- $version := regexFind "^v?(0|[1-9][0-9]{0,3})(\\.(0|[1-9][0-9]{0,3})){2}" $tag }}
-{{- $newest := regexFind "^[0-9.]+" .Chart.AppVersion }}
-{{- if and $version (semverCompare (printf ">=0.1.6, <=%s" $newest) $version) }}{{ $version }}{{ end }}
 {{- end }}
 
 {{/*

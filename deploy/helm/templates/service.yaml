@@ -7,10 +7,6 @@ metadata:
     app.kubernetes.io/instance: {{ .Release.Name }}
 spec:
   type: {{ .Values.service.type }}
-  {{- if not (include "streamkeeper.probeVersion" .) }}
-  # The readiness probe of this image fails on a full disk, while clients must still read and delete.
-  publishNotReadyAddresses: true
-  {{- end }}
   ports:
     - name: streams
       port: {{ .Values.service.port }}

@@ -89,21 +89,14 @@ spec:
               containerPort: {{ regexFind "[0-9]+$" (toString .Values.adminListen) }}
             {{- end }}
           {{- $adminUrl := include "streamkeeper.adminUrl" . | quote }}
-          {{- $probeVersion := include "streamkeeper.probeVersion" . }}
           # Recovering a large log or restoring an archive can take hours. The process exits if it cannot go on.
           startupProbe:
-            {{- if $probeVersion }}
             exec:
               command: [/usr/local/bin/streamkeeper, probe, ready, {{ $adminUrl }}]
             timeoutSeconds: 5
-            {{- else }}
-            tcpSocket:
-              port: streams
-            {{- end }}
             # One day.
             periodSeconds: 2
             failureThreshold: 43200
-          {{- if $probeVersion }}
           # Unlike /readyz, it passes on a full disk, so that clients can still read and delete.
           readinessProbe:
             exec:
@@ -113,16 +106,9 @@ spec:
           # It fails after a failed write or sync, and if the server is frozen. Only a restart helps then.
           livenessProbe:
             exec:
-              command: [/usr/local/bin/streamkeeper, probe, live, {{ $adminUrl }}{{ if semverCompare ">=0.1.7" $probeVersion }}, --started{{ end }}]
+              command: [/usr/local/bin/streamkeeper, probe, live, {{ $adminUrl }}, --started]
             periodSeconds: 10
             timeoutSeconds: 30
-          {{- else }}
-          readinessProbe:
-            exec:
-              command: [/usr/local/bin/streamkeeper, doctor, {{ $adminUrl }}]
-            periodSeconds: 5
-            timeoutSeconds: 5
-          {{- end }}
           {{- end }}
           securityContext:
             allowPrivilegeEscalation: false

@@ -153,7 +153,8 @@ class DurableStreamTestServer {
       ...["--data-dir", folder, "--long-poll-timeout", `${longPollTimeout}ms`],
       // As with the server of the protocol's authors, every path is a stream, and everybody may use
       // it.
-      ...["--base-path", "/v1/stream,/", "--allow-host", "*", "--cors-origin", "*"],
+      ...["--base-path", "/v1/stream,/", "--anonymous", "*:*"],
+      ...["--allow-host", "*", "--cors-origin", "*"],
       ...(compression ? [] : ["--max-compressed-page", "0"]),
       ...(webhooks ? ["--webhook-allow-localhost"] : []),
     ]

@@ -4,7 +4,7 @@
 use std::process::{Command, Output, Stdio};
 
 use streamkeeper_testkit::shared::start;
-use streamkeeper_testkit::{Server, Stream, binary, eventually};
+use streamkeeper_testkit::{Server, Stream, binary};
 
 fn run(arguments: &[&str]) -> Output {
     let mut command = Command::new(binary::path().unwrap());
@@ -76,6 +76,15 @@ fn values_that_make_no_sense_are_refused_with_the_flag_and_the_value() {
         ("--webhook-key-lifetime", "for ever"),
         ("--shutdown-timeout", "never"),
         ("--log-format", "xml"),
+        ("--long-poll-timeout", "0s"),
+        ("--sse-lifetime", "0s"),
+        ("--body-timeout", "0s"),
+        ("--max-body", "0"),
+        ("--max-awake-streams", "0"),
+        ("--memory-limit", "0"),
+        ("--shutdown-timeout", "9999d"),
+        ("--page-size", "2GiB"),
+        ("--log-level", "loud"),
     ] {
         let output = run(&[&format!("{flag}={value}")]);
         let error = text(&output.stderr);
@@ -86,29 +95,6 @@ fn values_that_make_no_sense_are_refused_with_the_flag_and_the_value() {
     for arguments in [&["--no-such-flag"][..], &["what"], &["--page-size"]] {
         let output = run(arguments);
         assert_eq!(output.status.code(), Some(2), "{}", text(&output.stderr));
-    }
-}
-
-/// A server still starts after an upgrade.
-#[tokio::test]
-async fn values_of_earlier_versions_count_as_the_nearest_one_with_a_warning() {
-    let values = [
-        ("--long-poll-timeout", "0s"),
-        ("--sse-lifetime", "0s"),
-        ("--body-timeout", "0s"),
-        ("--max-body", "0"),
-        ("--max-awake-streams", "0"),
-        ("--memory-limit", "0"),
-        ("--shutdown-timeout", "9999d"),
-        ("--page-size", "2GiB"),
-        ("--log-level", "loud"),
-    ];
-    let flags: Vec<String> = values.iter().map(|(flag, value)| format!("{flag}={value}")).collect();
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let server = start(&flags);
-    for (flag, value) in values {
-        let warning = format!("{flag} {value} is not possible");
-        eventually(&warning, async || server.log().contains(&warning)).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod command_line;
 mod disk_usage;
+mod exposure;
 mod metrics;
 mod observer_actions;
 mod operation;

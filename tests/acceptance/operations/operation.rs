@@ -186,7 +186,7 @@ async fn the_soft_limit_of_descriptors_is_raised() {
 async fn names_and_every_interface_can_be_listened_on() {
     for listen in ["localhost:0", ":0", "[::1]:0"] {
         let mut command = Command::new(binary::path().unwrap());
-        command.args(["serve", "--storage", "memory", "--listen", listen]);
+        command.args(["serve", "--storage", "memory", "--listen", listen, "--anonymous", "*:*"]);
         let server = match Server::spawn(command) {
             Ok(server) => server,
             // A machine may have no IPv6.
@@ -199,12 +199,9 @@ async fn names_and_every_interface_can_be_listened_on() {
         let port = server.authority().rsplit(':').next().unwrap().parse().unwrap();
         let host = if listen.contains("::1") { "::1" } else { "127.0.0.1" };
         let address = std::net::SocketAddr::new(host.parse().unwrap(), port);
-        Stream::create(address, "text/plain").await;
-        let says = |text: &'static str| server.log().contains(text);
-        match listen {
-            ":0" => eventually("the warning", async || says("no authentication")).await,
-            _ => assert!(!says("no authentication"), "{listen}: {}", server.log()),
-        }
+        let stream = Stream::create(address, "text/plain").await;
+        let of_page = stream.post("x").header("Origin", "https://other.example");
+        stream.send(&of_page).await.expect_problem(403, "origin_not_allowed");
     }
 }
 

@@ -49,11 +49,12 @@ fn the_shipped_unit_fits_the_shipped_configuration() {
     );
 }
 
-/// An upgrade replaces both units. It must neither move an installation that uses the socket unit,
-/// nor start that unit for one that has its own `listen`.
+/// The socket unit replaces `listen`, so it must neither have another default, nor start for an
+/// installation that has not enabled it.
 #[test]
-fn the_shipped_units_keep_the_address_of_an_installation() {
-    assert!(include_str!("../../../deploy/streamkeeper.socket").contains("\nListenStream=4437\n"));
+fn the_shipped_socket_is_on_loopback_and_optional() {
+    let socket = include_str!("../../../deploy/streamkeeper.socket");
+    assert!(socket.contains("\nListenStream=127.0.0.1:4437\n"));
     let service = include_str!("../../../deploy/streamkeeper.service");
     assert!(!service.contains("streamkeeper.socket"));
 }

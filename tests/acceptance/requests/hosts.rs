@@ -109,6 +109,7 @@ async fn the_binary_is_guarded_from_the_start() {
 #[tokio::test]
 async fn names_and_origins_are_allowed_by_flags() {
     let server = shared::start(&[
+        "--anonymous=*:*",
         "--allow-host",
         "streams.test",
         "--cors-origin",
@@ -128,7 +129,7 @@ async fn names_and_origins_are_allowed_by_flags() {
 
 #[tokio::test]
 async fn pages_of_the_public_url_may_use_a_server_behind_a_proxy() {
-    let server = shared::start(&["--public-url", "https://streams.test"]);
+    let server = shared::start(&["--anonymous=*:*", "--public-url", "https://streams.test"]);
     let stream = Stream::create(server.address(), "text/plain").await;
     // The proxy forwards neither the host nor the scheme.
     let from = |origin: &str| stream.post("x").header("Host", "localhost").header("Origin", origin);

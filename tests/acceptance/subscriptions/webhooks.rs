@@ -238,8 +238,12 @@ async fn a_redirect_is_a_failure_and_leads_nowhere() {
 
 #[tokio::test]
 async fn urls_begin_with_the_public_one() {
-    let server =
-        start(&["--webhook-allow-localhost", "--public-url", "https://streams.localhost/x/"]);
+    let server = start(&[
+        "--webhook-allow-localhost",
+        "--anonymous=*:*",
+        "--public-url",
+        "https://streams.localhost/x/",
+    ]);
     let mut receiver = Receiver::start().await;
     let subscription = Subscription::webhook(server.address(), &receiver.url(), LONG_LEASE).await;
     subscription.append("a").await;

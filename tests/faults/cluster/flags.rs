@@ -66,7 +66,8 @@ impl Pair {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hosts_origins_and_routes_are_those_of_the_client() {
-    let flags = "--allow-host=streams.example --cors-origin=https://app.example --trust-forwarded \
+    let flags = "--anonymous=*:* --allow-host=streams.example \
+                 --cors-origin=https://app.example --trust-forwarded \
                  --base-path=/v1/stream,/other --no-batch --no-listing --cache=private --page-size=1KiB";
     let Some(pair) = Pair::start(flags).await else { return };
     let stream = pair.fresh("addressed").await;
@@ -99,8 +100,9 @@ async fn a_unix_socket_forwards_and_a_full_owner_refuses() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("socket");
     let public = "--public-url=https://streams.example";
-    let entry = cluster.node_with("n1", &[public, "--listen-unix", socket.to_str().unwrap()]);
-    let owner = cluster.node_with("n2", &[public, "--max-connections=10"]);
+    let entry = cluster
+        .node_with("n1", &[public, "--anonymous=*:*", "--listen-unix", socket.to_str().unwrap()]);
+    let owner = cluster.node_with("n2", &[public, "--anonymous=*:*", "--max-connections=10"]);
     settle(&[&entry, &owner]).await;
     let stream = entry.through(&owner.fresh("local", "text/plain").await);
     let mut local = Connection::without_deadline(UnixStream::connect(socket).await.unwrap());

@@ -8,14 +8,18 @@ use streamkeeper_testkit::rig::{self, Tool};
 use super::monitoring::ALERTS;
 use super::run;
 
+/// The chart needs a setting that says who may use the server.
+const KEYS: &str = "--set=config.keys=/keys.json";
+
 pub(super) fn template(values: &str) -> Result<String, String> {
-    run("helm", &["template", "s", "deploy/helm", "--set", values])
+    run("helm", &["template", "s", "deploy/helm", KEYS, "--set", values])
 }
 
 fn template_with_file(values: &str) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, values).unwrap();
-    run("helm", &["template", "s", "deploy/helm", "-f", file.path().to_str().unwrap()]).unwrap()
+    run("helm", &["template", "s", "deploy/helm", KEYS, "-f", file.path().to_str().unwrap()])
+        .unwrap()
 }
 
 /// The output of `config show` for the pod's flags and file.
@@ -49,42 +53,6 @@ fn the_probe_and_the_grace_period_follow_the_settings() {
     ] {
         let manifests = template(values).unwrap();
         assert!(manifests.contains(expected), "{values}: no {expected} in\n{manifests}");
-    }
-}
-
-#[test]
-fn an_image_that_may_be_old_keeps_its_probe_and_remains_in_the_service() {
-    if !rig::require(Tool::Program("helm")) {
-        return;
-    }
-    for (tag, may_be_old) in [
-        ("", false),
-        ("0.1.6", false),
-        ("v0.1.6@sha256:00", false),
-        (env!("CARGO_PKG_VERSION"), false),
-        ("0.1.5", true),
-        ("latest", true),
-        ("20270101", true),
-        ("2027.01.01", true),
-        // Users build their own images, and may number them in their own way.
-        ("99.0.0", true),
-    ] {
-        let manifests = template(&format!("image.tag={tag}")).unwrap();
-        for old in ["doctor, \"http://127.0.0.1:4438\"", "publishNotReadyAddresses: true"] {
-            assert_eq!(manifests.contains(old), may_be_old, "{tag}: {old}");
-        }
-        assert_eq!(manifests.contains("probe, "), !may_be_old, "{tag}");
-    }
-}
-
-#[test]
-fn the_liveness_probe_has_only_flags_that_its_image_knows() {
-    if !rig::require(Tool::Program("helm")) {
-        return;
-    }
-    for (tag, has_flag) in [("", true), ("v0.1.7", true), ("0.1.6", false), ("latest", false)] {
-        let manifests = template(&format!("image.tag={tag}")).unwrap();
-        assert_eq!(manifests.contains("--started"), has_flag, "{tag}");
     }
 }
 
@@ -158,7 +126,7 @@ fn on_request_the_chart_has_all_alerts_and_lets_prometheus_scrape_the_pod() {
     }
     let rules = "--set-file=monitoring.rules=deploy/alerts.yaml";
     let with_rules =
-        |values| run("helm", &["template", "s", "deploy/helm", rules, "--set", values]);
+        |values| run("helm", &["template", "s", "deploy/helm", KEYS, rules, "--set", values]);
     assert!(with_rules("").unwrap_err().contains("adminListen=:4438"));
     assert!(with_rules("adminListen=:9090,config.keys=k").unwrap_err().contains("monitoring.key"));
     let manifests =
@@ -215,16 +183,22 @@ fn an_empty_value_is_omitted_unless_it_overrides_a_default() {
 }
 
 #[test]
-fn a_release_without_keys_says_that_it_is_open() {
+fn a_release_must_say_who_may_use_the_server() {
     if !rig::require(Tool::Program("helm")) {
         return;
     }
-    for (values, is_open) in [("", true), ("config.keys=null", true), ("config.keys=/k", false)] {
-        let install = ["install", "s", "deploy/helm", "--dry-run=client", "--set", values];
-        let output = run("helm", &install).unwrap();
-        assert_eq!(output.contains("WARNING: config.keys is not set"), is_open, "{output}");
+    let plain = |values| run("helm", &["template", "s", "deploy/helm", "--set", values]);
+    for values in ["", "config.keys=null", "config.anonymous=null", "secretName=keys"] {
+        let error = plain(values).unwrap_err();
+        assert!(error.contains("config.keys=") && error.contains("config.anonymous="), "{error}");
     }
-    assert!(template("config.keys=").unwrap_err().contains("open to everyone"));
+    // With a Secret of variables, only the server can tell.
+    for values in ["config.keys=/k", "config.jwks=/k", "config.anonymous=*:*", "envSecretName=s"] {
+        assert!(plain(values).is_ok(), "{values}");
+    }
+    for values in ["config.keys=", "config.jwks="] {
+        assert!(template(values).unwrap_err().contains("unset variable"), "{values}");
+    }
 }
 
 #[test]

@@ -96,7 +96,7 @@ test("an error about the URL of the keys names --jwks, and no password", () => {
   }
 })
 
-test("a tenant that is empty or lacks its slash causes a warning, and its key works", async () => {
+test("a tenant that is empty or lacks its slash is refused", async () => {
   const keys = keyFile()
   const operator = keys.create("admin:*")
   const admin = { url: `http://127.0.0.1:${await freePort()}` }
@@ -108,25 +108,21 @@ test("a tenant that is empty or lacks its slash causes a warning, and its key wo
     "--admin-actions",
   ).start()
   const create = (tenant) => send(admin, operator, "POST", "/v1/admin/keys", { grants: ["*:*"], tenant })
-  for (const [tenant, expected] of [
-    [undefined, /^$/],
-    ["acme/", /^$/],
-    ["", /the tenant is empty/],
-    ["org1", /does not end with a slash.*`org1\/`/],
-  ]) {
-    const flags = tenant === undefined ? [] : ["--tenant", tenant]
-    const { status, stdout, stderr } = run("key", "create", "--keys", keys.path, "--grant", "*:*", ...flags)
-    assert.equal(status, 0)
-    assert.match(stderr, expected)
+  const command = (...flags) => run("key", "create", "--keys", keys.path, "--grant", "*:*", ...flags)
+  for (const tenant of [undefined, "acme/"]) {
+    assert.equal(command(...(tenant ? ["--tenant", tenant] : [])).status, 0)
     const { body } = await create(tenant)
-    assert.match(body.warnings?.join() ?? "", expected)
-    for (const secret of [stdout.trim(), body.secret]) assert.equal((await read(server, secret)).status, 404)
+    assert.equal((await read(server, body.secret)).status, 404)
+  }
+  const before = run("key", "list", "--keys", keys.path).stdout
+  for (const tenant of ["", "org1", "org1*"]) {
+    const { status, stderr } = command("--tenant", tenant)
+    assert.equal(status, 1)
+    assert.match(stderr, /the tenant is invalid/)
+    const refused = await create(tenant)
+    assert.equal(refused.status, 400)
+    assert.match(refused.body.detail, /the tenant is invalid/)
   }
   assert.equal((await create(null)).status, 400)
-  assert.doesNotMatch(server.log, /in the file of --keys/)
-  await create("org12/")
-  const overlap = /WARN.*(reaches the streams of the tenant `org12\/`)/
-  await server.says(overlap)
-  await server.kill()
-  await (await server.start()).says(overlap)
+  assert.equal(run("key", "list", "--keys", keys.path).stdout, before)
 })

@@ -113,13 +113,13 @@ async function signInWithScope(scope) {
   return { origin, token }
 }
 
-test("a scope that the login page asks for opens other streams only without --jwt-grant-only", async () => {
+test("a scope that the login page asks for opens other streams only with --jwt-token-grants", async () => {
   const { origin, token } = await signInWithScope("read:*")
-  for (const [removed, expected] of [
+  for (const [added, expected] of [
     ["", 403],
-    ["--jwt-grant-only", 200],
+    [" --jwt-token-grants", 200],
   ]) {
-    const server = await startServer(origin, (text) => text.replace("/api/auth/jwks", "/jwks").replace(removed, ""))
+    const server = await startServer(origin, (text) => text.replace("/api/auth/jwks", `/jwks${added}`))
     for (const user of ["ada", "bob"]) await send(server, server.key, "PUT", `users/${user}/chat`, [user])
     assert.deepEqual((await send(server, token, "GET", "users/ada/chat")).body, ["ada"])
     assert.equal((await send(server, token, "GET", "users/bob/chat")).status, expected)

@@ -59,7 +59,7 @@ impl<'a> Claims<'a> {
         if begins.is_some_and(|begins| begins > now.plus(LEEWAY)) {
             return Err(ClaimFault::NotYet);
         }
-        let own = if rules.ignores_own_grants { Grants::NONE } else { self.own_grants() };
+        let own = if rules.accepts_own_grants { self.own_grants() } else { Grants::NONE };
         let added =
             rules.grants.iter().filter_map(|grant| grant.for_claims(|name| self.text(name)));
         let grants = own.iter().cloned().chain(added).collect();
@@ -95,7 +95,7 @@ impl<'a> Claims<'a> {
     }
 
     /// The grants that the token itself contains.
-    fn own_grants(&self) -> Grants {
+    pub(super) fn own_grants(&self) -> Grants {
         // Only the elements of our type are parsed: the type defines the members (RFC 9396, section
         // 2).
         let details = match self.value("authorization_details") {

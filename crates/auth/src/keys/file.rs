@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
-use streamkeeper_protocol::Timestamp;
+use streamkeeper_protocol::{InvalidPrefix, Timestamp};
 use streamkeeper_storage::durable::{Draft, PRIVATE, folder_of};
 
 use crate::{Grants, InvalidGrant, NoRandomness, SecretParts};
@@ -134,6 +134,9 @@ pub enum KeyFileError {
         /// The reason.
         source: InvalidGrant,
     },
+    /// The tenant of a new key is invalid.
+    #[error("the tenant is invalid, so no key was created: {0}")]
+    Tenant(#[from] InvalidPrefix),
     /// The system provides no random bytes for a secret.
     #[error(transparent)]
     NoRandomness(#[from] NoRandomness),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ring::rand::SecureRandom;
-use streamkeeper_protocol::Timestamp;
+use streamkeeper_protocol::{Prefix, Timestamp};
 
 use super::{KeyEntry, KeyFileError, KeyTable, LockedKeyFile};
 use crate::{Grants, Secret};
@@ -18,8 +18,8 @@ pub struct NewKey {
     pub lifetime: Option<Duration>,
     /// A description of the key's purpose.
     pub name: Option<String>,
-    /// Prefix that the server adds to every stream name in requests with this key.
-    pub tenant: String,
+    /// Prefix that the server adds to every stream name in requests with this key. It ends with `/`.
+    pub tenant: Option<String>,
     /// Whether the key may sign URLs.
     pub signs: bool,
     /// Subject alternative name of the client certificates that authenticate as this key, instead
@@ -45,6 +45,8 @@ pub enum KeyState {
     Expired,
     /// The key was revoked.
     Revoked,
+    /// The key is refused, because its tenant does not end with a slash.
+    Refused,
 }
 
 impl NewKey {
@@ -59,6 +61,7 @@ impl NewKey {
         random: &dyn SecureRandom,
         now: Timestamp,
     ) -> Result<IssuedKey, KeyFileError> {
+        let tenant = self.tenant.as_deref().map(Prefix::folder).transpose()?;
         let secret = Secret::generate(random)?;
         let parts = secret.parts();
         let entry = match &self.certificate {
@@ -68,7 +71,7 @@ impl NewKey {
         let entry = if self.signs { entry.may_sign(parts) } else { entry };
         let entry = KeyEntry {
             name: self.name,
-            tenant: self.tenant,
+            tenant: tenant.map(Prefix::into_string).unwrap_or_default(),
             expires_at: self.lifetime.map(|time| now.plus(time).to_rfc3339()),
             ..entry
         };
@@ -105,12 +108,18 @@ impl KeyEntry {
         Self { sha256: None, signing, ..self }
     }
 
+    /// Whether the key has no tenant, or one that cannot include another tenant's streams.
+    pub(super) fn has_valid_tenant(&self) -> bool {
+        self.tenant.is_empty() || Prefix::folder(&self.tenant).is_ok()
+    }
+
     /// The state of the key at the given time.
     pub fn state(&self, now: Timestamp) -> KeyState {
         let ends = self.expires_at.as_ref();
         match ends.and_then(|time| Timestamp::parse_rfc3339(time).ok()) {
             _ if self.revoked_at.is_some() => KeyState::Revoked,
             Some(ends) if ends <= now => KeyState::Expired,
+            _ if !self.has_valid_tenant() => KeyState::Refused,
             _ => KeyState::Valid,
         }
     }
@@ -123,6 +132,7 @@ impl KeyState {
             Self::Valid => "valid",
             Self::Expired => "expired",
             Self::Revoked => "revoked",
+            Self::Refused => "refused",
         }
     }
 }

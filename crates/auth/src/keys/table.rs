@@ -25,6 +25,7 @@ struct Key {
     hash: Option<[u8; 32]>,
     signing: Option<[u8; 32]>,
     is_revoked: bool,
+    has_valid_tenant: bool,
 }
 
 impl KeyTable {
@@ -155,6 +156,7 @@ impl Key {
             hash: entry.sha256.as_ref().map(digits).transpose()?,
             signing: entry.signing.as_ref().map(digits).transpose()?,
             is_revoked: entry.revoked_at.is_some(),
+            has_valid_tenant: entry.has_valid_tenant(),
         })
     }
 
@@ -162,6 +164,7 @@ impl Key {
         match self.principal.expires_at {
             _ if self.is_revoked => Err(Rejected::Revoked),
             Some(ends) if ends <= now => Err(Rejected::Expired),
+            _ if !self.has_valid_tenant => Err(Rejected::Tenant),
             _ => Ok(self.principal.clone()),
         }
     }

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
-use streamkeeper_auth::jwt::{self, JwtError, LEEWAY, TokenKeys, TokenPolicy, TokenRules};
+use streamkeeper_auth::jwt::{self, LEEWAY, TokenFault, TokenKeys, TokenPolicy, TokenRules};
 use streamkeeper_auth::{Permission, Principal, Rejected};
 use streamkeeper_protocol::Timestamp;
 
@@ -109,12 +109,17 @@ fn with(name: &str, value: Value) -> Value {
     claims
 }
 
-fn verify(token: &str, keys: &TokenKeys) -> Result<Principal, JwtError> {
-    jwt::verify(token, keys, &policy(), NOW)
+/// Verifies a token with its own grants, and reduces a wrong claim to its kind.
+fn verify(token: &str, keys: &TokenKeys) -> Result<Principal, TokenFault> {
+    let rules = TokenRules { has_audience_fallback: false, accepts_own_grants: true, ..rules("") };
+    rules.verify(token, keys, NOW).map_err(|fault| match fault {
+        TokenFault::UnknownKey => fault,
+        fault => fault.rejected().into(),
+    })
 }
 
-fn rejected(rejected: Rejected) -> Result<Principal, JwtError> {
-    Err(JwtError::Rejected(rejected))
+fn rejected(rejected: Rejected) -> Result<Principal, TokenFault> {
+    Err(TokenFault::Rejected(rejected))
 }
 
 #[test]
@@ -220,7 +225,7 @@ fn ids_of_keys_are_a_hint() {
     for token in [&issuer.token(&claims()), &anonymous] {
         assert!(verify(token, &keys(&[without_id(&other), without_id(&issuer)])).is_ok());
         // A newer set may have the key.
-        assert_eq!(verify(token, &keys(&[without_id(&other)])), Err(JwtError::UnknownKey));
+        assert_eq!(verify(token, &keys(&[without_id(&other)])), Err(TokenFault::UnknownKey));
     }
     assert!(verify(&anonymous, &keys(&[other.jwk(), issuer.jwk()])).is_ok());
 }
@@ -268,7 +273,7 @@ fn only_the_issuers_key_signs() {
     let token = issuer.token(&claims());
     assert_eq!(verify(&token, &other.keys()), rejected(Rejected::Mismatch));
     let elsewhere = Issuer::ed("new");
-    assert_eq!(verify(&token, &elsewhere.keys()), Err(JwtError::UnknownKey));
+    assert_eq!(verify(&token, &elsewhere.keys()), Err(TokenFault::UnknownKey));
     assert!(verify(&token, &keys(&[elsewhere.jwk(), issuer.jwk()])).is_ok());
     let (head, signature) = token.rsplit_once('.').unwrap();
     let (header, _) = head.split_once('.').unwrap();
@@ -296,7 +301,7 @@ fn a_token_chooses_neither_the_algorithm_nor_the_key() {
     }
     // The key of another algorithm does not fit.
     let es = issuer.sign(&json!({ "alg": "ES256", "kid": "k" }), &claims());
-    assert_eq!(verify(&es, &keys), Err(JwtError::UnknownKey));
+    assert_eq!(verify(&es, &keys), Err(TokenFault::UnknownKey));
     // A key that comes with the token is not looked at.
     let mut header = other.header();
     header["jwk"] = other.jwk();
@@ -343,7 +348,7 @@ fn rules(grants: &str) -> TokenRules {
         policy: policy(),
         has_audience_fallback: true,
         grants: grants.split_whitespace().map(|grant| grant.parse().unwrap()).collect(),
-        ignores_own_grants: true,
+        accepts_own_grants: false,
     }
 }
 
@@ -408,7 +413,7 @@ fn an_rsa_key_verifies_only_with_2048_bits() {
         (keys.is_empty(), verify(samples[bits]["token"].as_str().unwrap(), &keys).map(|it| it.id))
     };
     assert_eq!(verified("2048"), (false, Ok("alice".to_owned())));
-    assert_eq!(verified("2040"), (true, Err(JwtError::UnknownKey)));
+    assert_eq!(verified("2040"), (true, Err(TokenFault::UnknownKey)));
 }
 
 #[test]

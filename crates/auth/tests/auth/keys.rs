@@ -72,7 +72,7 @@ fn an_issued_key_has_its_name_tenant_and_lifetime_and_shows_no_secret() {
         grants: "read:*".parse().unwrap(),
         lifetime: Some(Duration::from_secs(1)),
         name: Some("reports".to_owned()),
-        tenant: "acme/".to_owned(),
+        tenant: Some("acme/".to_owned()),
         signs: true,
         certificate: None,
     };
@@ -165,25 +165,13 @@ fn a_signed_url_may_be_spelt_in_another_way() {
     }
 }
 
-/// A URL that an earlier release signed, and the secret of its key.
-const EARLIER_SECRET: &str = "sk_0123456789ab_NHfdM_s9Ix34sXpQyFXVTBnryqNWgxUnDh6F1TQfTmk";
-const EARLIER_URL: &str = "/s/%C3%BC(b%29?prefix=a/b&ds-key=0123456789ab&ds-expires=1800000001\
-                           &ds-signature=VNDEJCgwFeKNBTXnl1eHwHFih4cHUCbbgBYf1e7qDag";
-
-#[test]
-fn signatures_of_earlier_releases_are_valid() {
-    let secret = Secret::parse(EARLIER_SECRET).unwrap();
-    let table = table(vec![entry(&secret, "*:*").may_sign(secret.parts())]);
-    assert_eq!(verify_url(&table, EARLIER_URL), Ok(()));
-    assert_eq!(verify_url(&table, &EARLIER_URL.replace("b%29", "c%29")), Err(Rejected::Mismatch));
-}
-
 #[test]
 fn the_vectors_of_the_specification_are_correct() {
+    const SECRET: &str = "sk_0123456789ab_NHfdM_s9Ix34sXpQyFXVTBnryqNWgxUnDh6F1TQfTmk";
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/security.md");
     let page = std::fs::read_to_string(page).unwrap();
-    assert!(page.contains(EARLIER_SECRET));
-    let secret = Secret::parse(EARLIER_SECRET).unwrap();
+    assert!(page.contains(SECRET));
+    let secret = Secret::parse(SECRET).unwrap();
     for (path, query) in [
         ("/v1/stream/chat/1", ""),
         ("/v1/stream/users/%C3%BC(1)/chat", "where=to=a+b&offset=-1&live=sse&keep-alive=15"),

@@ -5,4 +5,3 @@ mod decisions;
 mod jwt;
 mod keys;
 mod placeholders;
-mod tenants;

@@ -95,7 +95,7 @@ fn config(directory: &Workspace) -> Result<ServerConfig, Failure> {
     config.connections.admin_listen = Some(any_port.into());
     config.connections.admin_actions = true;
     for policy in POLICIES {
-        config.routes.restart_policy.push(policy.parse().map_err(Failure::general)?);
+        config.operation.restart_policy.push(policy.parse().map_err(Failure::general)?);
     }
     Ok(config)
 }

@@ -8,7 +8,6 @@ use std::process::{Command, Output};
 
 use clap::{Args, FromArgMatches};
 use streamkeeper_server::ServerConfig;
-use streamkeeper_server::config::Settings;
 use streamkeeper_server::config::file::load;
 use tempfile::TempDir;
 
@@ -170,7 +169,10 @@ fn a_configuration_with_which_no_server_starts_is_not_valid() {
         (&["--tls-cert", &empty, "--tls-key", &empty], "--tls-"),
         (&["--keys", &missing], "--keys"),
         (&["--keys", &empty], "--keys"),
-        (&["--jwks", &missing, "--jwt-issuer", "a", "--jwt-audience", "b"], "--jwks"),
+        (
+            &["--jwks", &missing, "--jwt-issuer", "a", "--jwt-audience", "b", "--jwt-token-grants"],
+            "--jwks",
+        ),
         (&["--data-dir", &empty], "--data-dir"),
         (&["--listen-unix", &missing], "--listen-unix"),
         (&["--listen", "nowhere.invalid:4437"], "--listen"),
@@ -195,19 +197,13 @@ fn a_configuration_with_which_no_server_starts_is_not_valid() {
 }
 
 #[test]
-fn values_that_earlier_versions_accepted_cause_a_warning() {
-    let args = ["config", "check", "--storage", "memory", "--long-poll-timeout", "0s"];
-    let variables = [("STREAMKEEPER_DATADIR", "/data"), ("STREAMKEEPER_LOG_LEVEL", "loud")];
-    let output = run(&args, &variables);
+fn an_unknown_variable_causes_a_warning() {
+    let output =
+        run(&["config", "check", "--storage", "memory"], &[("STREAMKEEPER_DATADIR", "/data")]);
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{said}");
-    for warning in [
-        "--long-poll-timeout 0s is not possible: 10ms is used",
-        "--log-level loud is not possible: info is used",
-        "STREAMKEEPER_DATADIR has no effect; did you mean STREAMKEEPER_DATA_DIR?",
-    ] {
-        assert!(said.contains(warning), "{said}");
-    }
+    let warning = "STREAMKEEPER_DATADIR has no effect; did you mean STREAMKEEPER_DATA_DIR?";
+    assert!(said.contains(warning), "{said}");
 }
 
 #[test]
@@ -256,13 +252,12 @@ fn quotas_that_would_limit_nothing_are_refused() {
     }
 }
 
-/// The configuration with which a server would run, including which settings it regards as given.
+/// The configuration with which a server would run.
 fn in_effect(path: &str) -> ServerConfig {
     let command = ServerConfig::augment_args(clap::Command::new("streamkeeper"));
     let command = command.mut_args(|flag| flag.env(None::<&str>));
     let loaded = load(command, ["streamkeeper", "--config", path].map(Into::into)).unwrap();
-    let config = ServerConfig::from_arg_matches(&loaded.matches).unwrap();
-    Settings::with_file(config, &loaded.matches, &loaded.file).config
+    ServerConfig::from_arg_matches(&loaded.matches).unwrap()
 }
 
 #[test]

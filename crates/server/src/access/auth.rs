@@ -18,9 +18,9 @@ use http::Method;
 use http::request::Parts;
 use parking_lot::RwLock;
 use streamkeeper::{Clock, StreamName, Streamkeeper, SystemClock};
-use streamkeeper_auth::jwt::TokenFault;
+use streamkeeper_auth::jwt::{self, TokenFault};
 use streamkeeper_auth::signed_url::SignedUrl;
-use streamkeeper_auth::{AccessGrant, Permission, Permissions, Principal, Rejected, Scope};
+use streamkeeper_auth::{Permission, Principal, Rejected};
 use streamkeeper_http::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 use streamkeeper_storage::Storage;
 
@@ -40,6 +40,10 @@ use crate::peer::{ClientCertificate, Peer};
 
 /// Prefix of API keys.
 const KEY_MARK: &str = "sk_";
+
+/// The refusal of a token that would be allowed with `--jwt-token-grants`.
+const IGNORED_GRANT: &str = "the credential lacks a grant for this request: the grants inside a \
+    token count only if the server has --jwt-token-grants";
 
 /// Authenticates and authorizes the requests of a server. Cheap to clone.
 #[derive(Clone)]
@@ -78,16 +82,8 @@ impl Gatekeeper {
         let token_cache = Arc::new(TokenCache::new());
         let keys = auth.keys.as_deref().map(|path| Keys::open(path, token_cache.clone()));
         let keys = keys.transpose()?;
-        let tokens = Tokens::open(config, token_cache.clone())?;
-        let everything =
-            || AccessGrant { actions: Permissions::STREAMS, scope: Scope::Prefix(String::new()) };
-        let grants = if auth.is_on() {
-            auth.anonymous_grants()
-        } else {
-            // At most rates or quotas are configured, so everything is allowed.
-            [everything()].into_iter().collect()
-        };
-        let anonymous = Arc::new(Principal::anonymous(grants));
+        let tokens = Tokens::open(&auth.jwt, token_cache.clone())?;
+        let anonymous = Arc::new(Principal::anonymous(auth.anonymous_grants()));
         let conceal = auth.conceal;
         let clock = Arc::new(SystemClock);
         let is_limiting = Arc::new(AtomicBool::new(rate.is_some() || byte_rate.is_some()));
@@ -102,7 +98,7 @@ impl Gatekeeper {
                 byte_rate,
                 is_limiting,
                 quotas,
-                restricts_access: auth.is_on(),
+                restricts_access: auth.restricts_access(),
                 anonymous,
                 conceal,
                 links_pages: signed::has_page_paths(&routes.base_path),
@@ -177,6 +173,9 @@ impl Gatekeeper {
         let detail = match self.inner.decide(Some(&*sender), is_operator) {
             Ok(()) if sender.is_signed() && signed::depends_on_body(request) => signed::BODY,
             Ok(()) => return Ok((sender.principal().map(str::to_owned), sender.caller())),
+            Err(Denied::Forbidden) if self.inner.has_ignored_grant(&sender, is_operator) => {
+                IGNORED_GRANT
+            }
             Err(Denied::Forbidden) => "the credential lacks the grant `admin:*`",
             Err(denied) => {
                 if matches!(denied, Denied::Unauthenticated { .. }) {
@@ -241,6 +240,13 @@ impl Inner {
         if allows(principal) || allows(&self.anonymous) { Ok(()) } else { Err(Denied::Forbidden) }
     }
 
+    /// Whether a denied sender would be allowed by the grants inside its token.
+    fn has_ignored_grant(&self, sender: &Sender, allows: impl Fn(&Principal) -> bool) -> bool {
+        let Sender::Known { proof: Proof::Token(token), .. } = sender else { return false };
+        let grants = jwt::own_grants(&String::from_utf8_lossy(token));
+        allows(&Principal::anonymous(grants))
+    }
+
     /// Counts and logs an invalid credential, and returns what its sender may learn.
     fn refusal(&self, fault: &TokenFault) -> Denied {
         let reason = fault.rejected().as_str();
@@ -251,12 +257,21 @@ impl Inner {
         }
         let detail = match fault {
             TokenFault::Claim(claim) => claim.to_string().into(),
+            TokenFault::Rejected(Rejected::Tenant) => {
+                "the key's tenant does not end with `/`, so it would include other tenants: create \
+                 a new key, with a tenant such as `acme/`"
+                    .into()
+            }
             _ => "the credential is malformed, unknown, revoked or expired".into(),
         };
         Denied::InvalidCredential { detail }
     }
 
     async fn sender(&self, request: &Parts) -> Arc<Sender> {
+        // A credential is then meant for a proxy in front of the server.
+        if self.keys.is_none() && self.tokens.is_none() {
+            return Arc::new(Sender::Anonymous);
+        }
         let proof = match Credential::of(request) {
             Ok(Some(Credential::Token(token))) => return self.sender_of_token(token).await,
             Ok(Some(Credential::Url(_))) => Proof::of_url(&request.method, &request.uri),
@@ -362,9 +377,10 @@ impl Authorizer for Gatekeeper {
         let sender = access.caller.identity::<Sender>();
         let uncovered =
             sender.filter(|one| one.is_signed()).and_then(|_| signed::uncovered(&access));
+        let allows = |principal: &Principal| decide::allows(principal, &access);
         let decided = match uncovered {
             Some(_) => Err(Denied::Forbidden),
-            None => self.inner.decide(sender, |principal| decide::allows(principal, &access)),
+            None => self.inner.decide(sender, allows),
         };
         // A listing omits hidden entries, which is not a failed request.
         if matches!(decided, Err(Denied::Unauthenticated { .. })) && !access.is_filter {
@@ -387,6 +403,9 @@ impl Authorizer for Gatekeeper {
         }
         let detail = match sender {
             _ if self.inner.conceal => return Err(Denied::Hidden),
+            Some(sender) if !access.is_filter && self.inner.has_ignored_grant(sender, allows) => {
+                Some(IGNORED_GRANT.to_owned())
+            }
             Some(Sender::Known { principal, .. }) if !access.is_filter => {
                 uncovered.or_else(|| decide::lack(principal, &access))
             }

@@ -5,14 +5,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use streamkeeper_auth::{AccessGrant, Grants};
+use streamkeeper_auth::{AccessGrant, Grants, Permission, Permissions, Scope};
 
 use super::path::bare;
 use super::value;
 use super::variable::variables;
 
-/// Authentication and anonymous grants. Without any of these flags, every client has all
-/// permissions.
+const ADMIN_ONLY: Permissions = Permissions::NONE.with(Permission::Admin);
+
+/// Authentication and anonymous grants. Without any of these flags, the server serves only this
+/// machine, whose clients have all permissions.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Authentication", mut_args(variables("Authentication")))]
 pub struct AuthConfig {
@@ -29,7 +31,8 @@ pub struct AuthConfig {
     #[command(flatten)]
     pub jwt: JwtConfig,
 
-    /// Permission for requests without a credential, such as `read:public/` or `read,list:*`.
+    /// Permission for requests without a credential, such as `read:public/`. `*:*` opens all
+    /// streams to everyone.
     ///
     /// May be repeated, or be a list with spaces.
     #[arg(long, value_name = "GRANT", value_delimiter = ' ', value_parser = grant)]
@@ -40,7 +43,7 @@ pub struct AuthConfig {
     pub conceal: bool,
 }
 
-/// Tokens (JWT) of an issuer. All three belong together.
+/// Tokens (JWT) of an issuer, and their grants.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Authentication", mut_args(variables("Authentication")))]
 pub struct JwtConfig {
@@ -63,6 +66,26 @@ pub struct JwtConfig {
     /// Example: `https://issuer.example/.well-known/jwks.json`
     #[arg(long, value_name = "URL or FILE", value_parser = value::url_or_file)]
     pub jwks: Option<String>,
+
+    /// Permission that every valid token receives, such as `read:users/{sub}/`.
+    ///
+    /// A placeholder stands for a claim that is text, such as `{sub}`, `{org_id}` or `{o.id}`. A
+    /// token does not receive the permission if that claim is missing or empty, or contains a slash.
+    ///
+    /// May be repeated, or be a list with spaces.
+    #[arg(long, value_name = "GRANT", value_delimiter = ' ', value_parser = claim_grant)]
+    pub jwt_grant: Vec<AccessGrant>,
+
+    /// Accept the permissions in a token's `scope` and `authorization_details`. Use it only if your
+    /// issuer assigns them, because a login page can often choose its own scope
+    #[arg(long, value_parser = BoolishValueParser::new())]
+    pub jwt_token_grants: bool,
+
+    /// Accept a token without `aud` if its `azp` or `client_id` is the value of --jwt-audience.
+    ///
+    /// A token that has another `aud` is still refused.
+    #[arg(long, value_parser = BoolishValueParser::new())]
+    pub jwt_audience_fallback: bool,
 }
 
 impl JwtConfig {
@@ -73,7 +96,17 @@ impl JwtConfig {
 
     /// The contradiction between its flags, if there is one.
     pub(crate) fn contradiction(&self) -> Option<&'static str> {
+        let has_grants = !self.jwt_grant.is_empty() || self.jwt_token_grants;
         match self.parts() {
+            0 if has_grants || self.jwt_audience_fallback => Some(
+                "--jwt-grant, --jwt-token-grants and --jwt-audience-fallback apply to tokens, so \
+                 each needs --jwt-issuer, --jwt-audience and --jwks",
+            ),
+            3 if !has_grants => Some(
+                "--jwks needs a source of grants, or tokens could do nothing. Give each user their \
+                 own streams with --jwt-grant 'read:users/{sub}/'. If your issuer writes grants \
+                 into the tokens, and users cannot choose them, pass --jwt-token-grants",
+            ),
             0 | 3 => None,
             _ => Some("--jwt-issuer, --jwt-audience and --jwks belong together: give all or none"),
         }
@@ -81,9 +114,17 @@ impl JwtConfig {
 }
 
 impl AuthConfig {
-    /// Whether requests are authenticated.
+    /// Whether any flag says who may use the streams.
     pub fn is_on(&self) -> bool {
-        self.has_credentials() || !self.anonymous.is_empty()
+        let concerns_streams = |grant: &AccessGrant| grant.actions != ADMIN_ONLY;
+        self.has_credentials() || self.anonymous.iter().any(concerns_streams)
+    }
+
+    /// Whether the server must check requests, because not everyone may do everything.
+    pub(crate) fn restricts_access(&self) -> bool {
+        let grants = self.anonymous_grants();
+        let is_open = |action: Permission| action == Permission::Admin || grants.cover(action, "");
+        self.has_credentials() || !Permission::ALL.into_iter().all(is_open)
     }
 
     /// Whether any kind of credential is configured.
@@ -91,12 +132,65 @@ impl AuthConfig {
         self.keys.is_some() || self.jwt.parts() > 0
     }
 
+    /// The grants of a request without a credential.
     pub(crate) fn anonymous_grants(&self) -> Grants {
-        self.anonymous.iter().cloned().collect()
+        let scope = Scope::Prefix(String::new());
+        let implied =
+            (!self.is_on()).then_some(AccessGrant { actions: Permissions::STREAMS, scope });
+        self.anonymous.iter().cloned().chain(implied).collect()
     }
 }
 
 /// Parses a grant.
 fn grant(text: &str) -> Result<AccessGrant, String> {
     bare(text).parse().map_err(|error| format!("{error}; expected ACTIONS:NAME"))
+}
+
+/// Parses a grant that may contain placeholders for claims.
+fn claim_grant(text: &str) -> Result<AccessGrant, String> {
+    let grant = grant(text)?;
+    let Some(filled) = grant.for_claims(|_| Some("x".to_owned())) else {
+        return Err("expected a slash between two placeholders, and after the last one in a \
+                    prefix, or `ada` would get the streams of `adam`"
+            .to_owned());
+    };
+    if filled.to_string().contains(['{', '}']) || grant.to_string().contains("{}") {
+        return Err("expected the name of a claim in braces, as in read:users/{sub}/".to_owned());
+    }
+    Ok(grant)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_grant_that_would_include_other_holders_is_refused() {
+        for good in [
+            "read:users/{sub}/",
+            "*:{sub}/chat-*",
+            "read:inbox/{sub}",
+            "read:news/",
+            "read:{sub}-{sub}/",
+            "read:orgs/{o.id}/{sub}/",
+            "read:orgs/{https://app.example/org}/",
+            "read:orgs/{custom:org}/",
+        ] {
+            assert!(claim_grant(good).is_ok(), "{good}");
+        }
+        for bad in [
+            "read:users/{sub}*",
+            "read:{sub}-*",
+            "{sub}",
+            "read:{org}-{sub}/",
+            "read:{org}{sub}",
+            "read:orgs/{https://app.example/org}*",
+            "read:users/{}/",
+            "read:users/{sub/",
+            "read:users/sub}/",
+            "read:users/{{sub}}/",
+        ] {
+            assert!(claim_grant(bad).is_err(), "{bad}");
+        }
+    }
 }

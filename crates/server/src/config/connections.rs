@@ -40,10 +40,9 @@ pub struct ConnectionConfig {
     #[arg(long, value_parser = clap::builder::BoolishValueParser::new())]
     pub proxy_protocol: bool,
 
-    /// Host and port for the operators' web page, the admin API, metrics and health checks. Protect
-    /// it.
+    /// Host and port for the operators' web page, the admin API, metrics and health checks.
     ///
-    /// If authentication is configured, it requires the grant `admin:*`. It has no TLS, so use a
+    /// With --keys or --jwks, it requires the grant `admin:*`. It has no TLS, so use a
     /// loopback address or a private network.
     ///
     /// Example: `127.0.0.1:4438`

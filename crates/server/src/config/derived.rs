@@ -19,7 +19,7 @@ pub(crate) fn longest_live(config: &ServerConfig) -> Duration {
 /// A builder of the stream system with its limits, restart policies and retention rules.
 pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> Builder<NoStorage> {
     let mut builder = Streamkeeper::builder().config(system_config(config));
-    let policies = restart_rule::resolve(&config.routes.restart_policy);
+    let policies = restart_rule::resolve(&config.operation.restart_policy);
     for resolved in policies {
         let prefix = Prefix::from_plain(&resolved.prefix).to_string();
         builder = builder
@@ -31,7 +31,7 @@ pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> B
 
 /// Replaces the restart policies of a running stream system.
 pub(crate) fn set_restart_policies(keeper: &Streamkeeper, config: &ServerConfig) {
-    let policies = restart_rule::resolve(&config.routes.restart_policy).into_iter();
+    let policies = restart_rule::resolve(&config.operation.restart_policy).into_iter();
     let policies = policies.map(|it| (it.prefix.clone(), it.policy(), it.quarantine_time));
     keeper.set_prefix_policies(policies.collect());
 }
@@ -45,7 +45,7 @@ fn system_config(config: &ServerConfig) -> SystemConfig {
         .pending_bytes_per_stream(config.limits.max_pending_per_stream)
         .stream_bytes(config.limits.max_stream_bytes)
         .dormant_after(config.limits.dormant_after)
-        .awake_streams(config.limits.max_awake_streams)
+        .awake_streams(config.limits.awake_streams())
         .retention_interval(config.operation.retention_interval)
         .compaction_workers(config.operation.compaction_workers)
 }
@@ -69,7 +69,9 @@ fn own_host(config: &ServerConfig) -> Option<String> {
 
 /// The origins whose pages may use the server. The origin of the public URL is always one of them.
 fn allowed_origins(config: &ServerConfig, is_public: bool) -> AllowedOrigins {
-    match (config.web.origins(is_public), config.operation.public_url.clone()) {
+    // A page of another site has no credential, so it can use only anonymous grants.
+    let allows_any = is_public && config.auth.anonymous.is_empty();
+    match (config.web.origins(allows_any), config.operation.public_url.clone()) {
         (AllowedOrigins::Loopback, Some(own)) => AllowedOrigins::loopback_and([own]),
         (AllowedOrigins::These(mut origins), Some(own)) => {
             origins.push(own);
@@ -124,6 +126,16 @@ mod tests {
         let http = http.allowed_hosts(AllowedHosts::Any).allowed_origins(AllowedOrigins::Any);
         // A program may protect its streams by their paths, so it has to turn batches on itself.
         assert_eq!(http, HttpConfig::default().batch(true));
+    }
+
+    #[test]
+    fn every_origin_is_allowed_only_beyond_loopback_and_without_anonymous_grants() {
+        let mut config = ServerConfig::default();
+        config.auth.keys = Some("keys.json".into());
+        assert_eq!(allowed_origins(&config, true), AllowedOrigins::Any);
+        assert_eq!(allowed_origins(&config, false), AllowedOrigins::Loopback);
+        config.auth.anonymous.push("read:public/".parse().expect("a grant"));
+        assert_eq!(allowed_origins(&config, true), AllowedOrigins::Loopback);
     }
 
     #[test]

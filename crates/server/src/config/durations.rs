@@ -6,8 +6,7 @@ use super::ServerConfig;
 use super::value::LONGEST;
 
 impl ServerConfig {
-    /// Reduces each duration to [`LONGEST`], as the parsers of the flags do. Adding a longer one to
-    /// a time could overflow.
+    /// Reduces each duration to [`LONGEST`]. Adding a longer one to a time could overflow.
     pub(crate) fn with_capped_durations(mut self) -> Self {
         for duration in self.durations() {
             *duration = LONGEST.min(*duration);
@@ -16,7 +15,6 @@ impl ServerConfig {
     }
 
     fn durations(&mut self) -> Vec<&mut Duration> {
-        // These groups cannot gain flags. The others list their durations beside their flags.
         let mut all = vec![
             &mut self.cluster.cluster_lease,
             &mut self.connections.header_timeout,
@@ -28,6 +26,7 @@ impl ServerConfig {
             &mut self.limits.dormant_after,
             &mut self.operation.retention_interval,
             &mut self.operation.shutdown_timeout,
+            &mut self.operation.shutdown_grace,
             &mut self.operation.drain_delay,
             &mut self.reads.long_poll_timeout,
             &mut self.reads.sse_lifetime,
@@ -36,7 +35,6 @@ impl ServerConfig {
         ];
         all.extend(self.archive.durations());
         all.extend(self.live_appends.durations());
-        all.extend(self.routes.durations());
         all
     }
 }
@@ -56,6 +54,6 @@ mod tests {
             |flag: &&Arg| flag.get_value_parser().type_id() == TypeId::of::<Duration>();
         let flags = command.get_arguments().filter(is_duration).count();
         let listed = ServerConfig::default().durations().len();
-        assert_eq!(listed, flags, "add the new flag to `durations` of its group");
+        assert_eq!(listed, flags, "add the new flag to `durations`");
     }
 }

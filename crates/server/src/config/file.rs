@@ -7,12 +7,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error};
 use toml::Value;
 
 use super::text::decode;
+use super::{removed, variable};
 
 /// The id of the flag that names the file.
 const FLAG: &str = "config";
@@ -63,6 +64,16 @@ pub enum ConfigFileError {
         key: String,
         /// A suggestion, such as the nearest known key.
         hint: String,
+    },
+    /// It has the key of a setting that was removed.
+    #[error("{}: the key `{key}` {step}", path.display())]
+    Removed {
+        /// The file.
+        path: PathBuf,
+        /// The key.
+        key: String,
+        /// The upgrade step.
+        step: String,
     },
     /// A value is not of a kind that its flag has.
     #[error("{}: `{key}`: expected {expected}", path.display())]
@@ -136,7 +147,6 @@ impl ConfigFile {
     }
 
     /// The texts of a key.
-    #[doc(hidden)]
     pub fn values_of(&self, key: &str) -> &[String] {
         self.values.get(key).map_or(&[], Vec::as_slice)
     }
@@ -191,13 +201,22 @@ pub struct Loaded {
 ///
 /// # Errors
 ///
-/// The command line or the file is not valid. [`Error::exit`] prints the reason.
+/// The command line, a variable or the file is not valid. [`Error::exit`] prints the reason.
 pub fn load(
     mut command: Command,
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<Loaded, Error> {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
-    let matches = command.try_get_matches_from_mut(&arguments)?;
+    let matches = command.try_get_matches_from_mut(&arguments).map_err(|error| {
+        let refusal = removed_flag(&error);
+        refusal.map_or(error, |refusal| command.error(ErrorKind::ValueValidation, refusal))
+    })?;
+    if is_for_server(&command, &matches)
+        && let Some(refusal) =
+            variable::of_process().find_map(|(name, value)| variable::refusal(&name, &value))
+    {
+        return Err(command.error(ErrorKind::ValueValidation, refusal));
+    }
     let Some(path) = named(&matches) else {
         return Ok(Loaded { matches, file: ConfigFile::default() });
     };
@@ -207,6 +226,26 @@ pub fn load(
     Ok(Loaded { matches, file })
 }
 
+/// The upgrade step, if an error is about a flag that was removed.
+fn removed_flag(error: &Error) -> Option<String> {
+    let ContextValue::String(flag) = error.get(ContextKind::InvalidArg)? else { return None };
+    removed::step(flag.strip_prefix("--")?).map(|step| format!("{flag} {step}"))
+}
+
+/// Whether a command line selects a command that takes the flags of a server.
+fn is_for_server(command: &Command, matches: &ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some((name, matches)) => {
+            command.find_subcommand(name).is_some_and(|command| is_for_server(command, matches))
+        }
+        None => has_server_flags(command),
+    }
+}
+
+fn has_server_flags(command: &Command) -> bool {
+    command.get_arguments().any(|flag| flag.get_id() == FLAG)
+}
+
 /// The file that a command line or its subcommands name.
 fn named(matches: &ArgMatches) -> Option<PathBuf> {
     let here = matches.try_get_one::<PathBuf>(FLAG).ok().flatten().cloned();
@@ -214,8 +253,7 @@ fn named(matches: &ArgMatches) -> Option<PathBuf> {
 }
 
 fn with_file(command: Command, file: &ConfigFile) -> Command {
-    let is_server = command.get_arguments().any(|flag| flag.get_id() == FLAG);
-    let command = if is_server { file.apply(command) } else { command };
+    let command = if has_server_flags(&command) { file.apply(command) } else { command };
     command.mut_subcommands(|command| with_file(command, file))
 }
 
@@ -249,6 +287,9 @@ fn texts(flag: &Arg, value: Value) -> Result<Vec<String>, &'static str> {
 }
 
 fn unknown(path: &Path, key: &str, command: &Command) -> ConfigFileError {
+    if let Some(step) = removed::step(&key.replace('_', "-")) {
+        return ConfigFileError::Removed { path: path.to_owned(), key: key.to_owned(), step };
+    }
     let hint = match suggestion(key, command) {
         Some(name) => format!("; did you mean `{name}`?"),
         None => "; the keys are the flags of `streamkeeper serve --help`, without sections".into(),

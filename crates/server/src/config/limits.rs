@@ -74,7 +74,7 @@ pub struct LimitConfig {
         long,
         default_value = "16MiB",
         value_name = "SIZE",
-        value_parser = value::nearest_request_bytes(1)
+        value_parser = value::request_bytes(1)
     )]
     pub max_body: usize,
 
@@ -83,7 +83,7 @@ pub struct LimitConfig {
         long,
         default_value = "30s",
         value_name = "TIME",
-        value_parser = value::nearest_duration(Duration::from_millis(10))
+        value_parser = value::duration(Duration::from_millis(10))
     )]
     pub body_timeout: Duration,
 
@@ -154,16 +154,19 @@ pub struct LimitConfig {
     pub dormant_after: Duration,
 
     /// If more streams than this are active, idle ones become dormant before --dormant-after.
+    /// Default: 10000, which streams that are used every few seconds may exceed as far as --memory
+    /// allows.
     ///
-    /// If you omit this setting, streams that are used every few seconds may exceed the default, as
-    /// far as --memory allows. A value that you give also limits them, even if it is 10000.
-    #[arg(
-        long,
-        default_value = "10000",
-        value_name = "NUMBER",
-        value_parser = value::nearest_count(1, 1_000_000_000)
-    )]
-    pub max_awake_streams: usize,
+    /// Example: `10000`
+    #[arg(long, value_name = "NUMBER", value_parser = value::count(1, 1_000_000_000))]
+    pub max_awake_streams: Option<usize>,
+}
+
+impl LimitConfig {
+    /// The number of active streams above which idle ones become dormant early.
+    pub(crate) fn awake_streams(&self) -> usize {
+        self.max_awake_streams.unwrap_or(streamkeeper::SystemConfig::default().awake_streams)
+    }
 }
 
 /// Parses a quota of a list. An empty one, as between two spaces, has no limits.

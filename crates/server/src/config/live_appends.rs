@@ -13,17 +13,14 @@ use super::variable::variables;
 #[command(next_help_heading = "Limits", mut_args(variables("Limits")))]
 #[non_exhaustive]
 pub struct LiveAppendConfig {
-    /// Maximum number of open live appends. More fail with 503. `0`: no limit.
+    /// Maximum number of open live appends. More fail with 503. `0`: no limit. Default: 10000, or
+    /// fewer while --memory is nearly used up.
     ///
-    /// A live append (`Stream-Append: live`) stores its messages as they arrive. If you omit this
-    /// setting, fewer are admitted while --memory is nearly used up.
-    #[arg(
-        long,
-        default_value = "10000",
-        value_name = "NUMBER",
-        value_parser = value::count(0, 10_000_000)
-    )]
-    pub max_live_appends: usize,
+    /// A live append (`Stream-Append: live`) stores its messages as they arrive.
+    ///
+    /// Example: `10000`
+    #[arg(long, value_name = "NUMBER", value_parser = value::count(0, 10_000_000))]
+    pub max_live_appends: Option<usize>,
 
     /// Maximum pause in a live append. A longer one fails with 408. `0s`: no limit.
     ///
@@ -40,7 +37,8 @@ pub struct LiveAppendConfig {
 impl LiveAppendConfig {
     /// Passes on the flags that concern the HTTP service.
     pub(crate) fn configure(&self, http: HttpConfig) -> HttpConfig {
-        http.max_live_appends(self.max_live_appends).live_append_idle(self.live_append_idle)
+        let most = self.max_live_appends.unwrap_or(http.max_live_appends);
+        http.max_live_appends(most).live_append_idle(self.live_append_idle)
     }
 
     pub(super) fn durations(&mut self) -> Vec<&mut Duration> {

@@ -29,15 +29,6 @@ pub struct InvalidLogFilter {
 }
 
 impl LogFilter {
-    /// The filter that a text means, as far as it can be read; `info` if nothing of it can.
-    pub(super) fn nearest(text: &str) -> Self {
-        let is_readable = |directive: &&str| directive.parse::<Self>().is_ok();
-        let readable: Vec<&str> = bare(text).split(',').filter(is_readable).collect();
-        let filter =
-            [text, &readable.join(","), "info"].into_iter().find_map(|text| text.parse().ok());
-        filter.unwrap_or_else(|| Self { directives: "info".to_owned() })
-    }
-
     /// The directives, as they were given.
     pub(crate) fn as_str(&self) -> &str {
         &self.directives
@@ -56,6 +47,7 @@ impl FromStr for LogFilter {
     type Err = InvalidLogFilter;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = bare(text);
         let invalid = |why: String| Err(InvalidLogFilter { why });
         let mut named = 0;
         for directive in text.split(',').map(str::trim).filter(|text| !text.is_empty()) {
@@ -96,20 +88,6 @@ mod tests {
         for bad in ["", ",", "loud", "=== nonsense", "info,loud", "streamkeeper=loud", "a=", "7"] {
             let error = bad.parse::<LogFilter>().expect_err(bad).to_string();
             assert!(error.contains("info") && error.contains("streamkeeper=debug"), "{error}");
-        }
-    }
-
-    #[test]
-    fn valid_parts_of_a_filter_are_kept() {
-        for (text, filter) in [
-            ("warn", "warn"),
-            ("a[b{c=1}]=debug,info", "a[b{c=1}]=debug,info"),
-            ("warn,streamkeeper=loud", "warn"),
-            ("\"debug\"", "debug"),
-            ("warning", "info"),
-            ("", "info"),
-        ] {
-            assert_eq!(LogFilter::nearest(text).as_str(), filter, "{text:?}");
         }
     }
 }

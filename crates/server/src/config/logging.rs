@@ -1,7 +1,5 @@
 //! Log events.
 
-use std::convert::Infallible;
-
 use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 
@@ -18,7 +16,7 @@ pub struct LoggingConfig {
 
     /// `off`, `error`, `warn`, `info`, `debug` or `trace`, or directives such as
     /// `info,streamkeeper=debug`
-    #[arg(long, default_value = "info", value_name = "FILTER", value_parser = log_level)]
+    #[arg(long, default_value = "info", value_name = "FILTER")]
     pub log_level: LogFilter,
 
     /// Log each request when its response is sent.
@@ -27,12 +25,6 @@ pub struct LoggingConfig {
     /// target `streamkeeper::access`, and ignore --log-level.
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub access_log: bool,
-}
-
-/// Parses a filter. A server that starts with a misspelt one logs more than was asked for, which is
-/// better than none.
-fn log_level(text: &str) -> Result<LogFilter, Infallible> {
-    Ok(LogFilter::nearest(text))
 }
 
 /// Format of log events.

@@ -83,7 +83,9 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
     let caches = Caches { room, ..Caches::of(&config) }.beside(0);
     let limits = &mut config.limits;
     (limits.tail_cache, config.storage.read_cache) = (caches.tail as usize, caches.read);
-    limits.max_awake_streams = limits.max_awake_streams.min(streams_within(memory));
+    if limits.awake_streams() > streams_within(memory) {
+        limits.max_awake_streams = Some(streams_within(memory));
+    }
     let segment = &mut config.storage.journal_segment_size;
     *segment = (*segment).min(memory / SEGMENT_PART);
     config
@@ -92,7 +94,7 @@ fn fit(config: &ServerConfig, memory: u64) -> ServerConfig {
 /// Maximum number of busy streams that keep their actors.
 pub(crate) fn max_busy_streams(config: &ServerConfig) -> usize {
     let fitting = streams_within(config.limits.memory.unwrap_or(ASSUMED_MEMORY));
-    config.given_awake_streams().unwrap_or(fitting)
+    config.limits.max_awake_streams.unwrap_or(fitting)
 }
 
 /// Number of active streams that fit into their part of the memory.
@@ -188,7 +190,7 @@ mod tests {
         assert!((84 * MIB..=86 * MIB).contains(&requests), "{requests}");
         assert!((42 * MIB..=43 * MIB).contains(&caches), "{caches}");
         assert_eq!(small.storage.journal_segment_size, 32 * MIB);
-        assert_eq!(small.limits.max_awake_streams, 8192);
+        assert_eq!(small.limits.awake_streams(), 8192);
         assert!(small.limits.max_pending_per_stream <= small.limits.max_pending);
         assert_eq!(small.check(), Ok(()));
         let tiny = fit(&config, 16 * MIB);
@@ -200,7 +202,7 @@ mod tests {
         let busy = |memory: u64, flag: Option<usize>| {
             let mut config = ServerConfig::default();
             config.limits.memory = Some(memory);
-            config.limits.max_awake_streams = flag.unwrap_or(config.limits.max_awake_streams);
+            config.limits.max_awake_streams = flag;
             max_busy_streams(&fitted(&config))
         };
         assert_eq!(busy(4096 * MIB, None), 131_072);

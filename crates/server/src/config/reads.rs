@@ -26,7 +26,7 @@ pub struct ReadConfig {
         long,
         default_value = "64MiB",
         value_name = "SIZE",
-        value_parser = value::nearest_bytes(MIN_PAGE_BYTES, MAX_PAGE_BYTES, MAX_PAGE_BYTES..)
+        value_parser = value::bytes(MIN_PAGE_BYTES, MAX_PAGE_BYTES)
     )]
     pub page_size: u64,
 
@@ -45,7 +45,7 @@ pub struct ReadConfig {
         long,
         default_value = "30s",
         value_name = "TIME",
-        value_parser = value::nearest_duration(MIN_LIVE)
+        value_parser = value::duration(MIN_LIVE)
     )]
     pub long_poll_timeout: Duration,
 
@@ -54,7 +54,7 @@ pub struct ReadConfig {
         long,
         default_value = "60s",
         value_name = "TIME",
-        value_parser = value::nearest_duration(MIN_LIVE)
+        value_parser = value::duration(MIN_LIVE)
     )]
     pub sse_lifetime: Duration,
 

@@ -26,7 +26,7 @@ const MAX_RESTARTS: usize = 1_000_000;
 /// use streamkeeper_server::ServerConfig;
 ///
 /// let mut config = ServerConfig::default();
-/// config.routes.restart_policy.push("restarts=100,then=escalate:orders/".parse()?);
+/// config.operation.restart_policy.push("restarts=100,then=escalate:orders/".parse()?);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

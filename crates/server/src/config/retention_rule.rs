@@ -20,7 +20,7 @@ const KEYS: [&str; 5] = ["max-age", "max-messages", "max-bytes", "delete-after",
 /// use streamkeeper_server::ServerConfig;
 ///
 /// let mut config = ServerConfig::default();
-/// config.routes.retention_rule.push("max-age=30d,max-bytes=1GiB:logs/".parse()?);
+/// config.operation.retention_rule.push("max-age=30d,max-bytes=1GiB:logs/".parse()?);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +51,6 @@ impl FromStr for RetentionRuleList {
 }
 
 /// Returns the rules of all values of the flag.
-#[doc(hidden)]
 pub fn all(values: &[RetentionRuleList]) -> impl Iterator<Item = RetentionRule> {
     values.iter().flat_map(|list| list.0.iter().cloned())
 }
@@ -62,7 +61,6 @@ pub(crate) fn to_text(values: &[RetentionRuleList]) -> String {
 }
 
 /// Checks that no prefix has two rules. One of them would silently have no effect.
-#[doc(hidden)]
 pub fn contradiction(values: &[RetentionRuleList]) -> Option<String> {
     let mut rules = RetentionRules::default();
     all(values).find_map(|rule| {

@@ -6,7 +6,6 @@ use clap::{ArgMatches, Args, Command};
 
 use super::ServerConfig;
 use super::file::{ConfigFile, flags};
-use super::given::GivenSettings;
 use super::sources::Sources;
 
 /// A configuration, and the text of each flag, given or default.
@@ -19,43 +18,27 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Combines a configuration with the arguments from which it was parsed.
-    pub fn new(mut config: ServerConfig, matches: &ArgMatches) -> Self {
-        config.routes.given = GivenSettings::of(matches, &ConfigFile::default());
+    /// Combines a configuration with the arguments and the file from which it was parsed.
+    pub fn new(config: ServerConfig, matches: &ArgMatches, file: &ConfigFile) -> Self {
+        let sources = Sources::of(&config, matches, file);
         let command = ServerConfig::augment_args(Command::new("streamkeeper"));
         let values = flags(&command).filter_map(|flag| {
             let texts = matches.get_raw(flag.get_id().as_str()).into_iter().flatten();
             let texts = texts.map(|text| text.to_string_lossy().into_owned());
             Some((flag.get_long()?.to_owned(), texts.collect()))
         });
-        Self { values: values.collect(), config, sources: Sources::default() }
-    }
-
-    /// Like [`new`](Self::new), with the file that the arguments name. The server can then
-    /// distinguish an accident from a deliberate change of its retention rules.
-    #[doc(hidden)]
-    pub fn with_file(config: ServerConfig, matches: &ArgMatches, file: &ConfigFile) -> Self {
-        let sources = Sources::of(&config, matches, file);
-        let mut settings = Self { sources, ..Self::new(config, matches) };
-        settings.config.routes.given = GivenSettings::of(matches, file);
-        settings
+        Self { values: values.collect(), config, sources }
     }
 
     /// A sentence for each value that another source hides, or that is easily misunderstood.
-    #[doc(hidden)]
     pub fn warnings(&self) -> &[String] {
         &self.sources.warnings
     }
 
     /// The names of the flags with different values.
     pub(crate) fn differences(&self, other: &Self) -> Vec<String> {
-        let differs = |name: &&String| self.setting(name) != other.setting(name);
+        let differs = |name: &&String| self.values.get(*name) != other.values.get(*name);
         self.values.keys().filter(differs).cloned().collect()
-    }
-
-    /// The texts of a flag, and whether they were given, if that makes a difference.
-    fn setting(&self, name: &str) -> (Option<&Vec<String>>, bool) {
-        (self.values.get(name), self.config.routes.given.contains(name))
     }
 
     /// Replaces the value of a flag by that of other settings.
@@ -76,7 +59,7 @@ mod tests {
         let command = ServerConfig::augment_args(Command::new("streamkeeper").no_binary_name(true));
         let matches = command.get_matches_from(arguments);
         let config = ServerConfig::from_arg_matches(&matches).expect("a configuration");
-        Settings::new(config, &matches)
+        Settings::new(config, &matches, &ConfigFile::default())
     }
 
     #[test]

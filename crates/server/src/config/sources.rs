@@ -204,7 +204,7 @@ fn origin(
         _ => RuleSource::Flags,
     };
     // A variable with only white space or quotes is as empty as one without any text.
-    let has_rules = retention_rule::all(&config.routes.retention_rule).next().is_some();
+    let has_rules = retention_rule::all(&config.operation.retention_rule).next().is_some();
     let mut origin = RuleOrigin {
         source: if has_rules { rule_source(source) } else { RuleSource::default() },
         file: path.clone().filter(|_| !file.values.is_empty()),

@@ -72,7 +72,7 @@ pub struct StorageConfig {
         long,
         default_value = "4GiB",
         value_name = "SIZE",
-        value_parser = value::nearest_bytes(1024, value::LARGEST, ..=0)
+        value_parser = value::bytes(1024, value::LARGEST)
     )]
     pub memory_limit: u64,
 }

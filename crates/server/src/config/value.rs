@@ -1,10 +1,7 @@
 //! Parses durations and sizes within bounds: `30s`, `500ms`, `1MiB`, `64KiB`.
 //!
-//! Each function returns a parser for its bounds, whose error messages name them. The parsers whose
-//! names begin with `nearest` use the nearest allowed value instead of an error, because earlier
-//! versions accepted such values. [`adjusted`](super::adjusted) reports them.
+//! Each function returns a parser for its bounds, whose error messages name them.
 
-use std::ops::RangeBounds;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -23,7 +20,7 @@ const RESERVED: [&str; 2] = ["/healthz", "/readyz"];
 /// Maximum size of a flag in bytes.
 pub const LARGEST: u64 = 1 << 60;
 
-/// A parser of durations of at least `least`. Durations above [`LONGEST`] are reduced to it.
+/// A parser of durations from `least` to [`LONGEST`].
 pub fn duration(
     least: Duration,
 ) -> impl Fn(&str) -> Result<Duration, String> + Clone + Send + Sync + 'static {
@@ -31,16 +28,12 @@ pub fn duration(
         let accepted = || format!("a time from {least:?} to 3650d, such as 5s, 90s or 2m");
         let time = written_duration(text);
         let time = time.map_err(|error| format!("{error}; expected {}", accepted()))?;
-        if time >= least { Ok(time.min(LONGEST)) } else { Err(format!("expected {}", accepted())) }
+        if (least..=LONGEST).contains(&time) {
+            Ok(time)
+        } else {
+            Err(format!("expected {}", accepted()))
+        }
     }
-}
-
-/// A parser of durations, adjusted to the range from `least` to [`LONGEST`].
-pub fn nearest_duration(
-    least: Duration,
-) -> impl Fn(&str) -> Result<Duration, String> + Clone + Send + Sync + 'static {
-    let parse = duration(Duration::ZERO);
-    move |text| Ok(parse(text)?.max(least))
 }
 
 /// Parses a duration without bounds.
@@ -70,20 +63,6 @@ pub fn bytes(
     }
 }
 
-/// A parser of numbers of bytes from `least` to `most`. Other values in `taken` are adjusted to the
-/// nearest bound.
-pub fn nearest_bytes(
-    least: u64,
-    most: u64,
-    taken: impl RangeBounds<u64> + Clone + Send + Sync + 'static,
-) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync + 'static {
-    let parse = bytes(least, most);
-    move |text| match written_size(text).filter(|size| taken.contains(size)) {
-        Some(size) => Ok(size.clamp(least, most)),
-        None => parse(text),
-    }
-}
-
 /// Parses a number of bytes without bounds.
 pub fn written_size(text: &str) -> Option<u64> {
     let text = bare(text);
@@ -100,14 +79,6 @@ pub fn request_bytes(
     move |text| usize::try_from(parse(text)?).map_err(|error| error.to_string())
 }
 
-/// The same, where zero counts as `least`.
-pub fn nearest_request_bytes(
-    least: u64,
-) -> impl Fn(&str) -> Result<usize, String> + Clone + Send + Sync + 'static {
-    let parse = nearest_bytes(least, u32::MAX.into(), ..=0);
-    move |text| usize::try_from(parse(text)?).map_err(|error| error.to_string())
-}
-
 /// A parser of counts from `least` to `most`.
 pub fn count(
     least: usize,
@@ -116,18 +87,6 @@ pub fn count(
     move |text| {
         let number = bare(text).parse().ok().filter(|number| (least..=most).contains(number));
         number.ok_or_else(|| format!("expected a number from {least} to {most}"))
-    }
-}
-
-/// A parser of counts from `least` to `most`, where zero counts as `least`.
-pub fn nearest_count(
-    least: usize,
-    most: usize,
-) -> impl Fn(&str) -> Result<usize, String> + Clone + Send + Sync + 'static {
-    let parse = count(0, most);
-    move |text| match parse(text)? {
-        0 => Ok(least),
-        _ => count(least, most)(text),
     }
 }
 
@@ -225,29 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn values_that_earlier_versions_accepted_become_the_nearest_valid_one() {
-        assert_eq!(duration(SECOND)("5000d"), Ok(LONGEST));
-        assert_eq!(duration(SECOND)("18446744073709551615s"), Ok(LONGEST));
-        assert_eq!(nearest_duration(SECOND)("0s"), Ok(SECOND));
-        assert_eq!(nearest_duration(SECOND)("2s"), Ok(2 * SECOND));
-        assert_eq!(nearest_bytes(1024, 4096, 4097..)("1GiB"), Ok(4096));
-        assert_eq!(nearest_request_bytes(1)("0"), Ok(1));
-        assert_eq!(nearest_count(1, 9)("0"), Ok(1));
-        for refused in [
-            nearest_bytes(1024, 4096, 4097..)("100").is_err(),
-            nearest_request_bytes(1)("5GiB").is_err(),
-            nearest_count(1, 9)("10").is_err(),
-            nearest_duration(SECOND)("soon").is_err(),
-        ] {
-            assert!(refused);
-        }
-    }
-
-    #[test]
     fn bounds_are_enforced_and_reported() {
         let message = duration(SECOND)("999ms").expect_err("too short");
         assert!(message.contains("1s") && message.contains("3650d"), "{message}");
         assert_eq!(duration(SECOND)("1s"), Ok(SECOND));
+        assert!(duration(SECOND)("3651d").is_err());
         let message = bytes(1024, 4096)("5000").expect_err("too large");
         assert!(message.contains("1.0 KiB") && message.contains("4.0 KiB"), "{message}");
         assert_eq!(bytes(1024, 4096)("1KiB"), Ok(1024));

@@ -20,7 +20,8 @@ pub struct WebConfig {
     pub allow_host: Vec<String>,
 
     /// Origins whose web pages may use the server, such as `https://app.example`, or `*`. Default:
-    /// any origin, or on a loopback address only pages from this machine.
+    /// pages from this machine, or any page if the server listens beyond loopback without
+    /// --anonymous.
     ///
     /// May be repeated.
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
@@ -45,12 +46,12 @@ impl WebConfig {
         }
     }
 
-    /// The allowed origins. The default depends on whether other machines can reach the server.
-    pub(crate) fn origins(&self, is_public: bool) -> AllowedOrigins {
+    /// The allowed origins. Without `--cors-origin`, these are all if `allows_any` is set.
+    pub(crate) fn origins(&self, allows_any: bool) -> AllowedOrigins {
         match &self.cors_origin {
             origins if origins.iter().any(|origin| origin == "*") => AllowedOrigins::Any,
             origins if !origins.is_empty() => AllowedOrigins::These(origins.clone()),
-            _ if is_public => AllowedOrigins::Any,
+            _ if allows_any => AllowedOrigins::Any,
             _ => AllowedOrigins::Loopback,
         }
     }

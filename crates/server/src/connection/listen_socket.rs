@@ -20,16 +20,6 @@ pub enum ListenSocket {
 }
 
 impl ListenSocket {
-    /// Whether other machines can reach the socket.
-    pub(crate) fn is_public(&self) -> bool {
-        match self {
-            Self::Tcp(listener) => listener
-                .local_addr()
-                .is_ok_and(|address| !address.ip().to_canonical().is_loopback()),
-            Self::Unix(_) => false,
-        }
-    }
-
     pub(super) fn poll_accept(
         &self,
         context: &mut Context<'_>,

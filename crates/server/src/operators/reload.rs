@@ -153,7 +153,7 @@ impl Reloader {
         let mut current = self.inner.settings.lock();
         let Some(current) = current.as_mut() else { return };
         // Also if the rules are the same, because their source may have changed.
-        let rules = retention_rule::all(&new.config.routes.retention_rule).collect();
+        let rules = retention_rule::all(&new.config.operation.retention_rule).collect();
         self.inner.parts.health.backend.protections.reload(&rules, &new.sources.rules);
         for name in current.differences(new) {
             if self.change(&name, &new.config) {
@@ -189,7 +189,7 @@ impl Reloader {
         let RunningParts { connections, streams, health } = &self.inner.parts;
         let Backend { keeper, node, .. } = &health.backend;
         let gatekeeper = &self.inner.gatekeeper;
-        let ServerConfig { limits, routes, .. } = config;
+        let ServerConfig { limits, operation, .. } = config;
         match flag {
             "max-connections" | "max-connections-per-address" | "max-connection-rate" => {
                 connections.set(&ConnectionLimits::of(config, Duration::ZERO));
@@ -208,7 +208,7 @@ impl Reloader {
             }
             "restart-policy" => set_restart_policies(keeper, config),
             "retention-rule" => {
-                let rules = retention_rule::to_text(&routes.retention_rule);
+                let rules = retention_rule::to_text(&operation.retention_rule);
                 tracing::info!(rules, "retention rules in effect");
             }
             "log-level" => return logging::set_level(&config.logging.log_level),

@@ -79,7 +79,7 @@ impl Shutdown {
         Self {
             drain_delay: config.operation.drain_delay,
             // Connections have half of the timeout, and their last requests need time, too.
-            grace: config.routes.shutdown_grace.min(timeout / 4),
+            grace: config.operation.shutdown_grace.min(timeout / 4),
             timeout,
         }
     }

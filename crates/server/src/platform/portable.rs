@@ -10,7 +10,6 @@ use tokio::net::TcpStream;
 use super::{Queues, SMALL_BUFFER_BYTES};
 
 /// Available memory, which is unknown.
-#[doc(hidden)]
 pub fn available_memory() -> Option<u64> {
     None
 }

@@ -53,18 +53,19 @@ impl PrefixSetting {
 
 impl PrefixSettings {
     pub(crate) fn of(config: &ServerConfig) -> Self {
-        let rules = retention_rule::all(&config.routes.retention_rule).map(|rule| PrefixSetting {
-            text: format!("--retention-rule {rule}"),
-            prefix: rule.prefix().to_owned(),
-            can_delete: true,
-        });
+        let rules =
+            retention_rule::all(&config.operation.retention_rule).map(|rule| PrefixSetting {
+                text: format!("--retention-rule {rule}"),
+                prefix: rule.prefix().to_owned(),
+                can_delete: true,
+            });
         let quotas = config.limits.quota.iter().map(|quota| PrefixSetting {
             // A quota displays a star after its prefix, even if none was typed.
             text: format!("--quota {}", quota.to_string().trim_end_matches('*')),
             prefix: quota.prefix.clone(),
             can_delete: false,
         });
-        let policies = config.routes.restart_policy.iter().map(|rule| PrefixSetting {
+        let policies = config.operation.restart_policy.iter().map(|rule| PrefixSetting {
             text: format!("--restart-policy for {}", rule.prefix),
             prefix: rule.prefix.clone(),
             can_delete: false,

@@ -6,14 +6,13 @@ use super::Server;
 use crate::config::{ServerConfig, retention_rule};
 
 impl Server {
-    /// Logs the addresses, and warns if other machines can use the server without credentials.
+    /// Logs the addresses and the retention rules.
     pub(super) fn log_start(&self, config: &ServerConfig) {
-        let sockets = &self.listeners.sockets;
         for address in &self.addresses {
             let storage = config.storage.describe();
             tracing::info!(%address, storage, version = env!("CARGO_PKG_VERSION"), "started");
         }
-        let rules = retention_rule::to_text(&config.routes.retention_rule);
+        let rules = retention_rule::to_text(&config.operation.retention_rule);
         if !rules.is_empty() {
             tracing::info!(rules, "retention rules in effect");
         }
@@ -26,19 +25,9 @@ impl Server {
         if self.admin_addresses().is_empty() {
             log_missing_admin_listener(config);
         }
-        match (sockets.has_public_operators(), self.operators.gate.is_open()) {
-            (false, _) => {}
-            (true, true) => tracing::warn!(
-                "--admin-listen is not a loopback address, and there is no authentication: every client of this port is an operator"
-            ),
-            (true, false) => tracing::warn!(
-                "--admin-listen is not a loopback address and has no TLS: credentials of operators are sent unencrypted"
-            ),
-        }
-        if sockets.is_public() && !config.auth.is_on() {
+        if self.listeners.sockets.has_public_operators() && config.auth.has_credentials() {
             tracing::warn!(
-                "--listen is not a loopback address, and there is no authentication: every client may read, write and \
-                 delete every stream; set --keys FILE or --anonymous GRANT to restrict access"
+                "--admin-listen is not a loopback address and has no TLS: credentials of operators are sent unencrypted"
             );
         }
     }

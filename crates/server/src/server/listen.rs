@@ -75,11 +75,6 @@ fn no_address() -> io::Error {
     io::Error::new(io::ErrorKind::AddrNotAvailable, "the name has no address")
 }
 
-/// Whether other machines can reach a listener.
-pub(crate) fn is_public(listener: &TcpListener) -> bool {
-    listener.local_addr().is_ok_and(|address| !address.ip().to_canonical().is_loopback())
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -104,7 +99,7 @@ mod tests {
     async fn every_interface_is_one_socket_that_takes_both_families() {
         let listeners = bind(&":0".parse().expect("an address")).await.expect("listeners");
         assert_eq!(listeners.len(), 1);
-        assert!(is_public(&listeners[0]));
+        assert!(listeners[0].local_addr().expect("bound").ip().is_unspecified());
         let port = listeners[0].local_addr().expect("bound").port();
         let reached = tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
         assert!(reached.is_ok(), "{reached:?}");

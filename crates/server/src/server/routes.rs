@@ -38,8 +38,6 @@ pub(super) struct ClientRoutes {
     pub(super) added: Router,
     /// The paths below which streams live, longest first.
     base_paths: Vec<String>,
-    /// Whether `--base-path` is omitted.
-    has_default_paths: bool,
     has_pages: bool,
     has_credentials: bool,
     memory: MemoryGuard,
@@ -53,7 +51,6 @@ impl ClientRoutes {
         backend: &Backend,
     ) -> Self {
         let mut base_paths = config.routes.base_path.clone();
-        let has_default_paths = !config.has_given_base_paths();
         base_paths.sort_by_key(|path| Reverse(path.len()));
         base_paths.dedup();
         let has = |wanted: &str| base_paths.iter().any(|path| path == wanted);
@@ -64,16 +61,7 @@ impl ClientRoutes {
         let added = Router::new();
         let memory = MemoryGuard::of(config);
         let has_credentials = config.auth.has_credentials();
-        Self {
-            http,
-            gatekeeper,
-            added,
-            base_paths,
-            has_default_paths,
-            has_pages,
-            has_credentials,
-            memory,
-        }
+        Self { http, gatekeeper, added, base_paths, has_pages, has_credentials, memory }
     }
 
     /// Creates the service for the streams, without a base path.
@@ -103,11 +91,7 @@ impl ClientRoutes {
         let health = Health { hides_names: self.has_credentials, ..health };
         // Streams and pages check the host themselves.
         let health = health.routes().method_not_allowed_fallback(method_not_allowed);
-        let base_paths = self.base_paths.iter().filter(|path| {
-            // Programs may have routes of their own below the additional default.
-            !(self.has_default_paths && *path == PAGES && self.added.has_routes())
-        });
-        let base_paths = base_paths.map(|path| BasePath {
+        let base_paths = self.base_paths.iter().map(|path| BasePath {
             streams: streams.clone().at(path),
             memory: self.memory,
             shared_with: match path.as_str() {

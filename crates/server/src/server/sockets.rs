@@ -11,11 +11,13 @@ use tokio::net::{TcpListener, UnixListener};
 
 use super::listen;
 use crate::ServerStartError;
+use crate::config::exposure::{Exposure, is_public};
+use crate::config::listen::Resolved;
 use crate::config::{ListenAddress, ServerConfig};
 use crate::connection::ListenSocket;
 
 /// The listening sockets of a server.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Sockets {
     /// Sockets that serve streams.
     pub(super) clients: Vec<ListenSocket>,
@@ -26,25 +28,45 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Takes over the sockets of a service manager (`LISTEN_FDS`), or else binds `--listen`. Binds
-    /// the other configured addresses, too.
-    pub(super) async fn open(config: &ServerConfig) -> Result<Self, ServerStartError> {
-        let config = &config.connections;
-        let mut clients =
+    /// Takes over the sockets of a service manager (`LISTEN_FDS`), if there are any.
+    pub(super) fn inherit() -> Result<Self, ServerStartError> {
+        let clients =
             inherited().map_err(failed("LISTEN_FDS", "a socket of the service manager"))?;
-        warn_of_other_address(&clients, &config.listen);
-        if clients.is_empty() {
+        Ok(Self { clients, ..Self::default() })
+    }
+
+    /// Refuses an unprotected server before [`bind`](Self::bind) makes it reachable.
+    pub(super) async fn check_exposure(
+        &self,
+        config: &ServerConfig,
+    ) -> Result<(), ServerStartError> {
+        let connections = &config.connections;
+        let is_inherited = !self.clients.is_empty();
+        let clients = if is_inherited {
+            self.addresses()
+        } else {
+            resolve("--listen", Some(&connections.listen)).await?
+        };
+        let operators = resolve("--admin-listen", connections.admin_listen.as_ref()).await?;
+        Ok(Exposure { clients, is_inherited, operators }.check(config)?)
+    }
+
+    /// Binds the configured addresses. Inherited sockets replace `--listen`.
+    pub(super) async fn bind(&mut self, config: &ServerConfig) -> Result<(), ServerStartError> {
+        let config = &config.connections;
+        warn_of_other_address(&self.clients, &config.listen);
+        if self.clients.is_empty() {
             let bound = bind("--listen", Some(&config.listen)).await?;
-            clients.extend(bound.into_iter().map(ListenSocket::from));
+            self.clients.extend(bound.into_iter().map(ListenSocket::from));
         }
         if let Some(path) = &config.listen_unix {
             let bound = bind_unix(path).map_err(failed("--listen-unix", path.display()))?;
             tracing::info!(path = %path.display(), "listening on a Unix socket, too");
-            clients.push(ListenSocket::Unix(bound));
+            self.clients.push(ListenSocket::Unix(bound));
         }
-        let redirects = bind("--redirect-listen", config.redirect_listen.as_ref()).await?;
-        let operators = bind("--admin-listen", config.admin_listen.as_ref()).await?;
-        Ok(Self { clients, redirects, operators })
+        self.redirects = bind("--redirect-listen", config.redirect_listen.as_ref()).await?;
+        self.operators = bind("--admin-listen", config.admin_listen.as_ref()).await?;
+        Ok(())
     }
 
     /// The network addresses for clients.
@@ -64,12 +86,12 @@ impl Sockets {
 
     /// Whether other machines can reach the listener for operators.
     pub(super) fn has_public_operators(&self) -> bool {
-        self.operators.iter().any(listen::is_public)
+        self.operator_addresses().iter().any(is_public)
     }
 
     /// Whether other machines can reach the streams.
     pub(super) fn is_public(&self) -> bool {
-        self.clients.iter().any(ListenSocket::is_public)
+        self.addresses().iter().any(is_public)
     }
 }
 
@@ -92,6 +114,17 @@ fn warn_of_other_address(inherited: &[ListenSocket], listen: &ListenAddress) {
              set --listen and ListenStream= of the socket unit to the same address"
         );
     }
+}
+
+/// The addresses that a flag names, if the flag is set.
+async fn resolve(
+    flag: &'static str,
+    address: Option<&ListenAddress>,
+) -> Result<Vec<SocketAddr>, ServerStartError> {
+    let Some(address) = address else { return Ok(Vec::new()) };
+    let (Resolved::All(addresses) | Resolved::First(addresses)) =
+        address.resolve().await.map_err(failed(flag, address))?;
+    Ok(addresses)
 }
 
 /// Binds the address of a flag, if the flag is set.

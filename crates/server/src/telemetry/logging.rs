@@ -17,7 +17,6 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, registry, reload};
 
 use self::format::WithRequest;
-#[doc(hidden)]
 pub use self::priority::{is_journal, with_priority};
 use self::repeats::RepeatLimit;
 use self::writer::LogWriter;

@@ -14,17 +14,13 @@ const HUGE_TIME: &str = "18446744073709551615s";
 
 /// Values for times that must not be zero.
 const TIME: (&[&str], &[&str]) = (
-    &["10ms", "1s", "2m 30s", "3650d", "3651d", HUGE_TIME],
-    &["", "0", "0s", "1", "9ms", "-1s", "soon"],
+    &["10ms", "1s", "2m 30s", "3650d"],
+    &["", "0", "0s", "1", "9ms", "-1s", "soon", "3651d", HUGE_TIME],
 );
-
-/// Times that count as the shortest possible one if they are shorter.
-const NEAREST_TIME: (&[&str], &[&str]) =
-    (&["0", "0s", "9ms", "1s", "3650d", "3651d", HUGE_TIME], &["", "1", "-1s", "soon"]);
 
 /// Times of which zero has a meaning.
 const TIME_OR_NONE: (&[&str], &[&str]) =
-    (&["0s", "1ms", "3650d", "3651d", HUGE_TIME], &["", "1", "-1s", "bedtime"]);
+    (&["0s", "1ms", "3650d"], &["", "1", "-1s", "bedtime", "3651d", HUGE_TIME]);
 
 /// The bounds and forms of flags. A flag without a row is only tested with [`PROBES`].
 const ROWS: &[Row] = &[
@@ -61,7 +57,7 @@ const ROWS: &[Row] = &[
     ),
     (
         "--restart-policy",
-        &["", "restarts=0", "then=stop:*", "restarts=1000000,period=1ms:a  quarantine=9000d:b "],
+        &["", "restarts=0", "then=stop:*", "restarts=1000000,period=1ms:a  quarantine=3650d:b "],
         &["0", "a/", "restarts=1000001", "restarts=1:", "period=0s", "then=retry", "retries=1"],
     ),
     (
@@ -116,8 +112,8 @@ const ROWS: &[Row] = &[
     ("--cluster-name", &["streamkeeper", "0"], &["", "a.b", "a b"]),
     (
         "--cluster-lease",
-        &["1s", "3650d", "3651d", HUGE_TIME],
-        &["", "0s", "1", "999ms", "-1s", "soon"],
+        &["1s", "3650d"],
+        &["3651d", HUGE_TIME, "", "0s", "1", "999ms", "-1s", "soon"],
     ),
     ("--shards", &["1", "1024"], &["", "0", "1025", HUGE, "-1", "many"]),
     ("--node-name", &["n1"], &["", "n.1", "n 1"]),
@@ -145,11 +141,11 @@ const ROWS: &[Row] = &[
     ("--journal-ahead", &["0", "1", "1GiB"], &["", "2GiB", HUGE, "-1", "far"]),
     ("--max-journal", &["4KiB", "1EiB"], &["", "0", "1", "2EiB", HUGE, "-1", "much"]),
     ("--read-cache", &["0", "1", "1EiB"], &["", "2EiB", HUGE, "-1", "some"]),
-    ("--memory-limit", &["0", "1KiB", "1EiB"], &["", "1", "2EiB", HUGE, "-1", "lots"]),
-    ("--page-size", &["1KiB", "1GiB", "2GiB"], &["", "0", "1", "1023", HUGE, "-1", "1 parsec"]),
+    ("--memory-limit", &["1KiB", "1EiB"], &["", "0", "1", "2EiB", HUGE, "-1", "lots"]),
+    ("--page-size", &["1KiB", "1GiB"], &["", "2GiB", "0", "1", "1023", HUGE, "-1", "1 parsec"]),
     ("--max-compressed-page", &["0", "1", "1EiB"], &["", "2EiB", HUGE, "-1", "half"]),
-    ("--long-poll-timeout", NEAREST_TIME.0, NEAREST_TIME.1),
-    ("--sse-lifetime", NEAREST_TIME.0, NEAREST_TIME.1),
+    ("--long-poll-timeout", TIME.0, TIME.1),
+    ("--sse-lifetime", TIME.0, TIME.1),
     ("--sse-keep-alive", TIME_OR_NONE.0, TIME_OR_NONE.1),
     (
         "--allow-host",
@@ -162,8 +158,8 @@ const ROWS: &[Row] = &[
         &["", "0", "1", "app.example", "https://a/b", "https://a/", "javascript://x", "null"],
     ),
     ("--cache", &["public", "private"], &["", "0", "1", "shared"]),
-    ("--max-body", &["0", "1", "4294967295"], &["", "4GiB", HUGE, "-1", "x"]),
-    ("--body-timeout", NEAREST_TIME.0, NEAREST_TIME.1),
+    ("--max-body", &["1", "4294967295"], &["", "0", "4GiB", HUGE, "-1", "x"]),
+    ("--body-timeout", TIME.0, TIME.1),
     ("--max-body-time", TIME.0, TIME.1),
     ("--max-pending", &["1025", "4294967295"], &["", "0", "1", "1024", "4GiB", HUGE, "-1", "?"]),
     (
@@ -181,7 +177,7 @@ const ROWS: &[Row] = &[
     ("--live-append-idle", TIME_OR_NONE.0, TIME_OR_NONE.1),
     ("--max-live-appends", &["0", "1", "10000000"], &["", "10000001", HUGE, "-1", "all"]),
     ("--dormant-after", TIME_OR_NONE.0, TIME_OR_NONE.1),
-    ("--max-awake-streams", &["0", "1", "1000000000"], &["", "1000000001", HUGE, "-1", "all"]),
+    ("--max-awake-streams", &["1", "1000000000"], &["", "0", "1000000001", HUGE, "-1", "all"]),
     ("--retention-interval", TIME.0, TIME.1),
     ("--compaction-workers", &["1", "1024"], &["", "0", "1025", HUGE, "-1", "few"]),
     ("--shutdown-timeout", TIME_OR_NONE.0, TIME_OR_NONE.1),
@@ -199,14 +195,14 @@ const ROWS: &[Row] = &[
     ),
     (
         "--webhook-key-lifetime",
-        &["1h", "90d", "3650d", "3651d", HUGE_TIME],
-        &["", "0", "0s", "1", "59m", "-1s", "for ever"],
+        &["1h", "90d", "3650d"],
+        &["3651d", HUGE_TIME, "", "0", "0s", "1", "59m", "-1s", "for ever"],
     ),
     ("--log-format", &["text", "json"], &["", "0", "1", "xml"]),
     (
         "--log-level",
-        &["off", "info", "warn,streamkeeper=debug", "", "0", "loud", "=== nonsense", "info,loud"],
-        &[],
+        &["off", "info", "warn,streamkeeper=debug", "'debug'"],
+        &["", "0", "loud", "=== nonsense", "info,loud"],
     ),
 ];
 

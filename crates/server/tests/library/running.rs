@@ -115,16 +115,6 @@ async fn streams_can_live_at_the_root() {
 }
 
 #[tokio::test]
-async fn a_program_with_routes_keeps_the_path_of_the_pages() {
-    let routes = Router::new().route("/streams/{name}", get(|| async { "mine" }));
-    let server = start().await.with_routes(routes);
-    let address = server.addresses()[0];
-    let running = tokio::spawn(server.run(pending()));
-    assert!(answer(address, "/streams/a").await.ends_with("mine"));
-    running.abort();
-}
-
-#[tokio::test]
 async fn events_of_the_program_end_as_its_answer_says() {
     const KIND: (HeaderName, &str) = (CONTENT_TYPE, "text/event-stream");
     let last = || async {

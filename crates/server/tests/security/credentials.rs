@@ -107,3 +107,21 @@ async fn a_revoked_key_is_rejected_soon_and_a_broken_file_changes_nothing() {
     assert_eq!(code(refused).await, "invalid_token");
     assert_eq!(server.send(&other, "GET", "/v1/stream/x").await.status(), 404);
 }
+
+#[tokio::test]
+async fn a_stored_key_whose_tenant_lacks_its_slash_is_refused_with_the_cause() {
+    let keys = Keys::new();
+    let acme = keys.add("*:*", |entry| KeyEntry { tenant: "acme".to_owned(), ..entry });
+    let labs = keys.add("*:*", |entry| KeyEntry { tenant: "acme-labs/".to_owned(), ..entry });
+    let server = start(keys, |_| {}).await;
+    server.create(&labs, "plans").await;
+    let path = "/v1/stream/-labs/plans";
+    let url = crate::security::kit::signed(&acme, "GET", path, crate::security::kit::future());
+    for request in
+        [server.request("GET", path).bearer_auth(acme.reveal()), server.request("GET", &url)]
+    {
+        let refused = send(request).await;
+        assert_eq!(refused.status(), 401);
+        assert!(refused.text().await.expect("a body").contains("tenant does not end with `/`"));
+    }
+}

@@ -88,4 +88,5 @@ pub(crate) fn apply(config: &mut ServerConfig, jwks: String) {
     config.auth.jwt.jwt_issuer = Some(ISSUER.to_owned());
     config.auth.jwt.jwt_audience = Some(AUDIENCE.to_owned());
     config.auth.jwt.jwks = Some(jwks);
+    config.auth.jwt.jwt_token_grants = true;
 }

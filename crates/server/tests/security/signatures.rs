@@ -31,8 +31,8 @@ async fn status(server: &Running, method: &str, url: &str, headers: &[(&str, &st
     send(request).await.status().as_u16()
 }
 
-/// Signs as earlier releases do. `query` is sorted, and follows the parameters of the signature.
-fn signed_earlier(secret: &Secret, method: &str, path: &str, query: &str) -> String {
+/// Signs without `ds-v`. `query` is sorted, and follows the parameters of the signature.
+fn signed_without_version(secret: &Secret, method: &str, path: &str, query: &str) -> String {
     let query = format!("ds-expires=4000000000&ds-key={}{query}", secret.parts().id);
     let key = hmac::Key::new(hmac::HMAC_SHA256, &secret.parts().signing_key());
     let signature = hmac::sign(&key, format!("{method}\n{path}\n{query}").as_bytes());
@@ -125,17 +125,18 @@ async fn the_signature_of_a_page_opens_no_other_stream() {
 }
 
 #[tokio::test]
-async fn signatures_of_earlier_releases_allow_what_they_were_made_for() {
+async fn a_signature_without_a_version_passes_the_same_checks() {
     let (server, root) = prepared().await;
-    let sign =
-        |method, name, query| signed_earlier(&root, method, &format!("/v1/stream/{name}"), query);
+    let sign = |method, name, query| {
+        signed_without_version(&root, method, &format!("/v1/stream/{name}"), query)
+    };
     for (method, url, headers, expected) in [
-        ("GET", sign("GET", "a", "&page-size=9"), &[][..], 200),
+        ("GET", sign("GET", "a", ""), &[][..], 200),
         ("GET", sign("GET", "", "&prefix=a"), &[], 200),
-        ("GET", sign("GET", "", "&prefix=a") + "&live=sse&offset=-1", &[], 200),
+        ("GET", sign("GET", "", "&prefix=a") + "&live=sse&offset=-1", &[], 403),
         ("GET", sign("GET", "", "&stream=a") + "&live=sse&offset=-1", &[], 200),
         ("GET", sign("GET", "", "&stream=a"), &[], 400),
-        ("POST", sign("POST", "b", ""), &[CLOSE], 204),
+        ("POST", sign("POST", "b", ""), &[CLOSE], 403),
         ("PUT", sign("PUT", "new", ""), &[FORK], 403),
         ("PUT", sign("PUT", "new", ""), &[], 201),
     ] {

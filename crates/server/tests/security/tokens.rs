@@ -64,7 +64,7 @@ async fn a_login_token_gets_the_streams_of_its_subject_only() {
     let server = start(Keys::new(), |config| {
         issuer.apply(config);
         let grants = ["read:users/{sub}/", "read:inbox/{sub}", "read:news"];
-        config.routes.jwt_grant = grants.map(|grant| grant.parse().expect("a grant")).into();
+        config.auth.jwt.jwt_grant = grants.map(|grant| grant.parse().expect("a grant")).into();
     })
     .await;
     // 404: the stream may be read, and does not exist.
@@ -88,5 +88,30 @@ async fn a_login_token_gets_the_streams_of_its_subject_only() {
         let read = server.request("GET", &format!("/v1/stream/{name}"));
         let answer = send(read.bearer_auth(issuer.login(subject, future()))).await;
         assert_eq!(answer.status(), expected, "{subject} reads {name}");
+    }
+}
+
+#[tokio::test]
+async fn grants_inside_a_token_count_only_on_request_and_the_refusal_names_the_flag() {
+    let issuer = Issuer::new("a");
+    let server = start(Keys::new(), |config| {
+        issuer.apply(config);
+        config.auth.jwt.jwt_token_grants = false;
+        config.auth.jwt.jwt_grant = vec!["read:users/{sub}/".parse().expect("a grant")];
+        config.connections.admin_listen = Some("127.0.0.1:0".parse().expect("an address"));
+    })
+    .await;
+    let token = issuer.token("read:* admin:*", future());
+    let own = server.request("GET", "/v1/stream/users/alice/chat");
+    assert_eq!(send(own.bearer_auth(&token)).await.status(), 404);
+    for (request, is_in_scope) in [
+        (server.request("GET", "/v1/stream/users/bob/chat"), true),
+        (server.client.get(format!("{}/v1/admin/keys", server.admin)), true),
+        (server.request("DELETE", "/v1/stream/users/bob/chat"), false),
+    ] {
+        let refused = send(request.bearer_auth(&token)).await;
+        assert_eq!(refused.status(), 403);
+        let problem = refused.text().await.expect("a body");
+        assert_eq!(problem.contains("--jwt-token-grants"), is_in_scope, "{problem}");
     }
 }

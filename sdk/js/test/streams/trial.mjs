@@ -51,7 +51,7 @@ export function startServer() {
   const keys = [{ ...publicKey.export({ format: "jwk" }), kid: "k" }]
   writeFileSync(jwks, JSON.stringify({ keys }))
   const login = ["--jwks", jwks, "--jwt-issuer", "https://app.example", "--jwt-audience", "app"]
-  return Program.server(...login).start()
+  return Program.server(...login, "--jwt-token-grants").start()
 }
 
 export class Trial {

@@ -50,7 +50,7 @@ pub(in crate::matrix) async fn versions(seed: u64) -> RuleServer {
 }
 
 pub(in crate::matrix) async fn origins(seed: u64) -> RuleServer {
-    let flags = ["--cors-origin", ORIGIN, "--allow-host", "streams.example"];
+    let flags = ["--cors-origin", ORIGIN, "--allow-host", "streams.example", "--anonymous=*:*"];
     let server = RuleServer::start(seed, &flags).await;
     for cell in server.cells_of(Row::is_api).await {
         preflight(&cell).await;

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use streamkeeper_auth::keys::tenant;
 use streamkeeper_auth::{KeyFile, KeyFileError, KeyTable};
 
 use super::token_cache::TokenCache;
@@ -21,7 +20,7 @@ pub(super) struct Keys {
 impl Keys {
     pub(super) fn open(path: &Path, token_cache: Arc<TokenCache>) -> Result<Self, KeyFileError> {
         let watched = WatchedFiles::new([path]);
-        let table = table_of(path, &KeyFile::read(path)?)?;
+        let table = KeyTable::new(&KeyFile::read(path)?)?;
         if table.is_empty() {
             tracing::warn!(path = %path.display(), "the file of --keys contains no keys: only --anonymous grants access");
         }
@@ -59,15 +58,6 @@ impl Keys {
     async fn read(&self) -> Result<KeyTable, KeyFileError> {
         let bytes = tokio::fs::read(&self.path).await;
         let bytes = bytes.map_err(|source| KeyFileError::Io { path: self.path.clone(), source })?;
-        table_of(&self.path, &KeyFile::parse(&self.path, &bytes)?)
+        KeyTable::new(&KeyFile::parse(&self.path, &bytes)?)
     }
-}
-
-/// Indexes the keys of a file, and warns of tenants that overlap.
-fn table_of(path: &Path, file: &KeyFile) -> Result<KeyTable, KeyFileError> {
-    let table = KeyTable::new(file)?;
-    if let Some(warning) = tenant::of_file(file) {
-        tracing::warn!(path = %path.display(), "in the file of --keys, {warning}");
-    }
-    Ok(table)
 }

@@ -3,7 +3,7 @@
 use http::Method;
 use http::request::Parts;
 use streamkeeper::protocol::header::stream_closed;
-use streamkeeper_auth::signed_url::{LIVE, VERSION};
+use streamkeeper_auth::signed_url::LIVE;
 use streamkeeper_http::{Access, Action, Resource, StreamService};
 
 use crate::config::routes::DEFAULT_BASE_PATHS;
@@ -16,11 +16,8 @@ pub(super) const BODY: &str =
     "a signature does not cover the body of this request: send a key or a token instead";
 
 /// Whether a request to the admin API or about a subscription has a body that selects what it does.
-/// URLs of earlier releases were made for any body.
 pub(super) fn depends_on_body(request: &Parts) -> bool {
-    let mut parameters = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
     matches!(request.method, Method::PUT | Method::POST | Method::PATCH)
-        && parameters.any(|(name, _)| name == VERSION)
 }
 
 /// Whether a path and its [`twin`] always name the same stream: no other base path has either.
@@ -65,8 +62,6 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
         Action::Batch => Some(BODY.to_owned()),
         Action::Fork => needs("stream-forked-from"),
         Action::EraseInherited => Some("the URL is signed for the fork, not for its source".into()),
-        // A signature of an earlier release may have been made for any of the following.
-        _ if !has(VERSION) => None,
         Action::Create | Action::AppendAndClose if may_stay_open => needs("stream-append"),
         Action::Append | Action::AppendAndClose if request.method == Method::PUT => {
             needs("stream-append")

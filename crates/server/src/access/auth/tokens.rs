@@ -15,7 +15,6 @@ use streamkeeper_webhook::{Fetcher, OperatorUrl, UrlPolicy};
 use self::fetches::Fetches;
 use self::mistakes::MistakeLog;
 use super::token_cache::TokenCache;
-use crate::config::ServerConfig;
 use crate::config::auth::JwtConfig;
 use crate::config::file_changes::WatchedFiles;
 use crate::error::AuthError;
@@ -77,28 +76,19 @@ impl KeySource {
 
 impl Tokens {
     pub(super) fn open(
-        config: &ServerConfig,
+        config: &JwtConfig,
         token_cache: Arc<TokenCache>,
     ) -> Result<Option<Self>, AuthError> {
-        let ServerConfig { auth, routes, .. } = config;
-        let JwtConfig { jwt_issuer: Some(issuer), jwt_audience: Some(audience), jwks: Some(jwks) } =
-            &auth.jwt
+        let (Some(issuer), Some(audience), Some(jwks)) =
+            (&config.jwt_issuer, &config.jwt_audience, &config.jwks)
         else {
-            if routes.jwt_grant_only || routes.jwt_audience_fallback {
-                tracing::warn!(
-                    "--jwt-grant-only and --jwt-audience-fallback have no effect without --jwks"
-                );
-            }
             return Ok(None);
         };
-        if routes.jwt_grant_only && routes.jwt_grant.is_empty() {
-            tracing::warn!("--jwt-grant-only without --jwt-grant gives tokens no permissions");
-        }
         let rules = TokenRules {
             policy: TokenPolicy { issuer: issuer.clone(), audience: audience.clone() },
-            has_audience_fallback: routes.jwt_audience_fallback,
-            grants: routes.jwt_grant.clone(),
-            ignores_own_grants: routes.jwt_grant_only,
+            has_audience_fallback: config.jwt_audience_fallback,
+            grants: config.jwt_grant.clone(),
+            accepts_own_grants: config.jwt_token_grants,
         };
         let (source, keys) = KeySource::open(jwks).map_err(AuthError::Jwks)?;
         Ok(Some(Self {

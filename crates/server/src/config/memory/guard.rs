@@ -52,7 +52,7 @@ impl MemoryGuard {
             limit = with_messages.min(available.unwrap_or(u64::MAX)).max(limit);
         }
         let assured = (limit / ASSURED_BYTES) as usize;
-        let live_appends = match config.given_live_appends() {
+        let live_appends = match config.live_appends.max_live_appends {
             None => assured,
             Some(0) => usize::MAX,
             Some(most) => most.max(assured),
@@ -131,7 +131,7 @@ mod tests {
         let mut config = ServerConfig::default();
         config.limits.memory = Some(1);
         assert!(MemoryGuard::of(&config).refuses_connection(0));
-        config.live_appends.max_live_appends = 9000;
+        config.live_appends.max_live_appends = Some(9000);
         config.limits.max_live_readers = 500;
         let guard = MemoryGuard::of(&config);
         assert_eq!((guard.live_appends, guard.live_readers), (9000, 500));

@@ -11,7 +11,7 @@ use http::StatusCode;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json as value};
-use streamkeeper_auth::keys::{IssuedKey, NewKey, revoke as revoke_key, tenant};
+use streamkeeper_auth::keys::{IssuedKey, NewKey, revoke as revoke_key};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyFileError};
 
 use super::refusal::Refusal;
@@ -58,13 +58,13 @@ pub(super) async fn create(
 ) -> ApiResult {
     let path = api.key_file()?;
     let wanted = request::read::<KeyRequest>(body).await?;
-    let warning = wanted.tenant.as_deref().and_then(tenant::of_new_key);
     let key = wanted.parse()?;
     let now = api.keeper.machine_time();
     let grants = key.grants.clone();
     let issued = blocking(move || key.issue(&path, &SystemRandom::new(), now)).await;
     let IssuedKey { id, secret } = issued.map_err(|refusal| match refusal {
         Refusal::Keys(KeyFileError::Entry { reason, .. }) => Refusal::Invalid(reason),
+        Refusal::Keys(error @ KeyFileError::Tenant(_)) => Refusal::Invalid(error.to_string()),
         refusal => refusal,
     })?;
     let grants: Vec<String> = grants.iter().map(ToString::to_string).collect();
@@ -72,12 +72,7 @@ pub(super) async fn create(
     tracing::warn!(target: "streamkeeper::audit", act = "create_key", key = id, grants, operator = operator.name(), "API key created");
     api.reloader.read_keys().await;
     let secret = secret.as_ref().map(|secret| secret.reveal());
-    let mut created = value!({ "id": id, "secret": secret });
-    if let Some(warning) = warning {
-        tracing::warn!(key = id, "{warning}");
-        created["warnings"] = value!([warning]);
-    }
-    Ok(json(StatusCode::CREATED, &created))
+    Ok(json(StatusCode::CREATED, &value!({ "id": id, "secret": secret })))
 }
 
 pub(super) async fn revoke(
@@ -127,7 +122,6 @@ impl KeyRequest {
             ));
         }
         let Self { name, tenant, sign, certificate, .. } = self;
-        let tenant = tenant.unwrap_or_default();
         Ok(NewKey { grants, lifetime, name, tenant, signs: sign, certificate })
     }
 }

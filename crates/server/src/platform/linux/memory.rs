@@ -9,7 +9,6 @@ const NO_LIMIT: u64 = 1 << 62;
 
 /// Available memory: that of the machine, or the limit of a cgroup (a container, a systemd unit) if
 /// that is lower. `None` if it is unknown.
-#[doc(hidden)]
 pub fn available_memory() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| kibibytes(&text, "MemTotal:"));
