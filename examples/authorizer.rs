@@ -24,8 +24,8 @@ impl Authorizer for ReadOnly {
 }
 
 fn app(keeper: Streamkeeper) -> Router {
-    let streams = StreamService::new(keeper, HttpConfig::default()).authorizer(ReadOnly);
-    Router::new().nest("/streams", streams.into_router())
+    let streams = StreamService::authorized(keeper, HttpConfig::default(), ReadOnly);
+    Router::new().nest_service("/streams", streams)
 }
 
 #[tokio::main]

@@ -64,7 +64,7 @@ mod tests {
     use streamkeeper::MemoryStorage;
     use streamkeeper::storage::Storage;
     use streamkeeper::supervisor::{NoObserver, Supervisor};
-    use streamkeeper_http::{HttpConfig, router, serve_until};
+    use streamkeeper_http::{HttpConfig, StreamService, serve_until};
     use streamkeeper_testkit::{Request, program};
     use tokio::net::TcpListener;
 
@@ -102,7 +102,7 @@ mod tests {
     async fn serve_with_archive() -> Result<(), Box<dyn Error>> {
         let log = open_slow(&std::env::current_dir()?).await;
         let keeper = Streamkeeper::builder().storage(log).start().await?;
-        let app = router(keeper.clone(), HttpConfig::default());
+        let app = StreamService::open(keeper.clone(), HttpConfig::default()).routes();
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         println!("http://{}", listener.local_addr()?);
         serve_until(listener, app, &keeper, streamkeeper::shutdown_signal(), DEADLINE).await?;

@@ -50,7 +50,7 @@ mod tests {
     #[tokio::test]
     async fn it_runs_twice() -> Result<(), Box<dyn Error>> {
         let keeper = Streamkeeper::builder().memory().start().await?;
-        let client = Client::embedded(StreamService::new(keeper, HttpConfig::default()))?;
+        let client = Client::embedded(StreamService::open(keeper, HttpConfig::default()))?;
         run(&client).await?;
         run(&client).await
     }

@@ -65,7 +65,7 @@ mod tests {
         let directory = tempfile::tempdir()?;
         let offset_file = directory.path().join("payments.offset");
         let keeper = Streamkeeper::builder().memory().start().await?;
-        let client = Client::embedded(StreamService::new(keeper, HttpConfig::default()))?;
+        let client = Client::embedded(StreamService::open(keeper, HttpConfig::default()))?;
         for _ in 0..2 {
             create(&client).await?;
             let exit = consume(&client, &offset_file).await;
@@ -81,7 +81,7 @@ mod tests {
         let keeper = Streamkeeper::builder().memory().start().await?;
         let open = streamkeeper::CreateRequest::json().body("7");
         let tail = keeper.create("clients/payments", open).await?.next_offset;
-        let routes = StreamService::new(keeper, HttpConfig::default()).at("/v1/stream").routes();
+        let routes = StreamService::open(keeper, HttpConfig::default()).at("/v1/stream").routes();
         tokio::spawn(axum::serve(TcpListener::bind(address).await?, routes).into_future());
         for signal in program::STOP_SIGNALS {
             let mut consumer = program::Program::start(&[]);

@@ -1,4 +1,4 @@
-//! The streams' router in an axum application, beside the application's own routes.
+//! The streams' service in an axum application, beside the application's own routes.
 //!
 //! ```sh
 //! cargo run -p streamkeeper-examples --example embed_in_axum
@@ -18,7 +18,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::routing::{get, post};
 use streamkeeper::{AppendRequest, CreateRequest, Streamkeeper};
-use streamkeeper_http::{HttpConfig, Problem};
+use streamkeeper_http::{HttpConfig, Problem, StreamService};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -52,7 +52,7 @@ fn app(keeper: &Streamkeeper) -> Router {
         .route("/hello", get(|| async { "hello" }))
         .route("/login", post(login))
         .with_state(keeper.clone())
-        .nest("/streams", streamkeeper_http::router(keeper.clone(), HttpConfig::default()))
+        .nest_service("/streams", StreamService::open(keeper.clone(), HttpConfig::default()))
 }
 
 /// Records each login in the stream `audit` before it responds.

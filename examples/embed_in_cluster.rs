@@ -64,7 +64,7 @@ async fn join(
 ) -> Result<(Router, Cluster, Streamkeeper), Box<dyn Error>> {
     let storage = ClusterStorage::connect(jetstream).await?;
     let keeper = Streamkeeper::builder().in_cluster(&storage).start().await?;
-    let streams = StreamService::new(keeper.clone(), HttpConfig::default()).at("/v1/stream");
+    let streams = StreamService::open(keeper.clone(), HttpConfig::default()).at("/v1/stream");
     let options = ClusterOptions::new(name, format!("http://{}", listener.local_addr()?));
     let cluster = Cluster::join(options, storage, keeper.clone()).await?;
 

@@ -13,7 +13,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use streamkeeper::Streamkeeper;
-use streamkeeper_http::{AllowedOrigins, HttpConfig, StreamService};
+use streamkeeper_http::{HttpConfig, StreamService};
 use tokio::net::TcpListener;
 
 #[derive(Clone)]
@@ -42,19 +42,15 @@ async fn own_paths(Extension(user): Extension<User>, request: Request, next: Nex
 }
 
 fn guarded_streams(keeper: Streamkeeper) -> Router {
-    let config = HttpConfig::default()
-        .confined(true)
-        .allowed_origins(AllowedOrigins::these(["https://app.example"]));
-    Router::new()
-        .nest_service("/streams", StreamService::new(keeper, config))
-        .route_layer(from_fn(own_paths))
+    let streams = StreamService::confined(keeper, HttpConfig::default());
+    Router::new().nest_service("/streams", streams).route_layer(from_fn(own_paths))
 }
 
 /// `/my/notes` is the stream `alice/notes` for Alice, and `bob/notes` for Bob.
 fn personal_streams(keeper: Streamkeeper) -> Router {
-    let origins = AllowedOrigins::these(["https://app.example"]);
-    let streams = StreamService::new(keeper, HttpConfig::default().allowed_origins(origins))
-        .name_prefix(|request| Some(format!("{}/", request.extensions.get::<User>()?.0)));
+    let streams = StreamService::per_user(keeper, HttpConfig::default(), |request| {
+        Some(format!("{}/", request.extensions.get::<User>()?.0))
+    });
     Router::new().nest_service("/my", streams)
 }
 
@@ -88,6 +84,7 @@ mod tests {
     use std::net::SocketAddr;
 
     use streamkeeper::CreateRequest;
+    use streamkeeper_http::CacheVisibility;
     use streamkeeper_testkit::browser::Tab;
     use streamkeeper_testkit::proxy::Proxy;
     use streamkeeper_testkit::rig::{self, Tool};
@@ -105,7 +102,8 @@ mod tests {
             let notes = CreateRequest::text().body(format!("of {user}"));
             keeper.create(format!("{user}/notes"), notes).await.unwrap();
         }
-        let open = StreamService::new(keeper.clone(), HttpConfig::default());
+        let public = HttpConfig::default().cache(CacheVisibility::Public);
+        let open = StreamService::open(keeper.clone(), public);
         let app = app(keeper).nest_service("/open", open).route("/", axum::routing::get("a page"));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -64,7 +64,7 @@ async fn main() -> Result<(), Error> {
 /// Creates streams in this process, stored in a directory.
 async fn streams(directory: impl AsRef<Path>) -> Result<StreamService, Error> {
     let keeper = Streamkeeper::builder().log(directory.as_ref()).start().await?;
-    Ok(StreamService::new(keeper, HttpConfig::default()))
+    Ok(StreamService::open(keeper, HttpConfig::default()))
 }
 
 /// Appends a hundred orders, and adds up all that were not seen before.

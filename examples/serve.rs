@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 fn app(keeper: &Streamkeeper) -> Router {
     Router::new()
         .route("/", get(|| async { "my application\n" }))
-        .nest_service("/streams", StreamService::new(keeper.clone(), HttpConfig::default()))
+        .nest_service("/streams", StreamService::open(keeper.clone(), HttpConfig::default()))
 }
 
 #[cfg(test)]

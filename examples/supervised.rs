@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let supervisor = Supervisor::start(flags, vec![child], Arc::new(NoObserver), None).await?;
 
     // The handle and the routes remain valid when the supervisor restarts the system.
-    let streams = StreamService::new(keeper.clone(), HttpConfig::default());
+    let streams = StreamService::open(keeper.clone(), HttpConfig::default());
     let app = axum::Router::new().nest_service("/streams", streams);
     let listener = TcpListener::bind("127.0.0.1:4000").await?;
     let serving = serve_until(listener, app, &keeper, shutdown_signal(), Duration::from_secs(5));
@@ -54,7 +54,7 @@ mod tests {
         let memory = streamkeeper::MemoryStorage::new();
         let keeper =
             Streamkeeper::builder().memory().storage_for("presence/", memory).start().await?;
-        let streams = StreamService::new(keeper, HttpConfig::default());
+        let streams = StreamService::open(keeper, HttpConfig::default());
         assert_eq!(send(&streams, "PUT", "0").await.0, 201);
         let fork = Request::put("/presence/copy").header("host", "localhost");
         let fork = fork.header("stream-forked-from", "/notes").body(Body::empty())?;
@@ -73,7 +73,7 @@ mod tests {
         let policy = StandardPolicy::transient().intensity(0, period);
         let builder = Streamkeeper::builder().policy(policy.on_exhausted(OnExhausted::Escalate));
         let (child, keeper) = builder.system_intensity(0, period).log(&dir).child_spec("streams");
-        let streams = StreamService::new(keeper.clone(), HttpConfig::default());
+        let streams = StreamService::open(keeper.clone(), HttpConfig::default());
         assert_eq!(send(&streams, "PUT", "").await.0, 503);
         let flags = SupervisorFlags::default();
         let supervisor = Supervisor::start(flags, vec![child], Arc::new(NoObserver), None).await?;

@@ -6,12 +6,10 @@
 
 use std::time::Duration;
 
-use axum::Router;
 use streamkeeper::Streamkeeper;
 use streamkeeper_client::subscriptions::WorkerExit;
-use streamkeeper_client::transport::ServiceTransport;
 use streamkeeper_client::{Client, SubscriptionSpec, shutdown_signal};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use tokio::sync::watch;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -30,10 +28,8 @@ async fn main() -> Result<(), Error> {
 /// Starts a server in this process, with a client that needs no socket.
 async fn embedded() -> Result<(Streamkeeper, Client), Error> {
     let keeper = Streamkeeper::builder().memory().start().await?;
-    let routes = streamkeeper_http::router(keeper.clone(), HttpConfig::default());
-    let app: Router = Router::new().nest("/v1/stream", routes);
-    let client = Client::builder("http://embedded/v1/stream");
-    Ok((keeper, client.transport(ServiceTransport::new(app)).build()?))
+    let client = Client::embedded(StreamService::open(keeper.clone(), HttpConfig::default()))?;
+    Ok((keeper, client))
 }
 
 async fn demo(client: &Client) -> Result<Vec<String>, Error> {
@@ -95,8 +91,8 @@ mod tests {
         let Some(address) = rig::fixed_address(4437) else { return Ok(()) };
         let (keeper, client) = embedded().await?;
         demo(&client).await?;
-        let routes = streamkeeper_http::router(keeper, HttpConfig::default());
-        let app = Router::new().nest("/v1/stream", routes);
+        let streams = StreamService::open(keeper, HttpConfig::default());
+        let app = axum::Router::new().nest_service("/v1/stream", streams);
         tokio::spawn(axum::serve(TcpListener::bind(address).await?, app).into_future());
         for (signal, job) in program::STOP_SIGNALS.into_iter().zip(["ant.png", "bee.png"]) {
             let mut worker = program::Program::start(&[]);

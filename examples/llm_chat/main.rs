@@ -84,7 +84,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
 }
 
 fn app(chats: Chats) -> Router {
-    let streams = StreamService::new(chats.keeper.clone(), HttpConfig::default());
+    let streams = StreamService::open(chats.keeper.clone(), HttpConfig::default());
     let streams = streams.authorizer(ReadOnly).at("/v1/stream");
     Router::new()
         .route("/", get(page))

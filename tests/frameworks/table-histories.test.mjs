@@ -101,7 +101,7 @@ test("StreamDB loads a table with resets after any erasure", async () => {
     ]) {
       const name = `resets-${copies++}`
       await send(name, "PUT", fold, history)
-      await send(`${name}?where=${where}`, "PATCH", { "stream-erase": "-1..now" })
+      await send(`${name}?where=${where}`, "PATCH", { "stream-erase": "-1..now; filtered" })
       const streamOptions = { url: `${base}/${name}`, contentType: "application/json" }
       const db = createStreamDB({ streamOptions, state })
       await db.preload()

@@ -54,9 +54,12 @@ impl Client {
         Self::builder(url).build()
     }
 
-    /// Creates a client for a server in the same process: its `StreamService`, or any other tower
-    /// service. All operations work as with a remote server, so only this line changes when the
-    /// server moves to another process.
+    /// Creates a client for the `StreamService` of this program. All operations work as with a
+    /// remote server, so only this line changes when the server moves to another process.
+    ///
+    /// The client is trusted, like the handle of the streams: it uses full names, and neither the
+    /// service's kind of access, its authorizer nor its path applies. To send requests as a user
+    /// would, or through a router, use a [`ServiceTransport`](crate::transport::ServiceTransport).
     ///
     /// ```
     /// use streamkeeper_client::Client;
@@ -65,7 +68,7 @@ impl Client {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let keeper = streamkeeper_testkit_http::Setup::default().start().await.keeper.clone();
-    /// let client = Client::embedded(StreamService::new(keeper, HttpConfig::default()))?;
+    /// let client = Client::embedded(StreamService::open(keeper, HttpConfig::default()))?;
     /// // Later: let client = Client::new("https://streams.example/v1/stream")?;
     /// client.stream("a").create().data("hello").await?;
     /// assert_eq!(client.stream("a").read_all("-1").await?.text()?, "hello");
@@ -82,9 +85,8 @@ impl Client {
     where
         crate::transport::ServiceTransport<S>: Transport,
     {
-        // Any host name works, because the service is called directly.
         let builder = Self::builder("http://localhost");
-        builder.transport(crate::transport::ServiceTransport::new(service)).build()
+        builder.transport(crate::transport::ServiceTransport::trusted(service)).build()
     }
 
     /// Returns a builder for a client with options. Stream paths are relative to `url`, for example

@@ -30,7 +30,7 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let storage = ClusterStorage::connect(JetStreamOptions::default()).await?;
 //! let keeper = Streamkeeper::builder().in_cluster(&storage).start().await?;
-//! let streams = StreamService::new(keeper.clone(), HttpConfig::default()).at("/v1/stream");
+//! let streams = StreamService::open(keeper.clone(), HttpConfig::default()).at("/v1/stream");
 //! let options = ClusterOptions::new("n1", "http://10.0.0.1:4437");
 //! let cluster = Cluster::join(options, storage, keeper).await?;
 //! let app: Router = cluster.router(streams);

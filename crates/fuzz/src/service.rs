@@ -28,7 +28,7 @@ pub(crate) fn with_service(check: impl AsyncFnOnce(&Service)) {
         let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let body = Value::from_iter((0..MESSAGES).map(message)).to_string();
         keeper.create("a", CreateRequest::json().body(body).closed()).await.unwrap();
-        check(&Service(StreamService::new(keeper, HttpConfig::default().batch(true)).at("/s")))
+        check(&Service(StreamService::open(keeper, HttpConfig::default().batch(true)).at("/s")))
             .await;
     });
 }

@@ -11,7 +11,8 @@ use http::request::Parts;
 use streamkeeper::{Producer, StreamName, Timestamp};
 
 /// Decides whether a request is allowed. Pass it to
-/// [`StreamService::authorizer`](crate::StreamService::authorizer).
+/// [`StreamService::authorized`](crate::StreamService::authorized), or narrow another kind of
+/// access with [`StreamService::authorizer`](crate::StreamService::authorizer).
 ///
 /// [`authenticate`](Self::authenticate) is called once for each request on every route.
 /// [`authorize`](Self::authorize) is called at least once after it, before the body is read. Later
@@ -119,10 +120,8 @@ pub trait Authorizer: Send + Sync + 'static {
         false
     }
 
-    /// Whether everyone may read a stream, so that shared caches may store its pages. With `false`,
-    /// which is the default, pages are `private`, whatever
-    /// [`HttpConfig::cache`](crate::HttpConfig::cache) says, and get `Vary: Authorization, Cookie`.
-    /// If your credential is in another header, add its name to `Vary` in a layer.
+    /// Whether everyone may read a stream. Shared caches may store its pages only if this returns
+    /// `true` and [`HttpConfig::cache`](crate::HttpConfig::cache) allows it. Default: `false`.
     fn is_public(&self, stream: &StreamName) -> bool {
         let _ = stream;
         false
@@ -136,8 +135,8 @@ pub type Reservation = Option<Box<dyn Any + Send + Sync>>;
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Caller {
-    /// Prefix for every name that the caller uses. It follows the prefix of the service
-    /// ([`StreamService::name_prefix`](crate::StreamService::name_prefix)).
+    /// Prefix for every name that the caller uses. It is empty or ends with `/`, and follows the
+    /// prefix of the service ([`StreamService::per_user`](crate::StreamService::per_user)).
     pub name_prefix: String,
     /// Expiry time of the credential. Open requests end at this time.
     pub expires_at: Option<Timestamp>,
@@ -218,7 +217,7 @@ pub enum Action {
     Delete,
     /// Erasing messages of the source of a fork, by a request for the fork.
     EraseInherited,
-    /// `GET` at the mount point, which lists streams. Checked for the prefix, and then for each
+    /// `GET` of a folder, which lists streams. Checked for the prefix, and then for each
     /// name on the page. Denied names are omitted.
     List,
     /// Listing all streams with a prefix. Checked by HTML pages, which do not omit names.

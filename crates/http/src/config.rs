@@ -83,39 +83,32 @@ streamkeeper::settings! {
         /// Maximum time without data from a live append. The other limits for the time of bodies do
         /// not apply to it. Zero: unlimited. Default: 1 h.
         pub live_append_idle: Duration = Duration::from_secs(3600),
-        /// Caches that may store pages of history. Default: all caches. Pages are always private
-        /// with [`confined`](Self#structfield.confined), and with a
-        /// [`name_prefix`](crate::StreamService::name_prefix).
-        pub cache: CacheVisibility = CacheVisibility::Public,
+        /// Caches that may store pages of history. Default: only the client's own. Pages of a
+        /// [`per_user`](crate::StreamService::per_user) service are always private.
+        pub cache: CacheVisibility = CacheVisibility::Private,
         /// Whether to trust `Forwarded`, `X-Forwarded-Proto` and `X-Forwarded-Host`, because a
         /// proxy sets them. Default: no.
         pub trust_forwarded: bool = false,
         /// Whether clients use `https`, because the server itself speaks TLS. Default: no.
         pub https: bool = false,
-        /// The host names under which requests may address the server. Default: any.
-        ///
-        /// A server without authentication must restrict them. Otherwise a web page whose name
-        /// resolves to this machine (DNS rebinding) would have the same origin.
-        pub allowed_hosts: AllowedHosts = AllowedHosts::Any,
-        /// The origins of web pages that may use the server. Default: any.
-        pub allowed_origins: AllowedOrigins = AllowedOrigins::Any,
-        /// Whether `GET` at the mount point lists the streams. Default: yes.
+        /// The origins of web pages that may use the server, besides its own. Default: loopback
+        /// origins.
+        pub allowed_origins: AllowedOrigins = AllowedOrigins::Loopback,
+        /// Whether clients may list streams and subscriptions. Default: yes.
         pub listing: bool = true,
-        /// Whether `POST __ds/batch` appends to many streams. A layer in front of the service
-        /// that protects streams by their paths does not see the names in a batch. Default: no.
+        /// Whether `POST __ds/batch` appends to many streams. Default: no.
         pub batch: bool = false,
-        /// Whether each request is confined to the stream in its path. Set this if a layer in front
-        /// of the service protects streams by their paths. Default: no.
-        ///
-        /// Forks, batches, lists, reads of many streams and subscriptions then get 403 with the
-        /// code `confined_to_path`, and shared caches may not store pages. This overrides
-        /// `listing`, `batch` and `cache`.
-        pub confined: bool = false,
         /// Other paths below which the server has the same streams. `Stream-Forked-From` may name a
         /// stream below any of them. Default: none.
         pub base_paths: Vec<String> = Vec::new(),
     }
     without_setters {
+        /// The host names under which requests may address the server. Default: loopback names for
+        /// an [`open`](crate::StreamService::open) service, and any name for the other kinds.
+        ///
+        /// Without a login, a web page whose name resolves to this machine (DNS rebinding) could
+        /// otherwise use all streams.
+        pub allowed_hosts: Option<AllowedHosts> = None,
         /// The base URL of the server for its clients, without the mount path and without a
         /// trailing slash, such as `https://streams.example`. Used in `Location` and in the URLs of
         /// subscriptions. Default: derived from the `Host` header of the request.
@@ -126,22 +119,17 @@ streamkeeper::settings! {
 /// The caches that may store pages of history (section 10.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum CacheVisibility {
-    /// All caches, including shared ones.
-    #[default]
+    /// All caches, including shared ones such as a CDN. They serve a page without asking your login.
     Public,
-    /// Only the client's own cache. For streams that not everyone may read.
+    /// Only the client's own cache. Pages get `Vary: Authorization, Cookie`. If your credential is
+    /// in another header, add its name to `Vary` in a layer.
+    #[default]
     Private,
 }
 
 impl HttpConfig {
-    /// Returns the configuration that the service applies: with the consequences of `confined`, and
-    /// with durations that can be added to a time.
-    pub(crate) fn effective(mut self) -> Self {
-        if self.confined {
-            self.listing = false;
-            self.batch = false;
-            self.cache = CacheVisibility::Private;
-        }
+    /// Lowers each duration so far that it can be added to a time.
+    pub(crate) fn with_bounded_waits(mut self) -> Self {
         for duration in [
             &mut self.outgoing_patience,
             &mut self.long_poll_timeout,
@@ -168,6 +156,13 @@ impl HttpConfig {
         self.page_bytes.min(MAX_LIVE_PAGE_BYTES)
     }
 
+    /// Sets [`allowed_hosts`](Self#structfield.allowed_hosts).
+    #[must_use]
+    pub fn allowed_hosts(mut self, hosts: AllowedHosts) -> Self {
+        self.allowed_hosts = Some(hosts);
+        self
+    }
+
     /// Sets [`public_url`](Self#structfield.public_url).
     #[must_use]
     pub fn public_url(mut self, url: impl Into<String>) -> Self {
@@ -179,14 +174,20 @@ impl HttpConfig {
 /// The host names under which requests may address the server.
 ///
 /// IP addresses are always allowed: no name was resolved, so none can have been rebound.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AllowedHosts {
     /// Any name. For servers that authenticate their clients, or behind a proxy that checks names.
-    #[default]
     Any,
     /// The names of the loopback interface (`localhost` and names below it), and the listed names
     /// without a port. `*.example` allows every name below `example`.
     Loopback(Vec<String>),
+}
+
+impl Default for AllowedHosts {
+    /// Only the names of the loopback interface.
+    fn default() -> Self {
+        Self::Loopback(Vec::new())
+    }
 }
 
 impl AllowedHosts {
@@ -199,14 +200,15 @@ impl AllowedHosts {
 /// The origins whose web pages may use the server.
 ///
 /// An allowed origin may use any method and header. Only pages of listed origins may send the
-/// browser's own credentials (cookies), and only to a server with an authorizer. Pages of the
-/// server's own origin are always allowed.
+/// browser's own credentials (cookies), and only to an
+/// [`authorized`](crate::StreamService::authorized) service. Pages of the server's own origin are
+/// always allowed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum AllowedOrigins {
     /// Any origin.
-    #[default]
     Any,
-    /// Loopback origins, on any port. For a server that is reachable only from this machine.
+    /// Loopback origins, on any port.
+    #[default]
     Loopback,
     /// The listed origins, such as `https://app.example`. The entry `loopback` allows loopback
     /// origins on any port.

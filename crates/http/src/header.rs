@@ -15,6 +15,8 @@ macro_rules! headers {
         $(pub(crate) const $request: HeaderName = HeaderName::from_static($request_name);)*
         $(pub(crate) const $response: HeaderName = HeaderName::from_static($response_name);)*
 
+        const ONLY_IN_REQUESTS: &[&str] = &[$($request_name),*];
+
         /// The names of the response headers, apart from those that HTTP defines.
         pub(crate) const IN_RESPONSES: &[&str] = &[$($response_name),*];
     };
@@ -68,8 +70,15 @@ headers! {
     }
 }
 
+/// Whether the protocol or one of our extensions defines a header.
+pub(crate) fn is_known(header: &HeaderName) -> bool {
+    [ONLY_IN_REQUESTS, IN_RESPONSES, &[name::STREAM_SEQ]]
+        .iter()
+        .any(|names| names.contains(&header.as_str()))
+}
+
 /// The extensions of a server; only the last one can be turned off. Live appends and raw reads are
-/// not in the list, because recorded responses contain it: they are announced in separate headers.
+/// announced in separate headers.
 const EXTENSIONS: &str = "retention, max-bytes, if-match, metadata, content-encoding, long-poll-timeout, \
     last-event-id, time-offsets, relative-offsets, page-size, message-offsets, fork-url, listing";
 

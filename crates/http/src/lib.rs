@@ -22,25 +22,25 @@
 //! keeper.create("orders", CreateRequest::json()).await?;
 //! let app: Router = Router::new()
 //!     .route("/orders", post(order))
-//!     .nest_service("/v1/stream", StreamService::new(keeper.clone(), HttpConfig::default()))
+//!     .nest_service("/v1/stream", StreamService::open(keeper.clone(), HttpConfig::default()))
 //!     .with_state(keeper);
 //! # let _ = app;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`serve_until`] serves an application and ends in time. [`router`] returns the service as a
-//! `Router`, but axum's `nest` does not pass `/v1/stream/` with its last slash to it.
+//! That service is [open](StreamService::open): it allows every request. The other kinds of access
+//! are:
 //!
-//! The service allows every request. There are three ways to restrict them:
+//! * [`confined`](StreamService::confined), behind an axum layer of your own that checks paths.
+//! * [`per_user`](StreamService::per_user), which gives each user separate streams.
+//! * [`authorized`](StreamService::authorized), which asks an [`Authorizer`] about each stream that
+//!   a request uses.
 //!
-//! * An axum layer of your own that checks paths. It needs
-//!   [`HttpConfig::confined`](HttpConfig#structfield.confined), because some requests name streams
-//!   outside of their path.
-//! * A [`name_prefix`](StreamService::name_prefix), which gives each user separate streams.
-//! * An [`Authorizer`], which is asked about each stream that a request uses.
+//! [`serve_until`] serves an application and ends in time.
 
 mod access;
+mod api;
 mod config;
 mod fairness;
 mod header;
@@ -50,6 +50,8 @@ mod read;
 mod request;
 mod request_context;
 mod response;
+#[doc(hidden)]
+pub mod server;
 mod service;
 mod serving;
 mod subscriptions;
@@ -57,17 +59,7 @@ mod subscriptions;
 mod tests;
 mod write;
 
-use std::sync::{Arc, OnceLock};
-
-use axum::Router;
-use axum::response::Response;
-use streamkeeper::Streamkeeper;
-
-use fairness::budget::Budget;
-use read::DerivedCache;
-use request::body::ArrivingPool;
-use request::name_prefix::NamePrefix;
-use write::live::LiveAppends;
+use api::Api;
 
 pub use access::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
@@ -93,49 +85,3 @@ pub use serving::serve_until;
 #[doc(hidden)]
 pub use streamkeeper_scheduling::OthersFirst;
 pub use write::live::LiveAppended;
-
-/// The state that all handlers share.
-#[derive(Clone)]
-pub(crate) struct Api {
-    pub(crate) keeper: Streamkeeper,
-    pub(crate) options: HttpConfig,
-    pub(crate) budget: Budget,
-    pub(crate) cache: Arc<DerivedCache>,
-    /// Memory for bodies that are still arriving.
-    pub(crate) arriving: Arc<ArrivingPool>,
-    pub(crate) live_readers: LiveReaderLimits,
-    pub(crate) live_appends: Arc<LiveAppends>,
-    authorizer: Option<Arc<dyn Authorizer>>,
-    /// An authorizer that was added while the service ran without one.
-    late_authorizer: Arc<OnceLock<Arc<dyn Authorizer>>>,
-    pub(crate) names: Option<NamePrefix>,
-    /// Distinguishes this service from others in `Stream-Route`.
-    id: Arc<OnceLock<u64>>,
-}
-
-impl Api {
-    pub(crate) fn authorizer(&self) -> Option<&Arc<dyn Authorizer>> {
-        self.authorizer.as_ref().or_else(|| self.late_authorizer.get())
-    }
-
-    /// Whether the embedding program treats senders differently, in a way that the service cannot
-    /// see: with a layer in front, or with the prefix of their names.
-    pub(crate) fn has_own_login(&self) -> bool {
-        self.options.confined || matches!(self.names, Some(NamePrefix::OfSender(_)))
-    }
-
-    /// The response to a request that was answered or refused.
-    pub(crate) fn respond(&self, answer: Result<Response, Problem>) -> Response {
-        answer.unwrap_or_else(|problem| problem.respond(&self.keeper))
-    }
-}
-
-/// The routes of all streams of a system, to nest at any path; the rest of the path is the name.
-/// The same as [`StreamService::into_router`]. Allows every request; to check them, use
-/// [`StreamService::authorizer`].
-pub fn router<S>(keeper: Streamkeeper, config: HttpConfig) -> Router<S>
-where
-    S: Clone + Send + Sync + 'static,
-{
-    StreamService::new(keeper, config).into_router()
-}

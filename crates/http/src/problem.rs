@@ -5,6 +5,7 @@
 //! `{type, title, status, detail, code}`. Programs should use `code`, which is stable; `detail` is
 //! for humans and may change.
 
+mod access;
 mod response;
 mod values;
 
@@ -92,7 +93,7 @@ impl Problem {
     }
 
     /// Adds internal details for the log.
-    fn because(mut self, cause: impl ToString) -> Self {
+    pub(crate) fn because(mut self, cause: impl ToString) -> Self {
         self.cause = Some(Cause(cause.to_string()));
         self
     }
@@ -110,28 +111,6 @@ impl Problem {
     /// 400: a part of the request is invalid.
     pub(crate) fn invalid(code: &'static str, detail: impl ToString) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, detail.to_string())
-    }
-
-    pub(crate) fn host_not_allowed(host: &str) -> Self {
-        let detail = format!(
-            "the host {host} is not allowed: without authentication, the server accepts only loopback names, IP \
-             addresses, and the hosts that its configuration allows (--allow-host)"
-        );
-        Self::new(StatusCode::MISDIRECTED_REQUEST, "host_not_allowed", detail)
-    }
-
-    pub(crate) fn origin_not_allowed() -> Self {
-        let detail = "web pages of this origin may not use the server. Allow the origin with \
-                      --cors-origin, or with HttpConfig::allowed_origins if the server is embedded";
-        Self::new(StatusCode::FORBIDDEN, "origin_not_allowed", detail)
-    }
-
-    pub(crate) fn confined_to_path(refused: &str) -> Self {
-        let detail = format!(
-            "{refused} are not allowed here: a request may use only the stream in its path; \
-             nothing was done"
-        );
-        Self::new(StatusCode::FORBIDDEN, "confined_to_path", detail)
     }
 
     pub(crate) fn unsupported_content_encoding(detail: String) -> Self {

@@ -23,9 +23,10 @@ const STALE_SECONDS: u64 = 300;
 /// The cacheability of a response (section 10.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Caching {
-    /// Immutable while the stream exists, which is at least this number of seconds.
-    History(CacheVisibility, u64),
-    /// The same at a URL whose response depends on the sender's credentials.
+    /// The same for all senders, and immutable while the stream exists, which is at least this
+    /// number of seconds.
+    Shared(u64),
+    /// Immutable too, at a URL whose response may depend on the sender's credentials.
     PerCredential(CacheVisibility, u64),
     /// The response depends on a credential that `Vary` cannot name. A browser may store it, but
     /// must ask the server before each use.
@@ -51,25 +52,24 @@ impl Caching {
             Expiry::At(at) => at.since(api.keeper.now()).as_secs(),
         };
         let visibility = authorization.cache(name, &api.options);
+        let is_private = visibility == CacheVisibility::Private;
+        let is_personal = authorization.affects_pages(name);
         // `Vary` keeps a browser from showing the page to the next user who logs in.
         if seconds == 0 {
             Self::NoStore
-        } else if api.has_own_login() {
-            Self::PerCredential(CacheVisibility::Private, seconds)
-        } else if !authorization.affects_pages(name) {
-            Self::History(visibility, seconds)
-        } else if visibility == CacheVisibility::Private && authorization.is_of_connection() {
+        } else if is_private && is_personal && authorization.is_of_connection() {
             Self::Revalidated
-        } else {
+        } else if is_private || is_personal {
             Self::PerCredential(visibility, seconds)
+        } else {
+            Self::Shared(seconds)
         }
     }
 
     pub(crate) fn header(self) -> HeaderValue {
         let (visibility, seconds) = match self {
-            Self::History(visibility, seconds) | Self::PerCredential(visibility, seconds) => {
-                (visibility, seconds)
-            }
+            Self::Shared(seconds) => (CacheVisibility::Public, seconds),
+            Self::PerCredential(visibility, seconds) => (visibility, seconds),
             Self::Revalidated => return HeaderValue::from_static("private, no-cache"),
             Self::NoStore => return HeaderValue::from_static("no-store"),
         };

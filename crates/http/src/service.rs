@@ -7,9 +7,10 @@
 //!
 //! # Parts
 //!
-//! This file constructs the service, and has its options and routers.
+//! This file has the service, and the ways to mount it.
 //!
 //! ```text
+//! kinds       constructs the service for a kind of access
 //! dispatch    the path of every request, from its head to its handler
 //! mount       finds where the stream's name begins in the URL
 //! probe       tells a client that looks for the base path how its URL was read
@@ -19,7 +20,7 @@
 //! batch       appends to many streams in one request
 //! ```
 //!
-//! The handlers are in `write` and `read`. They turn a request into a call of [`Streamkeeper`], and
+//! The handlers are in `write` and `read`. They turn a request into a call of `Streamkeeper`, and
 //! its result into a response or a [`Problem`].
 //!
 //! # An append
@@ -49,6 +50,7 @@
 mod authorize;
 mod batch;
 mod dispatch;
+mod kinds;
 mod locate;
 mod mount;
 mod probe;
@@ -65,28 +67,32 @@ use bytes::Bytes;
 use http::header::ORIGIN;
 use http::request::Parts;
 use http_body::Body;
-use streamkeeper::Streamkeeper;
 use tower::Service;
 
 use self::mount::Mount;
-use crate::fairness::budget::Budget;
-use crate::read::DerivedCache;
 use crate::request::authorization::Authorization;
-use crate::request::body;
 use crate::request::cors::CorsPolicy;
 use crate::request::host::Addressing;
-use crate::request::name_prefix::NamePrefix;
-use crate::write::live::LiveAppends;
-use crate::{Action, Api, Authorizer, HttpConfig, LiveReaderLimits, Problem, Resource};
+use crate::{Action, Api, Authorizer, LiveReaderLimits, Problem, Resource};
 
 pub use self::batch::{BatchRouter, EntryResults, StreamEntries};
 pub use self::locate::Located;
 pub use self::response_future::ResponseFuture;
 
-/// The Durable Streams protocol over a [`Streamkeeper`], as a [`tower::Service`]. Cheap to clone.
+/// The Durable Streams protocol over a [`Streamkeeper`](streamkeeper::Streamkeeper), as a
+/// [`tower::Service`]. Cheap to clone.
 ///
-/// Nest it in a router with [`into_router`](Self::into_router), or give it a path with
-/// [`at`](Self::at) and add its [`routes`](Self::routes), or call it as the service that it is.
+/// Create it for one kind of access: [`open`](Self::open), [`confined`](Self::confined),
+/// [`per_user`](Self::per_user) or [`authorized`](Self::authorized). There is no default:
+///
+/// ```compile_fail,E0599
+/// # fn serve(keeper: streamkeeper::Streamkeeper) {
+/// streamkeeper_http::StreamService::new(keeper, Default::default());
+/// # }
+/// ```
+///
+/// Mount it with axum's `Router::nest_service`. To get a router for your layers, give it a path
+/// with [`at`](Self::at), and merge its [`routes`](Self::routes). You can also call it directly.
 /// Each request needs a `Host` header or an absolute URI, also in a test:
 ///
 /// ```
@@ -99,7 +105,7 @@ pub use self::response_future::ResponseFuture;
 /// use tower::ServiceExt;
 ///
 /// let keeper = Streamkeeper::builder().memory().start().await?;
-/// let streams = StreamService::new(keeper, HttpConfig::default()).at("/v1/stream");
+/// let streams = StreamService::open(keeper, HttpConfig::default()).at("/v1/stream");
 /// let request = Request::put("/v1/stream/chat").header("host", "localhost").body(Body::empty())?;
 /// assert_eq!(streams.oneshot(request).await?.status(), 201);
 /// # Ok(())
@@ -107,30 +113,11 @@ pub use self::response_future::ResponseFuture;
 /// ```
 #[derive(Clone)]
 pub struct StreamService {
-    api: Arc<Api>,
+    pub(crate) api: Arc<Api>,
     mount: Mount,
 }
 
 impl StreamService {
-    /// Creates the service for the streams of a system. A router can nest it at any path.
-    pub fn new(keeper: Streamkeeper, options: HttpConfig) -> Self {
-        let options = options.effective();
-        let api = Api {
-            budget: Budget::new(options.outgoing_bytes, options.outgoing_patience),
-            cache: DerivedCache::new(options.cache_bytes(), &keeper),
-            arriving: Arc::new(body::ArrivingPool::new(options.max_arriving_bytes)),
-            live_readers: LiveReaderLimits::new(&options),
-            live_appends: Arc::new(LiveAppends::new(&options)),
-            authorizer: None,
-            late_authorizer: Arc::default(),
-            names: None,
-            id: Arc::default(),
-            keeper,
-            options,
-        };
-        Self { api: Arc::new(api), mount: Mount::Nested }
-    }
-
     /// Serves the streams below a path that requests contain in full, for a server that does not
     /// nest. A segment in braces matches any single segment: `/t/{tenant}/streams`.
     ///
@@ -142,90 +129,14 @@ impl StreamService {
         Self { mount: Mount::at(path), ..self }
     }
 
-    /// Asks `authorizer` about each request. Default: everything is allowed.
-    #[must_use]
-    pub fn authorizer(mut self, authorizer: impl Authorizer) -> Self {
-        Arc::make_mut(&mut self.api).authorizer = Some(Arc::new(authorizer));
-        self
-    }
-
     /// Gives a running service and all of its clones an authorizer, unless they have one.
     #[doc(hidden)]
     pub fn ensure_authorizer(&self, authorizer: impl Authorizer) {
         self.api.late_authorizer.get_or_init(|| Arc::new(authorizer));
     }
 
-    /// Adds a prefix to each stream name in a request. The prefix is computed from the request, so
-    /// that users or tenants share a system and see only their own streams. `None`: the request
-    /// gets 404. End each prefix with a slash that no user name contains, or `ann` reaches the
-    /// streams of `anna`.
-    ///
-    /// One URL then names different streams for different senders, so shared caches may not store
-    /// pages. If the prefix depends only on the path, use [`path_prefix`](Self::path_prefix).
-    ///
-    /// Subscriptions name streams of all prefixes, so their routes answer 404 where a prefix is not
-    /// empty.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use axum::Router;
-    /// use streamkeeper::Streamkeeper;
-    /// use streamkeeper_http::{HttpConfig, StreamService};
-    ///
-    /// /// The extension that your login layer inserts.
-    /// #[derive(Clone)]
-    /// struct UserId(u64);
-    ///
-    /// let keeper = Streamkeeper::builder().memory().start().await?;
-    /// let streams = StreamService::new(keeper, HttpConfig::default())
-    ///     .name_prefix(|request| Some(format!("{}/", request.extensions.get::<UserId>()?.0)));
-    /// // For user 7, PUT /my/notes creates the stream `7/notes`.
-    /// let app: Router = Router::new().nest_service("/my", streams);
-    /// # let _ = app;
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn name_prefix(
-        mut self,
-        prefix: impl Fn(&Parts) -> Option<String> + Send + Sync + 'static,
-    ) -> Self {
-        Arc::make_mut(&mut self.api).names = Some(NamePrefix::OfSender(Arc::new(prefix)));
-        self
-    }
-
-    /// Like [`name_prefix`](Self::name_prefix), which it replaces, for a prefix that depends only
-    /// on the whole path of the request. Shared caches may store pages, as
-    /// [`HttpConfig::cache`](HttpConfig#structfield.cache) says.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use axum::Router;
-    /// use streamkeeper::Streamkeeper;
-    /// use streamkeeper_http::{HttpConfig, StreamService};
-    ///
-    /// let keeper = Streamkeeper::builder().memory().start().await?;
-    /// let streams = StreamService::new(keeper, HttpConfig::default())
-    ///     .at("/t/{tenant}/streams")
-    ///     .path_prefix(|path| Some(format!("{}/", path.split('/').nth(2)?)));
-    /// // PUT /t/acme/streams/chat creates the stream `acme/chat`.
-    /// let app: Router = streams.routes();
-    /// # let _ = app;
-    /// # Ok(())
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn path_prefix(
-        mut self,
-        prefix: impl Fn(&str) -> Option<String> + Send + Sync + 'static,
-    ) -> Self {
-        Arc::make_mut(&mut self.api).names = Some(NamePrefix::OfPath(Arc::new(prefix)));
-        self
-    }
-
-    /// Bytes that responses hold for their clients now, out of [`HttpConfig::outgoing_bytes`].
+    /// Bytes that responses hold for their clients now, out of
+    /// [`outgoing_bytes`](crate::HttpConfig::outgoing_bytes).
     pub fn outgoing_bytes(&self) -> usize {
         self.api.budget.reserved()
     }
@@ -253,15 +164,6 @@ impl StreamService {
         self.api.live_readers.clone()
     }
 
-    /// A router to nest, in an app with any state.
-    ///
-    /// axum does not pass `/streams/` to a router that is nested at `/streams`, so lists and reads
-    /// of many streams are at `/streams` alone. To serve both forms, pass the service itself to
-    /// `Router::nest_service`, or use [`routes`](Self::routes).
-    pub fn into_router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
-        Router::new().fallback_service(self)
-    }
-
     /// A router to merge, with the routes of the path given to [`at`](Self::at).
     pub fn routes<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
         let path = match &self.mount {
@@ -274,7 +176,7 @@ impl StreamService {
         if path.is_empty() { router } else { router.route_service(&path, self) }
     }
 
-    /// Changes the size of the cache of [`HttpConfig::cache_bytes`], and reports its use.
+    /// Changes the size of the cache of shared bytes, and reports its use.
     #[doc(hidden)]
     pub fn set_cache_bytes(&self, bytes: u64) {
         let used = self.api.cache.resize(bytes);
@@ -298,10 +200,7 @@ impl StreamService {
     /// The access that web pages have to the response to a request.
     #[doc(hidden)]
     pub fn cors(&self, request: &Parts) -> CorsPolicy {
-        let origin = request.headers.get(ORIGIN);
-        let allowed = &self.api.options.allowed_origins;
-        let policy = CorsPolicy::of(request, origin, allowed, self.api.authorizer().is_some());
-        policy.unwrap_or(CorsPolicy::NoOrigin)
+        self.api.cors(request, request.headers.get(ORIGIN)).unwrap_or(CorsPolicy::NoOrigin)
     }
 
     /// Identifies the sender of a request for a page, once for all calls of [`check`](Self::check).

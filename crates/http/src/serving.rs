@@ -54,12 +54,12 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use std::time::Duration;
 /// use streamkeeper::{Streamkeeper, shutdown_signal};
-/// use streamkeeper_http::{HttpConfig, router, serve_until};
+/// use streamkeeper_http::{HttpConfig, StreamService, serve_until};
 /// use tokio::net::TcpListener;
 ///
 /// let deadline = Duration::from_secs(5);
 /// let keeper = Streamkeeper::builder().memory().start().await?;
-/// let app = router(keeper.clone(), HttpConfig::default());
+/// let app = StreamService::open(keeper.clone(), HttpConfig::default()).routes();
 /// let listener = TcpListener::bind("127.0.0.1:0").await?;
 /// # let shutdown_signal = async || ();
 /// serve_until(listener, app, &keeper, shutdown_signal(), deadline).await?;

@@ -20,6 +20,7 @@ use crate::request::authorization::Authorization;
 use crate::request::body::ReadBody;
 use crate::request::control_route::{ControlAction, ControlRoute};
 use crate::request::query::Query;
+use crate::request::strict_headers;
 use crate::response::json;
 use crate::{Action, Api, Operation, Problem, Resource, header, response};
 
@@ -66,6 +67,10 @@ impl Call<'_> {
         }
         let Some(action) = &self.route.action else { return Err(Failure::no_route()) };
         let method = &self.request.method;
+        if method == Method::DELETE {
+            strict_headers::deletes_whole(&self.request.headers)?;
+            Query::parse(Operation::Delete, &self.request.uri)?;
+        }
         match (action, method) {
             (ControlAction::Keys, &Method::GET | &Method::HEAD) => Ok(self.keys()),
             (ControlAction::Subscriptions, &Method::GET) if self.api.options.listing => {

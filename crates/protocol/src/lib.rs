@@ -26,6 +26,7 @@ pub mod stream;
 pub mod subscription;
 mod text;
 mod timestamp;
+mod trusted;
 
 pub use batch::{Batch, Lengths};
 pub use charset::Charset;
@@ -43,3 +44,5 @@ pub use prefix_map::PrefixMap;
 pub use splitter::{MessageSplitter, MessageTooLarge};
 pub use sse::SseEncoding;
 pub use timestamp::{InvalidTimestamp, Timestamp};
+#[doc(hidden)]
+pub use trusted::Trusted;

@@ -84,7 +84,7 @@ impl Operators {
             added_routes: Router::new(),
             health: health.clone(),
             names: Names {
-                allowed: http.allowed_hosts.clone(),
+                allowed: http.allowed_hosts.clone().unwrap_or_default(),
                 public_url: http.public_url.clone(),
             },
             keys: config.auth.keys.clone(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::Router;
 use streamkeeper::supervisor::StandardPolicy;
 use streamkeeper::{Streamkeeper, SystemConfig};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::DEADLINE;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit_embedded::{FaultyStorage, TestClock};
@@ -73,8 +73,9 @@ impl Setup {
             .seed(7);
         let builder = if self.manual_clock { builder.clock(clock.clone()) } else { builder };
         let keeper = builder.start().await.expect("the system starts");
-        let routes = streamkeeper_http::router(keeper.clone(), self.options);
-        let app = Router::new().nest(MOUNT, routes.clone()).nest(OTHER_MOUNT, routes);
+        let streams = StreamService::open(keeper.clone(), self.options);
+        let app =
+            Router::new().nest_service(MOUNT, streams.clone()).nest_service(OTHER_MOUNT, streams);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let address = listener.local_addr().expect("a listener has an address");
         let serving = tokio::spawn(async move {

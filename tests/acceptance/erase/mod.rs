@@ -86,7 +86,11 @@ async fn a_refused_request_erases_nothing() {
         (&*format!("{}-1", offset(2)), "", 400, "no_message"),
         (&*format!("{}-1", offset(14)), "", 400, "no_message"),
         ("message:1, message:0", "", 410, "offset_trimmed"),
-        ("-1..now", "where=a=1", 400, "json_required"),
+        ("-1..now; filtered", "where=a=1", 400, "json_required"),
+        // A proxy has dropped the query.
+        ("-1..now; filtered", "", 400, "filter_mismatch"),
+        ("-1..now", "where=a=1", 400, "filter_mismatch"),
+        ("-1..now; filterd", "", 400, "invalid_offset"),
         ("-1..now", "were=a=1", 400, "unknown_parameter"),
         ("-1..now", "where=", 400, "invalid_where"),
     ] {
@@ -210,7 +214,7 @@ async fn erased_messages_leave_the_disk_and_every_cache() {
     assert!(has_secret(dir.path()));
     let old_tag = stream.read("").await.header("etag").unwrap().to_owned();
 
-    let erased = erase(&stream, "-1..now", "where=value.name=secret").await.expect(200);
+    let erased = erase(&stream, "-1..now; filtered", "where=value.name=secret").await.expect(200);
     assert!(erased.text().starts_with(r#"{"messages":4,"#), "{}", erased.text());
     assert!(!has_secret(dir.path()));
     let bodies = all_reads(&stream).await;

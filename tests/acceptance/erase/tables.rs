@@ -40,7 +40,7 @@ async fn a_row_of_a_folded_table_ends_with_its_newest_change() {
         set(&table, 4..7).await;
         erase(&table, "now-2", "").await.expect(200);
         assert_eq!(numbers(&table).await, [100, 6]);
-        erase(&table, "-1..now", "where=value.n=6").await.expect(200);
+        erase(&table, "-1..now; filtered", "where=value.n=6").await.expect(200);
         assert_eq!(numbers(&table).await, [100]);
     }
 }

@@ -36,7 +36,7 @@ async fn our_routes_and_those_of_the_application_log_each_server_error_once() {
         .route("/failed", custom(StatusCode::BAD_GATEWAY))
         .route("/refused", custom(StatusCode::CONFLICT))
         .with_state(keeper.clone())
-        .nest_service("/streams", StreamService::new(keeper, HttpConfig::default()));
+        .nest_service("/streams", StreamService::open(keeper, HttpConfig::default()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     spawn(axum::serve(listener, app).into_future());
@@ -73,7 +73,7 @@ async fn a_quarantine_hides_its_cause_from_each_kind_of_request() {
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let streams = StreamService::new(keeper, HttpConfig::default().batch(true));
+    let streams = StreamService::open(keeper, HttpConfig::default().batch(true));
     spawn(axum::serve(listener, Router::new().nest_service("/s", streams)).into_future());
     let text = |method, path| Request::new(method, path).content("text/plain", "late");
     let entries = r#"{"entries": [{"stream": "notes", "contentType": "text/plain", "text": "x"}]}"#;

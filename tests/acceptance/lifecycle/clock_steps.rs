@@ -28,7 +28,7 @@ async fn after_step(millis: i64) -> (StreamService, Timestamp) {
     keeper.create("a", CreateRequest::text().body("x")).await.unwrap();
     wall.step(millis);
     sleep(5 * MINUTE).await;
-    (StreamService::new(keeper, HttpConfig::default()).at("/s"), wall.now())
+    (StreamService::open(keeper, HttpConfig::default()).at("/s"), wall.now())
 }
 
 #[tokio::test(start_paused = true)]

@@ -68,7 +68,7 @@ fn numbers(data: &[u8]) -> Vec<usize> {
 async fn start(options: HttpConfig) -> (InProcess, StreamService) {
     let config = SystemConfig::default().dormant_after(DORMANT_AFTER);
     let server = Setup { config, ..Setup::default() }.start().await;
-    let service = StreamService::new(server.keeper.clone(), options).at(MOUNT);
+    let service = StreamService::open(server.keeper.clone(), options).at(MOUNT);
     (server, service)
 }
 

@@ -19,7 +19,7 @@ async fn start() -> (InProcess, StreamService) {
     let config = SystemConfig::default().recent_bytes(0);
     let server = Setup { config, ..Setup::default() }.start().await;
     let options = HttpConfig::default().outgoing_bytes(SIZE).outgoing_patience(Duration::ZERO);
-    let streams = StreamService::new(server.keeper.clone(), options).at(MOUNT);
+    let streams = StreamService::open(server.keeper.clone(), options).at(MOUNT);
     (server, streams)
 }
 
@@ -115,7 +115,7 @@ async fn a_stalled_reader_holds_one_copy_of_one_message_in_every_mode() {
         for query in ["/0?live=sse", "/0?live=raw", "/0?live=long-poll", "?prefix=&live=sse"] {
             let (server, _) = start().await;
             let streams =
-                StreamService::new(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
+                StreamService::open(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
             for name in ["0", "1", "2", "3"] {
                 let request = CreateRequest::json().body(message.clone());
                 server.keeper.create(name, request).await.unwrap();
@@ -138,7 +138,7 @@ async fn a_stalled_reader_holds_one_copy_of_one_message_in_every_mode() {
 async fn a_page_is_refused_before_its_head_only_if_a_later_message_would_find_no_room() {
     let (server, _) = start().await;
     let options = HttpConfig::default().outgoing_bytes(32 << 20).outgoing_patience(Duration::ZERO);
-    let streams = StreamService::new(server.keeper.clone(), options).at(MOUNT);
+    let streams = StreamService::open(server.keeper.clone(), options).at(MOUNT);
     let write = async |sizes: &[usize]| {
         let stream = Stream::create(server.address, "text/plain").await;
         for size in sizes {
@@ -167,7 +167,7 @@ async fn a_page_is_refused_before_its_head_only_if_a_later_message_would_find_no
 #[tokio::test]
 async fn readers_of_an_erased_message_do_not_join_a_stalled_one() {
     let (server, _) = start().await;
-    let streams = StreamService::new(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
+    let streams = StreamService::open(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
     let stream = Stream::create(server.address, "application/json").await;
     stream.append_and_close(photo()).await;
     let target = format!("{}?offset=-1&live=sse", stream.path);

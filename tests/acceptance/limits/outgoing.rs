@@ -93,7 +93,7 @@ async fn stalled_readers_leave_room_for_other_reads() {
     let message = format!(r#"{{"n":1,"text":"{}"}}"#, "x".repeat(10_000));
     stream.append(format!("[{}]", vec![message; 500].join(","))).await;
     // Without sockets, whose buffers would take the responses.
-    let streams = StreamService::new(server.keeper.clone(), options).at(MOUNT);
+    let streams = StreamService::open(server.keeper.clone(), options).at(MOUNT);
     let mut stalled = Vec::new();
     for query in ["where=n=1", "offset=-1", "page-size=100000"].repeat(6) {
         let request =
@@ -112,7 +112,7 @@ async fn a_body_that_is_no_longer_polled_keeps_only_the_memory_of_one_piece() {
     for _ in 0..16 {
         stream.append("x".repeat(500_000)).await;
     }
-    let streams = StreamService::new(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
+    let streams = StreamService::open(server.keeper.clone(), HttpConfig::default()).at(MOUNT);
     let request = http::Request::get(&stream.path).header("host", "localhost");
     let Ok(response) = streams.serve(request.body(String::new()).unwrap()).await;
     let mut body = response.into_body();

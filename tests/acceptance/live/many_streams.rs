@@ -296,10 +296,10 @@ async fn finished_streams_do_not_count_for_the_limit() {
     let clock = streamkeeper_testkit_embedded::TestClock::following_tokio(1_800_000_000_000);
     let keeper =
         streamkeeper::Streamkeeper::builder().memory().clock(clock.clone()).start().await.unwrap();
-    let streams = streamkeeper_http::router(keeper.clone(), Default::default());
+    let streams = streamkeeper_http::StreamService::open(keeper.clone(), Default::default());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let serving = axum::serve(listener, axum::Router::new().nest(MOUNT, streams));
+    let serving = axum::serve(listener, axum::Router::new().nest_service(MOUNT, streams));
     let _server = spawn(async move { serving.await.unwrap() });
     keeper.create("chat/open", CreateRequest::text()).await.unwrap();
     let mut id = String::new();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use streamkeeper::Streamkeeper;
-use streamkeeper_http::{HttpConfig, router, serve_until};
+use streamkeeper_http::{HttpConfig, StreamService, serve_until};
 use streamkeeper_testkit::rig::{self, Signal};
 use streamkeeper_testkit::stream::{answer, overtake};
 use streamkeeper_testkit::tls::certify;
@@ -185,7 +185,8 @@ async fn http2_answers_a_request_that_crosses_the_first_goaway() {
 #[tokio::test]
 async fn serve_until_answers_one_more_request_on_each_connection() {
     let keeper = Streamkeeper::builder().memory().start().await.unwrap();
-    let app = Router::new().nest("/v1/stream", router(keeper.clone(), HttpConfig::default()));
+    let app = Router::new()
+        .nest_service("/v1/stream", StreamService::open(keeper.clone(), HttpConfig::default()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (stop, stopped) = oneshot::channel::<()>();

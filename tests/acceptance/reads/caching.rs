@@ -7,7 +7,7 @@ use streamkeeper_testkit_http::Setup;
 
 const PUBLIC: &str = "public, max-age=60, stale-while-revalidate=300";
 const PRIVATE: &str = "private, max-age=60, stale-while-revalidate=300";
-const PRIVATE_PAGES: &[&str] = &["--cache", "private", "--page-size", "1KiB"];
+const PUBLIC_PAGES: &[&str] = &["--cache", "public", "--page-size", "1KiB"];
 
 fn caching(response: &Response) -> &str {
     response.header("cache-control").unwrap_or("nothing")
@@ -24,7 +24,7 @@ async fn long_stream(server: &Shared) -> Stream {
 
 #[tokio::test]
 async fn history_may_be_cached_and_the_tail_may_not() {
-    for (flags, history) in [(SMALL_PAGES, PUBLIC), (PRIVATE_PAGES, PRIVATE)] {
+    for (flags, history) in [(SMALL_PAGES, PRIVATE), (PUBLIC_PAGES, PUBLIC)] {
         let server = Shared::with(flags);
         let stream = long_stream(&server).await;
         let pages = stream.walk("-1").await;
@@ -42,11 +42,23 @@ async fn history_may_be_cached_and_the_tail_may_not() {
 }
 
 #[tokio::test]
+async fn only_private_responses_vary_by_the_credential() {
+    for (flags, varies) in [(SMALL_PAGES, true), (PUBLIC_PAGES, false)] {
+        let server = Shared::with(flags);
+        let stream = long_stream(&server).await;
+        for response in [stream.read("offset=-1").await, stream.sse("-1").await.head] {
+            let vary = response.header("vary").unwrap_or_default();
+            assert_eq!(vary.contains("Authorization, Cookie"), varies, "{response:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_304_is_cached_as_the_page_it_stands_for() {
     let server = Shared::with(SMALL_PAGES);
     let stream = long_stream(&server).await;
     let conditional = |query: &str| stream.get(query).header("If-None-Match", "*");
-    assert_eq!(caching(&stream.send(&conditional("offset=-1")).await.expect(304)), PUBLIC);
+    assert_eq!(caching(&stream.send(&conditional("offset=-1")).await.expect(304)), PRIVATE);
     let tail = stream.tail().await;
     let at_tail = stream.send(&conditional(&format!("offset={tail}"))).await.expect(304);
     assert_eq!(caching(&at_tail), "no-store");
@@ -58,14 +70,14 @@ async fn no_page_is_cached_for_longer_than_its_stream_lives() {
     setup.options.page_bytes = 1024;
     let server = setup.start().await;
     for (header, value, expected) in [
-        ("Stream-TTL", "30", "public, max-age=30, stale-while-revalidate=0"),
-        ("Stream-TTL", "100", "public, max-age=60, stale-while-revalidate=40"),
-        ("Stream-TTL", "86400", PUBLIC),
+        ("Stream-TTL", "30", "private, max-age=30, stale-while-revalidate=0"),
+        ("Stream-TTL", "100", "private, max-age=60, stale-while-revalidate=40"),
+        ("Stream-TTL", "86400", PRIVATE),
         // The clock starts in the year 2030.
         (
             "Stream-Expires-At",
             "2030-01-01T00:00:04Z",
-            "public, max-age=4, stale-while-revalidate=0",
+            "private, max-age=4, stale-while-revalidate=0",
         ),
         ("Stream-Expires-At", "2030-01-01T00:00:00.900Z", "no-store"),
     ] {
@@ -95,7 +107,7 @@ async fn a_long_poll_without_news_is_not_cached() {
 
 #[tokio::test]
 async fn a_long_poll_from_an_offset_is_shared_by_caches() {
-    for (flags, history) in [(SMALL_PAGES, PUBLIC), (PRIVATE_PAGES, PRIVATE)] {
+    for (flags, history) in [(SMALL_PAGES, PRIVATE), (PUBLIC_PAGES, PUBLIC)] {
         let server = Shared::with(flags);
         let stream = Stream::create(server.address(), "text/plain").await;
         let tail = stream.append("old").await;

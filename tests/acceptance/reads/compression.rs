@@ -141,12 +141,12 @@ async fn caches_keep_both_forms_apart() {
     let tags = [&plain, &compressed].map(|page| page.header("etag").unwrap().to_owned());
     assert_ne!(tags[0], tags[1]);
     for page in [&plain, &compressed] {
-        assert_eq!(page.header("vary"), Some("Accept-Encoding, Origin"));
+        assert_eq!(page.header("vary"), Some("Authorization, Cookie, Accept-Encoding, Origin"));
     }
     let known = accepting(&stream, "").header("If-None-Match", &tags[1]);
     let unchanged = stream.send(&known).await.expect(304);
     assert_eq!(unchanged.header("etag"), Some(&*tags[1]));
-    assert_eq!(unchanged.header("vary"), Some("Accept-Encoding, Origin"));
+    assert_eq!(unchanged.header("vary"), Some("Authorization, Cookie, Accept-Encoding, Origin"));
     stream.send(&stream.get("").header("If-None-Match", &tags[1])).await.expect(200);
 }
 

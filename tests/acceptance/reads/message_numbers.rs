@@ -80,7 +80,7 @@ async fn a_long_poll_from_a_number_after_the_end_receives_the_next_message() {
     let server = Setup::default().start().await;
     let waiters = || server.keeper.processes(None, 10).streams.iter().any(|it| it.waiters > 0);
     for (number, cached) in
-        [(10, "public, max-age=60, stale-while-revalidate=300"), (99, "no-store")]
+        [(10, "private, max-age=60, stale-while-revalidate=300"), (99, "no-store")]
     {
         let stream = Stream::create(server.address, "application/json").await;
         stream.append("[0,1,2,3,4,5,6,7,8,9]").await;

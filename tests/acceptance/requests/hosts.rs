@@ -1,6 +1,6 @@
 //! The allowed host names of a server, and the web pages that may use it.
 
-use streamkeeper_http::{AllowedHosts, AllowedOrigins};
+use streamkeeper_http::AllowedHosts;
 use streamkeeper_testkit::shared::{self, LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::fresh_name;
 use streamkeeper_testkit::{Connection, Request, Stream};
@@ -9,8 +9,7 @@ use streamkeeper_testkit_http::{InProcess, Setup};
 /// A server without authentication on the loopback interface.
 async fn guarded() -> InProcess {
     let mut setup = Setup::default();
-    setup.options.allowed_hosts = AllowedHosts::loopback_and(["streams.test"]);
-    setup.options.allowed_origins = AllowedOrigins::Loopback;
+    setup.options.allowed_hosts = Some(AllowedHosts::loopback_and(["streams.test"]));
     setup.start().await
 }
 

@@ -200,7 +200,7 @@ async fn each_entry_counts_for_the_rates() {
 #[tokio::test]
 async fn put_and_head_offer_the_name_unless_batches_are_off() {
     const NAME: &str = "a%20b/%C3%A9%3F/__ds/batch";
-    for (flags, offered) in [(&[][..], Some(NAME)), (&["--no-batch"], None)] {
+    for (flags, offered) in [(&[][..], Some(NAME)), (&["--confined"], None)] {
         let server = start(flags);
         let a = Stream::at(server.address(), format!("{MOUNT}/{NAME}"), "text/plain");
         for request in [a.put(), Request::new("HEAD", &a.path)] {
@@ -214,7 +214,7 @@ async fn put_and_head_offer_the_name_unless_batches_are_off() {
         if offered.is_some() {
             assert_eq!((statuses(&results(response)), a.text().await), (vec![204; 2], "12".into()));
         } else {
-            response.expect(404);
+            response.expect_problem(403, "confined_to_path");
         }
     }
 }

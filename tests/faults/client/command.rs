@@ -7,14 +7,13 @@ use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use streamkeeper::Streamkeeper;
 use streamkeeper_client::Client;
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::{binary, spawn};
 use tokio::net::TcpListener;
 
@@ -33,11 +32,12 @@ impl Bench {
     async fn start() -> Self {
         let keeper = Streamkeeper::builder().memory().start().await.unwrap();
         let answered = Answered::new(AtomicI64::new(ALL));
-        let streams = streamkeeper_http::router(keeper, HttpConfig::default())
+        let app = StreamService::open(keeper, HttpConfig::default())
+            .at("/v1/stream")
+            .routes()
             .layer(from_fn_with_state(answered.clone(), answer_or_lose));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/v1/stream", listener.local_addr().unwrap());
-        let app = Router::new().nest("/v1/stream", streams);
         spawn(async move { axum::serve(listener, app).await });
         let client = Client::builder(url).no_proxy().build().unwrap();
         Self { client, answered, home: tempfile::tempdir().unwrap() }

@@ -12,7 +12,7 @@ use streamkeeper::{
     AppendOutcome, AppendRequest, CreateRequest, MemoryStorage, StreamName, Streamkeeper,
 };
 use streamkeeper_conformance::package_dir;
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_protocol::stream::{MAX_PRODUCERS, Record, StreamConfig, StreamId};
 use streamkeeper_protocol::{ContentType, Timestamp};
 use streamkeeper_storage::{Entry, Storage};
@@ -38,7 +38,7 @@ impl Bench {
         let clock = TestClock::default();
         let builder = Streamkeeper::builder().shared_storage(storage.clone()).clock(clock.clone());
         let keeper = builder.start().await.unwrap();
-        let app = streamkeeper_http::router(keeper.clone(), HttpConfig::default());
+        let app = StreamService::open(keeper.clone(), HttpConfig::default()).routes();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         spawn(async move { axum::serve(listener, app).await });

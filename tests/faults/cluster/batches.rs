@@ -12,8 +12,7 @@ use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_reach_each_owner_and_a_dead_one_fails_only_its_own() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
-    // The third node answers a batch like 0.1.2.
-    let nodes = [cluster.node("n1"), cluster.node("n2"), cluster.node_with("n3", &["--no-batch"])];
+    let nodes = [cluster.node("n1"), cluster.node("n2"), cluster.node("n3")];
     let mut owned = Vec::new();
     for node in &nodes {
         node.until_shards(&["n1", "n2", "n3"].map(|name| (name, SHARDS / 3))).await;

@@ -68,7 +68,7 @@ impl Pair {
 async fn hosts_origins_and_routes_are_those_of_the_client() {
     let flags = "--anonymous=*:* --allow-host=streams.example \
                  --cors-origin=https://app.example --trust-forwarded \
-                 --base-path=/v1/stream,/other --no-batch --no-listing --cache=private --page-size=1KiB";
+                 --base-path=/v1/stream,/other --no-listing --page-size=1KiB";
     let Some(pair) = Pair::start(flags).await else { return };
     let stream = pair.fresh("addressed").await;
     let proxied = [("Host", "streams.example"), ("X-Forwarded-Proto", "https")];

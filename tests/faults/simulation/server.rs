@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rand::Rng;
 use streamkeeper::storage::Storage;
 use streamkeeper::{Builder, SteadyClock, StoredNotes, StreamName, Streamkeeper};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_server::protection::RuleGuard;
 use streamkeeper_storage_log::LogStorage;
 use streamkeeper_testkit::{Connection, spawn};
@@ -66,9 +66,9 @@ impl Server {
         let keeper = crashes::with_policies(builder).start().await.expect("the system starts");
         let options =
             HttpConfig::default().long_poll_timeout(LIVE_TIME).sse_lifetime(LIVE_TIME).batch(true);
-        let routes = streamkeeper_http::router(keeper.clone(), options);
+        let app = StreamService::open(keeper.clone(), options).at("/v1/stream").routes();
         sim.note("the server starts");
-        Self { keeper, guard, log, storage, faults, app: Router::new().nest("/v1/stream", routes) }
+        Self { keeper, guard, log, storage, faults, app }
     }
 
     /// Opens a connection in memory.

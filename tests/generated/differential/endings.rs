@@ -10,7 +10,7 @@ use futures::future::pending;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;
 use streamkeeper::{CreateRequest, Streamkeeper};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_server::connection::{self, ConnectionLimits};
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::{Request, eventually, spawn};
@@ -109,7 +109,7 @@ async fn an_application_with_its_own_server_stores_no_body_that_was_reset() {
     let wrap =
         async |request: AxumRequest| request.map(|body| Body::from_stream(body.into_data_stream()));
     let app = Router::new()
-        .nest("/v1/stream", streamkeeper_http::router(keeper.clone(), HttpConfig::default()));
+        .nest_service("/v1/stream", StreamService::open(keeper.clone(), HttpConfig::default()));
     let app = TowerToHyperService::new(app.layer(axum::middleware::map_request(wrap)));
     let (near, far) = tokio::io::duplex(1 << 16);
     let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());

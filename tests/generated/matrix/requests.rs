@@ -145,10 +145,15 @@ pub(super) fn all() -> Vec<Row> {
             events("{B}/{N}/a?offset=-1&live=sse&fold=key"),
         ],
         Operation::Raw => [read("{B}/{N}/a?offset=-1&live=raw").live(Mode::Raw, "raw")],
-        Operation::List => [row("GET", "{B}/?prefix={N}/", LIST, 200).shows("/a").label("read")],
+        Operation::List => [
+            row("GET", "{B}/?prefix={N}/", LIST, 200).shows("/a").label("read"),
+            row("GET", "{B}/{N}/?list=true", LIST, 200).shows(r#"{"name":"a"}"#).label("read"),
+        ],
         Operation::Follow => [
             group("{B}/?offset=-1&live=sse&stream={N}/a"),
             Row { needs: LIST, ..group("{B}/?offset=-1&live=sse&prefix={N}/") },
+            group("{B}/{N}/?list=true&offset=-1&live=sse&stream=a"),
+            Row { needs: LIST, ..group("{B}/{N}/?list=true&offset=-1&live=sse") },
         ],
         Operation::Create { is_fork: false, is_live: false } => [
             create,
@@ -180,11 +185,16 @@ pub(super) fn all() -> Vec<Row> {
         Operation::Trim => [patch(&[("stream-earliest-offset", "message:1")])],
         Operation::Erase => [
             patch(&[("stream-erase", "message:1")]).shows(r#""messages":1"#),
+            row("PATCH", "{B}/{N}/a?where=value=first", DELETE, 200)
+                .with(&[("stream-erase", "-1..now; filtered")], "")
+                .shows(r#""messages":1"#),
             patch(&[("stream-erase", "deleted")]),
         ],
         Operation::ErasePrefix => [
             row("PATCH", "{B}/?prefix={N}/", Needs::Grants("delete:{N}/"), 200)
                 .with(&[("stream-erase", "deleted")], ""),
+            row("PATCH", "{B}/{N}/", Needs::Grants("delete:{N}/"), 200)
+                .with(&[("stream-erase", "deleted-below")], ""),
         ],
         Operation::Delete => [row("DELETE", "{B}/{N}/a", DELETE, 204).label("delete")],
         Operation::Control => [subscriptions(), batches()].concat(),
@@ -308,7 +318,7 @@ impl Row {
         let operation = Operation::of(&self.method.parse().unwrap(), &uri, &headers);
         match uri.path() {
             _ if self.is_control() || self.is_batch() => Operation::Control,
-            "/" => operation.at_mount(),
+            path if path.ends_with('/') => operation.of_folder(),
             _ => operation,
         }
     }

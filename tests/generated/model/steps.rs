@@ -361,7 +361,8 @@ impl Run {
         let filter = (stream.kind == Kind::Json && self.chance(30)).then(|| self.pick(FILTERS));
         let query = filter.map(|(text, _)| format!("?where={text}")).unwrap_or_default();
         let patch = request("PATCH", &format!("{}{query}", stream.name));
-        let response = self.server.write(&patch.header("Stream-Erase", items.join(","))).await;
+        let list = items.join(",") + filter.map_or("", |_| "; filtered");
+        let response = self.server.write(&patch.header("Stream-Erase", list)).await;
         let outcome = self.model.erase(id, numbers, filter, response.status == 409);
         let response = expect(response, outcome.as_ref().map(|_| 200).map_err(|error| *error));
         if let Ok((removed, marks)) = outcome {

@@ -162,7 +162,7 @@ async fn start(keeper: &Streamkeeper, program: Program) {
         Reader::Group => drop(spawn(program.follow(keeper.clone()))),
         Reader::Worker => {
             keeper.create("wakes", CreateRequest::json()).await.unwrap();
-            let service = StreamService::new(keeper.clone(), HttpConfig::default());
+            let service = StreamService::open(keeper.clone(), HttpConfig::default());
             let jobs = Client::embedded(service).unwrap().subscription("jobs");
             jobs.create(&SubscriptionSpec::pull_wake("wakes").pattern("s/*")).await.unwrap();
             let handle = async move |item: &WorkItem, batch: &DataBatch| {

@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use streamkeeper_client::Client;
 use streamkeeper_client::transport::{ServiceTransport, Transport, TransportBody, TransportError};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::spawn;
 
 use super::Case;
@@ -38,7 +38,7 @@ impl Link {
 
 /// Returns a client with the default retry policy.
 pub(super) fn client(case: &Case, env: &Environment, config: HttpConfig) -> Client {
-    let routes = streamkeeper_http::router(env.keeper.clone(), config);
+    let routes = StreamService::open(env.keeper.clone(), config).routes();
     let network = Network { link: case.link, routes, faults: env.faults.clone() };
     Client::builder("http://localhost").transport(network).seed(case.seed).build().unwrap()
 }

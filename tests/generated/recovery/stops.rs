@@ -87,7 +87,7 @@ async fn stopped(case: Case, faults: Arc<Faults>) {
     let env = Environment::start(&case, faults, &[STREAM], Feed::Existing).await;
     env.keeper.create("offsets", CreateRequest::json()).await.unwrap();
     let offsets = network::client(&case, &env, HttpConfig::default()).stream("offsets");
-    let service = StreamService::new(env.keeper.clone(), HttpConfig::default());
+    let service = StreamService::open(env.keeper.clone(), HttpConfig::default());
     let stream = Client::embedded(service).unwrap().stream(STREAM);
     let consumer = Consumer::builder(stream).offsets(StreamOffsets::new(offsets)).start(Ignore);
     until_outage_ends(&env, &mut case.random(), Duration::ZERO).await;

@@ -35,7 +35,7 @@ fn a_worker_recovers_from_a_fault_at_each_step() {
 
 async fn worked(case: Case, faults: Arc<Faults>) {
     let env = Environment::start(&case, faults, &[BAD, GOOD], Feed::Late).await;
-    let service = StreamService::new(env.keeper.clone(), HttpConfig::default());
+    let service = StreamService::open(env.keeper.clone(), HttpConfig::default());
     let direct = Client::embedded(service).unwrap();
     env.keeper.create("wakes", CreateRequest::json()).await.unwrap();
     let spec = SubscriptionSpec::pull_wake("wakes").pattern("jobs/*").lease(LEASE);

@@ -135,7 +135,7 @@ impl Application {
     }
 
     pub(super) fn routes(&self) -> Router {
-        let streams = StreamService::new(self.keeper.clone(), HttpConfig::default());
+        let streams = StreamService::open(self.keeper.clone(), HttpConfig::default());
         Router::new()
             .route("/book", post(book).with_state(self.clone()))
             .route("/ask", answers::route(&self.keeper, &self.asked))

@@ -75,9 +75,9 @@ test("a page that insists on the cache does not receive another user's events", 
   assert.equal(await readAs(bob), 403)
 })
 
-test("without a login, the cache ignores credentials", async () => {
+test("without a login, the cache ignores credentials for public pages", async () => {
   // A rate limit makes requests pass the authorizer.
-  const server = await Program.server("--max-request-rate", "1000", "--cache", "private").start()
+  const server = await Program.server("--max-request-rate", "1000", "--cache", "public").start()
   await send(server, undefined, "PUT", "news", messagesOf("news"))
   const read = await readerAt(server)
   for (const query of QUERIES) assert.equal(await read(`news?${query}`), "news")

@@ -187,6 +187,7 @@ async fn the_long_polls_of_many_readers_become_one_request_a_second() {
 fn start_with_access_log(file: &Path) -> Server {
     let mut command = std::process::Command::new(binary::path().unwrap());
     command.args("--listen 127.0.0.1:0 --storage memory --log-format text --access-log".split(' '));
+    command.args(["--cache", "public"]);
     Server::spawn_with_log_file(&mut command, file).unwrap()
 }
 

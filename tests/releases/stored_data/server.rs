@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use serde_json::Value;
 use streamkeeper::Streamkeeper;
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
 use streamkeeper_testkit::{Connection, Request, Response};
 use streamkeeper_testkit_embedded::TestClock;
@@ -34,7 +34,7 @@ impl Server {
         let clock = TestClock::following_tokio(millis);
         let keeper = Streamkeeper::builder().storage(log).clock(clock).start().await.unwrap();
         let config = HttpConfig::default().page_bytes(PAGE_BYTES);
-        let app = Router::new().nest(MOUNT, streamkeeper_http::router(keeper.clone(), config));
+        let app = Router::new().nest_service(MOUNT, StreamService::open(keeper.clone(), config));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address: SocketAddr = listener.local_addr().unwrap();
         let serving = tokio::spawn(async move { axum::serve(listener, app).await.unwrap() });

@@ -8,6 +8,7 @@ use futures::{FutureExt, StreamExt};
 use http::HeaderValue;
 use http::header::HOST;
 use http_body_util::{BodyDataStream, Full};
+use streamkeeper_protocol::Trusted;
 use tower::ServiceExt;
 
 use super::{BoxError, Transport, TransportBody, TransportError, chain};
@@ -20,14 +21,14 @@ use super::{BoxError, Transport, TransportBody, TransportError, chain};
 /// ```
 /// use streamkeeper_client::Client;
 /// use streamkeeper_client::transport::ServiceTransport;
-/// use streamkeeper_http::HttpConfig;
+/// use streamkeeper_http::{HttpConfig, StreamService};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let keeper = streamkeeper_testkit_http::Setup::default().start().await.keeper.clone();
-/// let routes = streamkeeper_http::router(keeper, HttpConfig::default());
-/// let app: axum::Router = axum::Router::new().nest("/v1/stream", routes);
-/// let builder = Client::builder("http://embedded/v1/stream");
+/// let streams = StreamService::open(keeper, HttpConfig::default());
+/// let app: axum::Router = axum::Router::new().nest_service("/v1/stream", streams);
+/// let builder = Client::builder("http://localhost/v1/stream");
 /// let client = builder.transport(ServiceTransport::new(app)).build()?;
 /// client.stream("a").create().data("hello").await?;
 /// assert_eq!(client.stream("a").read_all("-1").await?.text()?, "hello");
@@ -35,12 +36,20 @@ use super::{BoxError, Transport, TransportBody, TransportError, chain};
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct ServiceTransport<S>(S);
+pub struct ServiceTransport<S> {
+    service: S,
+    is_trusted: bool,
+}
 
 impl<S> ServiceTransport<S> {
     /// Sends every request to a clone of `service`.
     pub fn new(service: S) -> Self {
-        Self(service)
+        Self { service, is_trusted: false }
+    }
+
+    /// Like [`new`](Self::new), but a `StreamService` applies no restriction of access.
+    pub(crate) fn trusted(service: S) -> Self {
+        Self { service, is_trusted: true }
     }
 }
 
@@ -65,7 +74,10 @@ where
         if let Some(Ok(host)) = authority.map(HeaderValue::from_str) {
             request.headers_mut().entry(HOST).or_insert(host);
         }
-        let service = self.0.clone();
+        if self.is_trusted {
+            request.extensions_mut().insert(Trusted);
+        }
+        let service = self.service.clone();
         async move {
             let Ok(response) = service.oneshot(request.map(Full::new)).await;
             let (head, body) = response.into_parts();

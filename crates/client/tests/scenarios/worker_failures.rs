@@ -54,7 +54,7 @@ struct Queue {
 impl Queue {
     async fn new() -> Self {
         let server = Setup { manual_clock: true, ..Setup::default() }.start().await;
-        let service = StreamService::new(server.keeper.clone(), HttpConfig::default());
+        let service = StreamService::open(server.keeper.clone(), HttpConfig::default());
         let client = Client::embedded(service.clone()).unwrap();
         client.stream("wakes").create().content_type("application/json").await.unwrap();
         let spec = SubscriptionSpec::pull_wake("wakes").pattern("jobs/*").lease(LEASE);

@@ -24,6 +24,8 @@ pub(crate) enum Listing {
 /// A page: its entries by name, and the start of the next page.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Page {
+    /// The prefix that the list of a folder repeats.
+    prefix: Option<Value>,
     entries: BTreeMap<String, Value>,
     next: Option<String>,
 }
@@ -43,14 +45,19 @@ impl Listing {
         let entries = page[entries].as_array()?.iter();
         let named = entries.map(|entry| Some((entry[name].as_str()?.to_owned(), entry.clone())));
         let next = page["next"].as_str().map(str::to_owned);
-        Some(Page { entries: named.collect::<Option<_>>()?, next })
+        Some(Page {
+            prefix: page.get("prefix").cloned(),
+            entries: named.collect::<Option<_>>()?,
+            next,
+        })
     }
 
     fn write(self, page: Page) -> Option<Vec<u8>> {
         let entries = (self.members().0, page.entries.into_values().collect());
         let next = page.next.map(|next| ("next", Value::String(next)));
         let mut body = Vec::new();
-        let members = std::iter::once(entries).chain(next);
+        let prefix = page.prefix.map(|prefix| ("prefix", prefix));
+        let members = prefix.into_iter().chain([entries]).chain(next);
         serde_json::Serializer::new(&mut body).collect_map(members).ok()?;
         Some(body)
     }
@@ -89,6 +96,7 @@ impl Cluster {
 
 /// Merges pages up to the point that all of them cover, and keeps the first `limit` entries.
 fn merge(pages: Vec<Page>, limit: usize) -> Page {
+    let prefix = pages.first().and_then(|page| page.prefix.clone());
     let end = pages.iter().filter_map(|page| page.next.clone()).min();
     let all = pages.into_iter().flat_map(|page| page.entries);
     let mut entries: BTreeMap<String, Value> =
@@ -98,7 +106,7 @@ fn merge(pages: Vec<Page>, limit: usize) -> Page {
         entries.pop_last();
     }
     let next = entries.keys().next_back().filter(|_| !is_last).cloned();
-    Page { entries, next }
+    Page { prefix, entries, next }
 }
 
 #[cfg(test)]
@@ -111,7 +119,7 @@ mod tests {
         let entries = names.chars().map(|name| (name.into(), json!({ "name": name })));
         let entries: BTreeMap<String, Value> = entries.collect();
         let next = entries.keys().next_back().filter(|_| next).cloned();
-        Page { entries, next }
+        Page { prefix: None, entries, next }
     }
 
     #[test]
@@ -130,6 +138,7 @@ mod tests {
     fn pages_are_written_as_they_are_read() {
         for (listing, body) in [
             (Listing::Streams, r#"{"streams":[{"name":"a"},{"name":"b"}],"next":"b"}"#),
+            (Listing::Streams, r#"{"prefix":"","streams":[{"name":"a"}]}"#),
             (Listing::Subscriptions, r#"{"subscriptions":[{"id":"a","status":"active"}]}"#),
         ] {
             let page = listing.parse(body.as_bytes()).unwrap();

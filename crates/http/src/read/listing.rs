@@ -1,4 +1,4 @@
-//! GET at the mount point: lists the streams page by page. An extension.
+//! GET of a folder or the mount point: lists the streams below it page by page. An extension.
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -17,6 +17,9 @@ const MAX_CHECKED_NAMES: usize = 10_000;
 
 #[derive(Serialize)]
 struct Listed<'a> {
+    /// Repeats the parameter after `list=true`. It shows that no proxy has dropped the query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix: Option<&'a str>,
     streams: Vec<Entry<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<&'a str>,
@@ -27,7 +30,7 @@ struct Entry<'a> {
     name: &'a str,
 }
 
-/// Returns a page of names. The response omits the prefix of the caller's names.
+/// Returns a page of names. The response omits the folder, and the prefix of the caller's names.
 pub(crate) async fn handle(api: &Api, target: &Target, query: Query) -> Result<Response, Problem> {
     let mut permit: Option<MemoryPermit> = None;
     let body = loop {
@@ -51,13 +54,13 @@ pub(crate) async fn handle(api: &Api, target: &Target, query: Query) -> Result<R
 async fn encoded(api: &Api, target: &Target, query: &Query) -> Result<Vec<u8>, Problem> {
     let base = target.prefix.as_str();
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
-    let after = query.after.as_ref().map(|after| StreamName::new(&format!("{base}{after}")));
-    let after = after.transpose()?;
+    let after = query.after.as_ref().map(|after| target.full_name(after)).transpose()?;
     let prefix = format!("{base}{}", query.prefix.as_deref().unwrap_or_default());
     let (names, is_last) = page(api, target, &prefix, after, limit).await?;
     let shown = |name: &StreamName| name.as_str().strip_prefix(base).map(str::to_owned);
     let names: Vec<String> = names.iter().filter_map(shown).collect();
     let listed = Listed {
+        prefix: query.prefix.as_deref().filter(|_| Query::is_of_folder(&target.request.uri)),
         streams: names.iter().map(|name| Entry { name }).collect(),
         next: names.last().map(String::as_str).filter(|_| !is_last),
     };
@@ -76,6 +79,8 @@ pub(super) async fn page(
     mut after: Option<StreamName>,
     limit: usize,
 ) -> Result<(Vec<StreamName>, bool), Problem> {
+    // A stream that has the name of the folder is not below it.
+    after = after.or_else(|| StreamName::new(&target.prefix).ok());
     let mut names = Vec::new();
     let mut looked_at = 0;
     let mut wanted = limit;

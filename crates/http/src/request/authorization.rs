@@ -19,7 +19,7 @@ pub(crate) struct Authorization {
     caller: Caller,
     /// Whether its questions only select the entries of a listing, or the parts of a web page.
     pub(crate) is_filter: bool,
-    /// Whether the request may use only the stream in its path ([`HttpConfig::confined`]).
+    /// Whether the request may use only the stream in its path.
     pub(crate) is_confined: bool,
 }
 

@@ -15,7 +15,7 @@ use http::{Method, StatusCode, Uri};
 
 use crate::config::LOOPBACK;
 use crate::request::{host, origin};
-use crate::{AllowedOrigins, HttpConfig, Problem, header};
+use crate::{AllowedOrigins, HttpConfig, header};
 
 /// The request headers that every preflight allows. A new one needs no entry, because a preflight
 /// also allows those that the page requests.
@@ -84,31 +84,27 @@ pub enum CorsPolicy {
 }
 
 impl CorsPolicy {
-    /// Determines the access for a request.
-    ///
-    /// # Errors
-    ///
-    /// A page of an origin that is not allowed sends a request that changes something. The browser
-    /// would send it regardless of CORS.
+    /// Determines the access for a request. `None` if a page of an origin that is not allowed sends
+    /// a request that changes something. The browser would send it regardless of CORS.
     pub(crate) fn of(
         request: &Parts,
         origin: Option<&HeaderValue>,
         allowed: &AllowedOrigins,
-        authorizes: bool,
-    ) -> Result<Self, Problem> {
+        takes_cookies: bool,
+    ) -> Option<Self> {
         if *allowed == AllowedOrigins::Any {
-            return Ok(Self::AnyOrigin);
+            return Some(Self::AnyOrigin);
         }
-        let Some(origin) = origin else { return Ok(Self::NoOrigin) };
+        let Some(origin) = origin else { return Some(Self::NoOrigin) };
         let allows = origin.to_str().is_ok_and(|text| allowed.allows(text, request));
         let reads = matches!(request.method, Method::GET | Method::HEAD | Method::OPTIONS);
         match (allows, reads) {
-            (true, _) if authorizes && allowed.take_credentials() => {
-                Ok(Self::OriginWithCredentials(origin.clone()))
+            (true, _) if takes_cookies && allowed.take_credentials() => {
+                Some(Self::OriginWithCredentials(origin.clone()))
             }
-            (true, _) => Ok(Self::Origin(origin.clone())),
-            (false, true) => Ok(Self::NoOrigin),
-            (false, false) => Err(Problem::origin_not_allowed()),
+            (true, _) => Some(Self::Origin(origin.clone())),
+            (false, true) => Some(Self::NoOrigin),
+            (false, false) => None,
         }
     }
 
@@ -212,13 +208,13 @@ mod tests {
     fn decided(request: http::request::Builder, allowed: &AllowedOrigins) -> String {
         let parts = request.body(()).unwrap().into_parts().0;
         match CorsPolicy::of(&parts, parts.headers.get(ORIGIN), allowed, false) {
-            Ok(cors_policy) => {
+            Some(cors_policy) => {
                 let mut headers = HeaderMap::new();
                 cors_policy.add_headers(&mut headers);
                 let origin = headers.get(ACCESS_CONTROL_ALLOW_ORIGIN);
                 origin.map_or("", |origin| origin.to_str().unwrap()).to_owned()
             }
-            Err(problem) => problem.code().to_owned(),
+            None => "origin_not_allowed".to_owned(),
         }
     }
 

@@ -6,6 +6,7 @@ use http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
 use http::request::Parts;
 use http::{Uri, Version};
 
+use crate::api::Program;
 use crate::{AllowedHosts, Problem};
 
 impl AllowedHosts {
@@ -17,7 +18,7 @@ impl AllowedHosts {
     /// `Host` is missing, repeated, malformed, or not an allowed name.
     pub fn check(&self, request: &Parts, public_url: Option<&str>) -> Result<(), Problem> {
         let given = Addressing::of(&request.headers);
-        addressed(&request.uri, request.version, given, self, public_url)
+        addressed(&request.uri, request.version, given, self, public_url, Program::Binary)
     }
 
     fn allows(&self, host: &str) -> bool {
@@ -67,6 +68,7 @@ pub(crate) fn addressed(
     given: Addressing<'_>,
     allowed: &AllowedHosts,
     public_url: Option<&str>,
+    program: Program,
 ) -> Result<(), Problem> {
     let invalid = |detail: &'static str| Err(Problem::invalid("invalid_host", detail));
     if given.has_more_hosts {
@@ -90,7 +92,11 @@ pub(crate) fn addressed(
     }
     let Some(host) = uri.host().or(header) else { return Ok(()) };
     let is_own = || public_url.is_some_and(|url| host_of(url) == Some(host.to_ascii_lowercase()));
-    if allowed.allows(host) || is_own() { Ok(()) } else { Err(Problem::host_not_allowed(host)) }
+    if allowed.allows(host) || is_own() {
+        Ok(())
+    } else {
+        Err(Problem::host_not_allowed(host, program))
+    }
 }
 
 /// Fast path: recognizes the usual names of this machine without parsing, because every request has
@@ -165,7 +171,7 @@ mod tests {
         }
         let uri = uri.parse().unwrap();
         let given = Addressing::of(&headers);
-        addressed(&uri, version, given, allowed, Some("https://Streams.example"))
+        addressed(&uri, version, given, allowed, Some("https://Streams.example"), Program::Binary)
             .map_or_else(|problem| problem.code(), |()| "ok")
     }
 

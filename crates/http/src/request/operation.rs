@@ -25,7 +25,7 @@ pub enum Operation {
     Sse,
     /// `GET` of the data as it was written, until the stream is closed.
     Raw,
-    /// `GET` at the mount point: the names of streams.
+    /// `GET` of a folder: the names of streams.
     List,
     /// The same with `live=sse`: the messages of many streams.
     Follow,
@@ -47,7 +47,7 @@ pub enum Operation {
     Trim,
     /// `PATCH` with `Stream-Erase`.
     Erase,
-    /// The same at the mount point: erases what is deleted below a prefix.
+    /// The same for a folder: erases what is deleted below a prefix.
     ErasePrefix,
     /// `DELETE`.
     Delete,
@@ -71,7 +71,7 @@ pub enum Closure {
 
 impl Operation {
     /// Classifies a request as one for a stream, without allocating. The path is not looked at:
-    /// [`at_mount`](Self::at_mount) and [`Control`](Self::Control) need the mount point.
+    /// [`of_folder`](Self::of_folder) and [`Control`](Self::Control) need the mount point.
     pub fn of(method: &Method, uri: &Uri, headers: &HeaderMap) -> Self {
         // A scan of the few headers is faster than a lookup.
         let has = |wanted| headers.keys().any(|name| name == wanted);
@@ -109,9 +109,9 @@ impl Operation {
         })
     }
 
-    /// The same request at the mount point.
+    /// The same request for a folder. The mount point is a folder too.
     #[must_use]
-    pub fn at_mount(self) -> Self {
+    pub fn of_folder(self) -> Self {
         match self {
             Self::Read | Self::LongPoll | Self::Raw => Self::List,
             Self::Sse => Self::Follow,

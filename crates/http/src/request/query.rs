@@ -118,12 +118,14 @@ impl Query {
                 let detail =
                     format!("{description} does not take the parameter {name:?}; nothing was done");
                 return Err(Problem::invalid("unknown_parameter", detail));
-            } else if set == ERASE && !name.starts_with("ds-") || set == TRIM && restricts(&name) {
-                // If a misspelt `where` were ignored, all messages of a range would be destroyed.
-                return Err(unknown_parameter(&name, description));
             } else if refused & set != 0 {
                 let detail = format!("`{name}` does not apply to {description}; nothing was done");
                 return Err(Problem::invalid(code(&name), detail));
+            } else if set == ERASE && !name.starts_with("ds-")
+                || set & (TRIM | DELETE) != 0 && restricts(&name)
+            {
+                // If a misspelt `where` were ignored, all messages of a range would be destroyed.
+                return Err(unknown_parameter(&name, description));
             }
         }
         valid?;
@@ -141,6 +143,11 @@ impl Query {
     pub(crate) fn prefix_of(uri: &Uri) -> String {
         let prefix = parameters(uri).find(|(name, _)| name == "prefix");
         prefix.map(|(_, value)| value.into_owned()).unwrap_or_default()
+    }
+
+    /// Whether a `GET` is for the names below its path, and not for the stream of that name.
+    pub(crate) fn is_of_folder(uri: &Uri) -> bool {
+        parameters(uri).any(|(name, value)| name == "list" && value == "true")
     }
 
     /// The position at which a read begins.
@@ -230,7 +237,7 @@ fn describe(operation: Operation) -> (u16, &'static str) {
         Operation::List => (LIST, "a listing"),
         Operation::Follow => (FOLLOW, "a read of many streams"),
         Operation::Create { is_fork: true, .. } => (FORK, "a fork"),
-        Operation::Delete => (DELETE, "the deletion of a stream"),
+        Operation::Delete => (DELETE, "DELETE"),
         Operation::Trim => (TRIM, "a trim"),
         Operation::Erase => (ERASE, "an erasure"),
         Operation::ErasePrefix => (ERASE_PREFIX, "an erasure below a prefix"),

@@ -7,7 +7,7 @@ use http::header::{
     CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
 };
 
-use crate::Problem;
+use crate::{Problem, header};
 
 /// Checks that each header of the protocol has one value. Some proxies repeat a header with the
 /// same value, which is accepted.
@@ -63,6 +63,26 @@ pub(crate) fn unconditional(headers: &HeaderMap) -> Result<(), Problem> {
         None => Ok(()),
         Some(name) => Err(unsupported(name.as_str())),
     }
+}
+
+/// Checks that a `DELETE` has no header by which its sender may expect to limit it.
+///
+/// # Errors
+///
+/// 400 for a condition, and for each of our `Stream-*` headers except `Stream-Incarnation`.
+pub(crate) fn deletes_whole(headers: &HeaderMap) -> Result<(), Problem> {
+    unconditional(headers)?;
+    let is_refused = |name: &&HeaderName| {
+        name.as_str().starts_with("stream-")
+            && header::is_known(name)
+            && **name != header::STREAM_INCARNATION
+    };
+    let Some(name) = headers.keys().find(is_refused) else { return Ok(()) };
+    let detail = format!(
+        "DELETE does not take the header {name}, and nothing was done. To remove only some \
+         messages, use PATCH"
+    );
+    Err(Problem::invalid("unsupported_header", detail))
 }
 
 /// Whether a creation requires that the stream does not exist (`If-None-Match: *`).

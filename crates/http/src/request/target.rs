@@ -3,6 +3,7 @@
 use http::header::{HeaderMap, HeaderValue};
 use http::request::Parts;
 use streamkeeper::StreamName;
+use streamkeeper_protocol::InvalidName;
 
 use crate::request::authorization::Authorization;
 use crate::request::control_route::ControlRoute;
@@ -14,12 +15,25 @@ use crate::{HttpConfig, Operation, Problem};
 pub(crate) enum Destination {
     Stream(StreamName),
     Listing(Box<Query>),
-    /// The deleted streams below a prefix.
-    Deleted {
-        prefix: String,
-    },
+    Deleted(ErasureScope),
     Control(ControlRoute),
     Batch,
+}
+
+/// The beginning of the names whose deleted data a request erases, as its sender knows them.
+pub(crate) enum ErasureScope {
+    /// The folder in the path.
+    Folder(String),
+    /// The parameter `prefix` at the mount point.
+    Query(String),
+}
+
+impl ErasureScope {
+    /// The beginning of the full names.
+    pub(crate) fn prefix(&self, target: &Target) -> String {
+        let (Self::Folder(prefix) | Self::Query(prefix)) = self;
+        format!("{}{prefix}", target.prefix)
+    }
 }
 
 /// A request and the position of the stream name in its path.
@@ -30,7 +44,7 @@ pub(crate) struct Target {
     pub(crate) operation: Operation,
     /// The length of the mount point in the path.
     pub(crate) mount: usize,
-    /// Prefix for the names that the client uses.
+    /// Prefix for the names that the client uses. In a listing, it includes the folder.
     pub(crate) prefix: String,
     /// The sender of the request, with its permissions.
     pub(crate) authorization: Authorization,
@@ -45,6 +59,14 @@ impl Target {
         } else {
             Ok(StreamName::new(&format!("{}{name}", self.prefix))?)
         }
+    }
+
+    /// The stream that the client means by a name in its query.
+    pub(crate) fn full_name(&self, name: &str) -> Result<StreamName, Problem> {
+        if name.is_empty() {
+            return Err(InvalidName::Empty.into());
+        }
+        Ok(StreamName::new(&format!("{}{name}", self.prefix))?)
     }
 
     /// Copies the head of a request that stays open out of the connection's read buffer, which it

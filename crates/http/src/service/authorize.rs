@@ -1,7 +1,5 @@
 //! Authorizes requests. All routes go through this module.
 
-use streamkeeper::StreamName;
-
 use crate::access::{Action, Resource};
 use crate::request::target::{Destination, Target};
 use crate::write::put;
@@ -48,8 +46,8 @@ pub(crate) async fn check(
                 .authorize(Action::List, Resource::Streams { prefix: &prefix }, request)
                 .await?)
         }
-        Destination::Deleted { prefix } => {
-            let prefix = format!("{}{prefix}", target.prefix);
+        Destination::Deleted(scope) => {
+            let prefix = scope.prefix(target);
             let streams = Resource::Streams { prefix: &prefix };
             Ok(authorization.authorize(action(target.operation), streams, request).await?)
         }
@@ -69,7 +67,7 @@ pub(crate) async fn check(
 async fn check_any(target: &Target, streams: &[String]) -> Result<(), Problem> {
     let mut refused = None;
     for stream in streams {
-        let name = StreamName::new(&format!("{}{stream}", target.prefix))?;
+        let name = target.full_name(stream)?;
         let stream = Resource::Stream(&name);
         match target.authorization.authorize(Action::Read, stream, &target.request).await {
             Ok(()) => return Ok(()),

@@ -15,6 +15,7 @@ use http::request::Parts;
 use http_body::Body;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
+use streamkeeper_protocol::Trusted;
 
 use super::mount::{self, Mount};
 use super::route::route;
@@ -26,9 +27,9 @@ use crate::request::body::{self, Ticket};
 use crate::request::cors::{self, CorsPolicy};
 use crate::request::host::{self, Addressing};
 use crate::request::query::Query;
-use crate::request::target::{Destination, Target};
+use crate::request::target::{Destination, ErasureScope, Target};
 use crate::write::{erase, live, post, put, remove};
-use crate::{Api, HttpConfig, Operation, Problem, subscriptions};
+use crate::{AllowedHosts, Api, HttpConfig, Operation, Problem, subscriptions};
 
 /// The body of a request.
 pub(super) trait RequestBody:
@@ -44,6 +45,9 @@ impl StreamService {
     where
         B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
     {
+        if let Some(trusted) = self.api.trusted.as_ref().filter(|_| is_trusted(&request)) {
+            return serve(trusted.clone(), 0, request);
+        }
         let length = match &self.mount {
             Mount::Nested => Some(unnest(&mut request)),
             mount => mount.length(request.uri().path()),
@@ -57,6 +61,13 @@ impl StreamService {
             None => ResponseFuture::later(not_found()),
         }
     }
+}
+
+/// Whether `Client::embedded` has called this service itself. Through a router, its request is an
+/// ordinary one, whose path contains the mount point.
+fn is_trusted<B>(request: &http::Request<B>) -> bool {
+    let extensions = request.extensions();
+    extensions.get::<Trusted>().is_some() && extensions.get::<OriginalUri>().is_none()
 }
 
 /// Restores the full URL of a nested request. Returns the length of the mount path.
@@ -74,8 +85,7 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
     let (mut parts, body) = request.into_parts();
     let known = parts.extensions.remove::<Authorization>();
     let given = Addressing::of(&parts.headers);
-    let origins = &api.options.allowed_origins;
-    let call = match CorsPolicy::of(&parts, given.origin, origins, api.authorizer().is_some()) {
+    let call = match api.cors(&parts, given.origin) {
         Ok(cors) => Call { api, cors },
         Err(problem) => {
             return Call { api, cors: CorsPolicy::NoOrigin }.refuse(parts, body, problem);
@@ -105,7 +115,15 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
 /// Whether the request addresses this server.
 pub(super) fn admit(api: &Api, request: &Parts, given: Addressing<'_>) -> Result<(), Problem> {
     let HttpConfig { allowed_hosts, public_url, .. } = &api.options;
-    host::addressed(&request.uri, request.version, given, allowed_hosts, public_url.as_deref())
+    let allowed = allowed_hosts.as_ref().unwrap_or(&AllowedHosts::Any);
+    host::addressed(
+        &request.uri,
+        request.version,
+        given,
+        allowed,
+        public_url.as_deref(),
+        api.program,
+    )
 }
 
 /// A request on its way to a response, which gets the headers for web pages.
@@ -159,7 +177,7 @@ impl Call {
                 }
             }
             Destination::Listing(query) => Self { api, cors }.list(target, query),
-            Destination::Deleted { .. } => Self { api, cors }.erase_deleted(target),
+            Destination::Deleted(scope) => Self { api, cors }.erase_deleted(target, scope),
             Destination::Batch => later(cors, async move {
                 // Batches share a path, but must not wait for each other.
                 drop(Ticket::take_from(&mut target.request));
@@ -275,12 +293,12 @@ impl Call {
         })
     }
 
-    fn erase_deleted(self, mut target: Box<Target>) -> ResponseFuture {
+    fn erase_deleted(self, mut target: Box<Target>, scope: ErasureScope) -> ResponseFuture {
         let Self { api, cors } = self;
         later(cors, async move {
             // Listings have the same path, but must not wait for the erasure.
             drop(Ticket::take_from(&mut target.request));
-            api.respond(erase::prefix::handle(api.clone(), target).await)
+            api.respond(erase::prefix::handle(api.clone(), target, scope).await)
         })
     }
 

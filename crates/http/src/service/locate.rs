@@ -17,7 +17,6 @@ use crate::read::live::group;
 use crate::request::authorization::Authorization;
 use crate::request::body::{self, HeldBack, Ticket};
 use crate::request::control_route::{ControlAction, ControlRoute};
-use crate::request::cors::CorsPolicy;
 use crate::request::query::{DEFAULT_LIMIT, Query};
 use crate::request::target::Destination;
 use crate::{Operation, Problem, ResponseFuture, StreamService};
@@ -77,7 +76,7 @@ impl StreamService {
             }
             Ok(Destination::Control(route)) => self.locate_control(&target.request, &route),
             Ok(Destination::Batch) => Located::Batch,
-            Ok(Destination::Deleted { .. }) | Err(_) => Located::Nothing,
+            Ok(Destination::Deleted(_)) | Err(_) => Located::Nothing,
         };
         let mut request = target.request;
         request.extensions.insert(authorization);
@@ -86,9 +85,7 @@ impl StreamService {
 
     /// Whether the host and the origin of a request are allowed.
     fn accepts(&self, request: &Parts) -> bool {
-        let origin = request.headers.get(ORIGIN);
-        let allowed = &self.api.options.allowed_origins;
-        CorsPolicy::of(request, origin, allowed, self.api.authorizer().is_some()).is_ok()
+        self.api.cors(request, request.headers.get(ORIGIN)).is_ok()
             && self.addressed(request).is_ok()
     }
 
@@ -103,14 +100,13 @@ impl StreamService {
         if query.prefix.is_some() {
             return None;
         }
-        let full_name = |name| StreamName::new(&format!("{}{name}", target.prefix)).ok();
-        query.streams.iter().map(full_name).collect()
+        query.streams.iter().map(|name| target.full_name(name).ok()).collect()
     }
 
     /// Whether a request for a [listing](Located::Listing) follows the streams instead. Its
     /// response is endless.
     pub fn follows_streams(request: &Parts) -> bool {
-        Operation::of(&Method::GET, &request.uri, &request.headers).at_mount() == Operation::Follow
+        Operation::of(&Method::GET, &request.uri, &request.headers).of_folder() == Operation::Follow
     }
 
     /// Merges the responses of several servers to a request that [follows

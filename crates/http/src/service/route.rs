@@ -1,13 +1,16 @@
 //! Finds the operation and the resource of a request.
 
 use http::request::Parts;
+use streamkeeper::StreamName;
 use streamkeeper_protocol::batch_request::BATCH_PATH;
 
+use crate::api::AccessKind;
 use crate::request::authorization::Authorization;
 use crate::request::control_route::ControlRoute;
 use crate::request::query::Query;
-use crate::request::target::{Destination, Target};
-use crate::{Api, HttpConfig, Operation, Problem};
+use crate::request::target::{Destination, ErasureScope, Target};
+use crate::write::erase;
+use crate::{Api, Operation, Problem};
 
 /// Classifies a request, and finds its resource. The stream name starts `mount` bytes into the
 /// path. The target is boxed, because it is passed through many functions.
@@ -28,48 +31,73 @@ pub(super) fn route(
 pub(super) fn classify(api: &Api, target: &mut Target) -> Result<Destination, Problem> {
     let request = &target.request;
     target.operation = Operation::of(&request.method, &request.uri, &request.headers);
-    target.authorization.is_confined = api.options.confined;
-    let prefix = api.names.as_ref().map_or(Some(String::new()), |names| names.of(request));
-    target.prefix = prefix.ok_or_else(Problem::nothing_here)? + target.authorization.name_prefix();
-    destination(target, &api.options)
+    target.authorization.is_confined = api.kind == AccessKind::Confined;
+    target.prefix = api.names.of(request, target.authorization.name_prefix())?;
+    destination(api, target)
 }
 
-fn destination(target: &mut Target, options: &HttpConfig) -> Result<Destination, Problem> {
-    let uri = &target.request.uri;
+fn destination(api: &Api, target: &mut Target) -> Result<Destination, Problem> {
+    let Parts { uri, headers, .. } = &target.request;
+    let below = &uri.path()[target.mount..];
     if let Some(route) = ControlRoute::of(uri, target.mount) {
         target.operation = Operation::Control;
-        check_confinement(target.operation, options)?;
-        if options.batch && uri.path()[target.mount..] == *BATCH_PATH {
+        check_confinement(api, target.operation)?;
+        if api.options.batch && below == BATCH_PATH {
             return Ok(Destination::Batch);
         }
         // Subscriptions use full stream names and could match streams with other prefixes.
         let route = Some(route).filter(|_| target.prefix.is_empty());
         return route.map(Destination::Control).ok_or_else(Problem::nothing_here);
     }
-    let below = &uri.path()[target.mount..];
-    let at_mount = target.operation.at_mount();
-    let is_mount = matches!(below, "" | "/");
-    if is_mount && at_mount == Operation::ErasePrefix {
-        check_confinement(at_mount, options)?;
-        target.operation = at_mount;
-        return Ok(Destination::Deleted { prefix: Query::prefix_of(uri) });
-    }
-    if is_mount && matches!(at_mount, Operation::List | Operation::Follow) {
-        check_confinement(at_mount, options)?;
-        let query = Query::parse(at_mount, uri)?;
-        // Following streams by name lists nothing.
-        if options.listing || query.prefix.is_none() {
-            target.operation = at_mount;
-            return Ok(Destination::Listing(Box::new(query)));
+    let path = below.strip_prefix('/').unwrap_or(below);
+    // `a/` is also the name of a stream, so a request for a folder has to say so.
+    match target.operation.of_folder() {
+        Operation::ErasePrefix if erase::is_of_folder(headers) => {
+            check_confinement(api, Operation::ErasePrefix)?;
+            target.operation = Operation::ErasePrefix;
+            return Ok(Destination::Deleted(ErasureScope::Folder(folder(path)?)));
         }
+        Operation::ErasePrefix if path.is_empty() => {
+            check_confinement(api, Operation::ErasePrefix)?;
+            target.operation = Operation::ErasePrefix;
+            return Ok(Destination::Deleted(ErasureScope::Query(Query::prefix_of(uri))));
+        }
+        operation @ (Operation::List | Operation::Follow)
+            if path.is_empty() || Query::is_of_folder(uri) =>
+        {
+            check_confinement(api, operation)?;
+            let query = Query::parse(operation, uri)?;
+            // Following streams by name lists nothing.
+            if api.options.listing || query.prefix.is_none() {
+                target.operation = operation;
+                target.prefix.push_str(&folder(path)?);
+                return Ok(Destination::Listing(Box::new(query)));
+            }
+            if Query::is_of_folder(uri) {
+                return Err(Problem::no_listing(api.program));
+            }
+        }
+        _ => {}
     }
-    check_confinement(target.operation, options)?;
-    target.name(below.strip_prefix('/').unwrap_or(below)).map(Destination::Stream)
+    check_confinement(api, target.operation)?;
+    target.name(path).map(Destination::Stream)
 }
 
-fn check_confinement(operation: Operation, options: &HttpConfig) -> Result<(), Problem> {
+/// The beginning of the names in the folder at a path. Some gateways drop its last slash.
+fn folder(path: &str) -> Result<String, Problem> {
+    if path.is_empty() {
+        return Ok(String::new());
+    }
+    let name = StreamName::from_path(path)?;
+    let name = name.as_str();
+    Ok(format!("{}/", name.strip_suffix('/').unwrap_or(name)))
+}
+
+fn check_confinement(api: &Api, operation: Operation) -> Result<(), Problem> {
     match operation.beyond_path() {
-        Some(refused) if options.confined => Err(Problem::confined_to_path(refused)),
+        Some(refused) if api.kind == AccessKind::Confined => {
+            Err(Problem::confined_to_path(refused, api.program))
+        }
         _ => Ok(()),
     }
 }

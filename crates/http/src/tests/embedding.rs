@@ -21,7 +21,7 @@ async fn keeper() -> Streamkeeper {
 }
 
 fn request(method: &str, path: &str) -> http::request::Builder {
-    Request::builder().method(method).uri(path).header("host", "streams.test")
+    Request::builder().method(method).uri(path).header("host", "localhost")
 }
 
 async fn send(app: &Router, request: Request<Body>) -> Response<Body> {
@@ -40,22 +40,24 @@ async fn text(response: Response<Body>) -> String {
 }
 
 #[tokio::test]
-async fn a_router_is_nested_in_an_app_with_a_state_of_its_own() {
+async fn the_service_is_nested_in_an_app_with_a_state_of_its_own() {
     #[derive(Clone)]
     struct AppState(&'static str);
 
-    let streams = crate::router(keeper().await, HttpConfig::default());
+    let streams = StreamService::open(keeper().await, HttpConfig::default());
     let app: Router = Router::new()
         .route("/hello", get(async |State(state): State<AppState>| state.0))
-        .nest("/s", streams)
+        .nest_service("/s", streams)
         .with_state(AppState("hi"));
     let hello = request("GET", "/hello").body(Body::empty()).unwrap();
     assert_eq!(text(send(&app, hello).await).await, "hi");
     let put = request("PUT", "/s/a/b").body(Body::empty()).unwrap();
     let created = send(&app, put).await;
     assert_eq!(created.status(), 201);
-    assert_eq!(created.headers()["location"], "http://streams.test/s/a/b");
-    assert_eq!(status(&app, "GET", "/s").await, 200, "the listing");
+    assert_eq!(created.headers()["location"], "http://localhost/s/a/b");
+    for listing in ["/s", "/s/", "/s/?prefix=a/"] {
+        assert_eq!(status(&app, "GET", listing).await, 200, "{listing}");
+    }
     assert_eq!(status(&app, "GET", "/s/a/b").await, 200);
     assert_eq!(status(&app, "GET", "/s/a").await, 404);
 }
@@ -64,7 +66,7 @@ async fn a_router_is_nested_in_an_app_with_a_state_of_its_own() {
 async fn routes_have_the_mount_with_and_without_a_slash() {
     let keeper = keeper().await;
     keeper.create(&StreamName::new("a").unwrap(), Default::default()).await.unwrap();
-    let app: Router = StreamService::new(keeper, HttpConfig::default()).at("/s").routes();
+    let app: Router = StreamService::open(keeper, HttpConfig::default()).at("/s").routes();
     for path in ["/s", "/s/"] {
         let listed = send(&app, request("GET", path).body(Body::empty()).unwrap()).await;
         assert_eq!(text(listed).await, r#"{"streams":[{"name":"a"}]}"#, "{path}");
@@ -78,10 +80,10 @@ async fn routes_have_the_mount_with_and_without_a_slash() {
 #[tokio::test]
 async fn tenants_share_a_system_and_see_only_what_is_theirs() {
     let keeper = keeper().await;
-    let app: Router = StreamService::new(keeper.clone(), HttpConfig::default())
+    let app: Router = StreamService::open(keeper.clone(), HttpConfig::default())
         .at("/t/{tenant}/streams")
-        .name_prefix(|request| {
-            let tenant = request.uri.path().split('/').nth(2)?;
+        .path_prefix(|path| {
+            let tenant = path.split('/').nth(2)?;
             (tenant != "nobody").then(|| format!("{tenant}/"))
         })
         .routes();
@@ -97,7 +99,7 @@ async fn tenants_share_a_system_and_see_only_what_is_theirs() {
     // The source must belong to the same tenant, in whatever form its URL is given.
     for (source, expected) in [
         ("/t/red/streams/chat", 201),
-        ("http://streams.test/t/red/streams/chat", 200),
+        ("http://localhost/t/red/streams/chat", 200),
         ("/t/blue/streams/chat", 404),
         ("/t/red/streams/../../blue/streams/chat", 400),
     ] {
@@ -137,7 +139,7 @@ impl Authorizer for Recorder {
 #[tokio::test]
 async fn the_authorizer_is_asked_about_every_route_once() {
     let recorder = Recorder::default();
-    let service = StreamService::new(keeper().await, HttpConfig::default()).at("/s");
+    let service = StreamService::open(keeper().await, HttpConfig::default()).at("/s");
     let app: Router = service.authorizer(recorder.clone()).routes();
     for (method, path, action, about) in [
         ("PUT", "/s/a", Action::Create, "a"),
@@ -184,7 +186,7 @@ impl Authorizer for Blind {
 #[tokio::test]
 async fn a_listing_does_not_look_through_everything_for_a_caller_who_sees_nothing() {
     let keeper = keeper().await;
-    let app: Router = StreamService::new(keeper.clone(), HttpConfig::default())
+    let app: Router = StreamService::open(keeper.clone(), HttpConfig::default())
         .at("/s")
         .authorizer(Blind)
         .routes();
@@ -199,7 +201,7 @@ async fn a_listing_does_not_look_through_everything_for_a_caller_who_sees_nothin
 #[tokio::test]
 async fn denied_requests_have_no_effect() {
     let recorder = Recorder::default();
-    let service = StreamService::new(keeper().await, HttpConfig::default()).at("/s");
+    let service = StreamService::open(keeper().await, HttpConfig::default()).at("/s");
     let app: Router = service.authorizer(recorder).routes();
     assert_eq!(status(&app, "PUT", "/s/a").await, 201);
     for (deny, code) in [
@@ -234,7 +236,7 @@ async fn denied_requests_have_no_effect() {
 #[tokio::test]
 async fn a_fork_needs_the_permission_to_read_its_source() {
     let recorder = Recorder::default();
-    let service = StreamService::new(keeper().await, HttpConfig::default()).at("/s");
+    let service = StreamService::open(keeper().await, HttpConfig::default()).at("/s");
     let app: Router = service.authorizer(recorder.clone()).routes();
     assert_eq!(status(&app, "PUT", "/s/secret").await, 201);
     recorder.0.lock().clear();

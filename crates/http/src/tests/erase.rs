@@ -27,7 +27,7 @@ impl Authorizer for Listed {
 }
 
 async fn send(app: &Router, request: http::request::Builder, allowed: &str) -> (u16, String) {
-    let request = request.header("host", "streams.test").header("x-streams", allowed);
+    let request = request.header("host", "localhost").header("x-streams", allowed);
     let response = app.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
     let status = response.status().as_u16();
     let body = response.into_body().collect().await.unwrap().to_bytes();
@@ -44,7 +44,7 @@ async fn family(forks: &[&str], config: HttpConfig) -> (Streamkeeper, Router) {
     let source = CreateRequest::text().body("a;").ttl(Duration::from_secs(60));
     keeper.create("source", source).await.unwrap();
     keeper.append("source", AppendRequest::text("b;")).await.unwrap();
-    let app = StreamService::new(keeper.clone(), config).at("/s").authorizer(Listed).routes();
+    let app = StreamService::open(keeper.clone(), config).at("/s").authorizer(Listed).routes();
     for fork in forks {
         let put = Request::put(format!("/s/{fork}")).header("stream-forked-from", "/s/source");
         let put = put.header("stream-ttl", "9999");

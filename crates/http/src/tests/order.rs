@@ -29,7 +29,7 @@ struct Client {
 impl Client {
     async fn start() -> Self {
         let keeper = Streamkeeper::builder().memory().start().await.unwrap();
-        let streams = StreamService::new(keeper, HttpConfig::default().batch(true)).at("/s");
+        let streams = StreamService::open(keeper, HttpConfig::default().batch(true)).at("/s");
         let client = Self { streams, connection: ConnectionBodies::new(ROOM) };
         assert_eq!(client.send("PUT", "/s/a", "").await, 201);
         client
@@ -55,7 +55,7 @@ impl Client {
 }
 
 fn request(method: &str, path: &str) -> http::request::Builder {
-    let request = Request::builder().method(method).uri(path).header("host", "streams.test");
+    let request = Request::builder().method(method).uri(path).header("host", "localhost");
     request.header("content-type", "text/plain")
 }
 
@@ -221,7 +221,7 @@ async fn a_gap_that_nothing_can_close_is_refused_at_once() {
 #[tokio::test(start_paused = true)]
 async fn a_producer_waits_for_a_batch_that_is_still_arriving() {
     let batch = |body: Body| {
-        let request = Request::post("/s/__ds/batch").header("host", "streams.test");
+        let request = Request::post("/s/__ds/batch").header("host", "localhost");
         request.header("content-type", "application/json").body(body).unwrap()
     };
     let first = r#"{"entries":[{"stream":"a","contentType":"text/plain","text":"one",

@@ -51,7 +51,8 @@ impl Authorizer for Expiring {
 async fn a_live_append_that_never_pauses_ends_with_its_credential() {
     let keeper = keeper().await;
     let authorizer = Expiring(keeper.now().plus(Duration::from_secs(60)));
-    let service = StreamService::new(keeper, HttpConfig::default()).at("/s").authorizer(authorizer);
+    let service =
+        StreamService::open(keeper, HttpConfig::default()).at("/s").authorizer(authorizer);
     let a_second_passes = || _ = tokio::time::advance(Duration::from_secs(1)).now_or_never();
     let Ok(response) = service.serve(append(64 << 10, a_second_passes)).await;
     assert_eq!(response.status(), 401);
@@ -66,7 +67,8 @@ async fn a_raw_read_that_is_behind_ends_with_its_credential() {
         keeper.append("a", AppendRequest::text("x".repeat(1 << 20))).await.unwrap();
     }
     let authorizer = Expiring(keeper.now().plus(Duration::from_secs(60)));
-    let service = StreamService::new(keeper, HttpConfig::default()).at("/s").authorizer(authorizer);
+    let service =
+        StreamService::open(keeper, HttpConfig::default()).at("/s").authorizer(authorizer);
     let read = Request::get("/s/a?offset=-1&live=raw").header("host", "localhost");
     let Ok(response) = service.serve(read.body(Body::empty()).unwrap()).await;
     let mut body = response.into_body();
@@ -100,7 +102,7 @@ async fn few_of_the_writers_that_wait_for_their_rate_hold_a_large_piece() {
     let sizes = Arc::new(Mutex::new(Vec::new()));
     // An eighth of it is two large pieces.
     let options = HttpConfig::default().max_arriving_bytes(8 << 20);
-    let service = StreamService::new(keeper().await, options).at("/s");
+    let service = StreamService::open(keeper().await, options).at("/s");
     let service = service.authorizer(Throttling(sizes.clone()));
     let writers = join_all((0..10).map(|_| service.serve(append(8 << 10, || ()))));
     assert!(tokio::time::timeout(Duration::from_secs(10), writers).await.is_err(), "all wait");

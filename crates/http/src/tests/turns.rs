@@ -42,7 +42,7 @@ async fn exchange(streams: &StreamService, request: Request<Body>) -> (usize, us
 }
 
 fn request(method: &str, path: &str, body: Body) -> Request<Body> {
-    let request = Request::builder().method(method).uri(path).header("host", "streams.test");
+    let request = Request::builder().method(method).uri(path).header("host", "localhost");
     request.header("content-type", "application/json").body(body).unwrap()
 }
 
@@ -55,7 +55,7 @@ fn change(row: usize) -> String {
 #[tokio::test]
 async fn other_requests_proceed_during_large_reads_and_writes() {
     let keeper = Streamkeeper::builder().memory().start().await.unwrap();
-    let streams = StreamService::new(keeper, HttpConfig::default()).at("/s");
+    let streams = StreamService::open(keeper, HttpConfig::default()).at("/s");
     exchange(&streams, request("PUT", "/s/table", Body::empty())).await;
     let rows: Vec<String> = (0..20_000).map(change).collect();
     for rows in rows.chunks(100) {
@@ -101,7 +101,7 @@ async fn other_requests_proceed_during_large_reads_and_writes() {
 /// A service with the stream `/s/rows`, which has this number of messages.
 async fn with_rows(count: usize, row: fn(usize) -> String) -> StreamService {
     let keeper = Streamkeeper::builder().memory().start().await.unwrap();
-    let streams = StreamService::new(keeper, HttpConfig::default()).at("/s");
+    let streams = StreamService::open(keeper, HttpConfig::default()).at("/s");
     exchange(&streams, request("PUT", "/s/rows", Body::empty())).await;
     for rows in Vec::from_iter((0..count).map(row)).chunks(100) {
         let rows = format!("[{}]", rows.join(","));

@@ -6,16 +6,22 @@ pub(crate) mod progress;
 use std::sync::Arc;
 
 use axum::response::Response;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use streamkeeper::{EraseError, EraseRequest, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_protocol::Filter;
 
 use super::position::Position;
 use crate::request::target::Target;
-use crate::{Action, Api, Denied, Problem, Resource, response};
+use crate::{Action, Api, Denied, Problem, Resource, header, response};
 
 /// The value of `Stream-Erase` for all that cannot be read any more.
 pub(super) const DELETED: &str = "deleted";
+
+/// The same for all streams below a folder.
+const DELETED_BELOW: &str = "deleted-below";
+
+/// The end of a list from which the parameter `where` selects.
+const FILTERED: &str = "filtered";
 
 /// Maximum number of forks that an error names.
 const NAMED_FORKS: usize = 10;
@@ -24,23 +30,49 @@ const NAMED_FORKS: usize = 10;
 pub(super) struct Erasure {
     /// Single messages, and ranges without their ends.
     parts: Vec<(Position, Option<Position>)>,
+    filter: Option<Arc<Filter>>,
+}
+
+/// Whether a request erases below the folder in its path.
+pub(crate) fn is_of_folder(headers: &HeaderMap) -> bool {
+    header::get(headers, &header::STREAM_ERASE) == Some(DELETED_BELOW.as_bytes())
 }
 
 impl Erasure {
-    /// Parses the value of the header, a list such as `message:3, message:7..now`.
-    pub(super) fn of(list: &str) -> Result<Self, Problem> {
+    /// Parses the value of the header, such as `message:3, message:7..now; filtered`.
+    ///
+    /// The header has to confirm the filter of the query. Otherwise a proxy that drops the query
+    /// would make the request erase every message of the list.
+    pub(super) fn of(value: &str, filter: Option<Arc<Filter>>) -> Result<Self, Problem> {
+        let marked = value.rsplit_once(';').filter(|(_, mark)| mark.trim() == FILTERED);
+        let mismatch = |detail: &str| Err(Problem::invalid("filter_mismatch", detail));
+        let list = match (marked, &filter) {
+            (None, None) => value,
+            (Some((list, _)), Some(_)) => list,
+            (None, Some(_)) => {
+                return mismatch(
+                    "with `where`, end Stream-Erase with `; filtered`, as in `-1..now; filtered`; \
+                     nothing was erased",
+                );
+            }
+            (Some(_), None) => {
+                return mismatch(
+                    "Stream-Erase ends with `; filtered`, but the query has no `where`. A proxy \
+                     may have dropped it; nothing was erased",
+                );
+            }
+        };
         let part = |text: &str| match text.split_once("..") {
             Some((from, until)) => Ok((Position::parse(from)?, Some(Position::parse(until)?))),
             None => Ok((single(text)?, None)),
         };
-        Ok(Self { parts: list.split(',').map(part).collect::<Result<_, Problem>>()? })
+        Ok(Self { parts: list.split(',').map(part).collect::<Result<_, Problem>>()?, filter })
     }
 
     pub(super) async fn execute(
         self,
         keeper: &Streamkeeper,
         name: &StreamName,
-        filter: Option<Arc<Filter>>,
         target: &Target,
     ) -> Result<Response, Problem> {
         let mut request = EraseRequest::new();
@@ -53,7 +85,7 @@ impl Erasure {
                 None => request.message(resolve(from).await?),
             };
         }
-        if let Some(filter) = filter {
+        if let Some(filter) = self.filter {
             request = request.matching(Arc::unwrap_or_clone(filter));
         }
         let erased = match keeper.erase(name, request.clone()).await {

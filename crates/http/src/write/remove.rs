@@ -24,7 +24,8 @@ pub(crate) async fn delete(
     target: Box<Target>,
     name: &StreamName,
 ) -> Result<Response, Problem> {
-    strict_headers::unconditional(target.headers())?;
+    strict_headers::check(target.headers())?;
+    strict_headers::deletes_whole(target.headers())?;
     let binding = Binding::of(api, target.headers())?;
     drop(target);
     match binding.keeper(api).delete(name).await {
@@ -58,7 +59,7 @@ pub(crate) async fn patch(
             Err(unknown_parameter("where", "erasing what is deleted"))
         }
         (None, erase::DELETED) => Box::pin(erase::deleted(api, name, &target)).await,
-        (None, list) => Box::pin(Erasure::of(list)?.execute(keeper, name, filter, &target)).await,
+        (None, list) => Box::pin(Erasure::of(list, filter)?.execute(keeper, name, &target)).await,
     };
     match answer {
         Ok(response) => Ok(response),
@@ -116,7 +117,6 @@ pub(crate) fn unknown(request: &Parts) -> Problem {
     } else if request.headers.keys().any(|name| name.as_str().starts_with("stream-")) {
         Problem::invalid("earliest_offset_missing", detail)
     } else {
-        // The first release answers so, and supports no PATCH.
         Problem { detail: detail.into(), ..Problem::method_not_allowed() }
     }
 }

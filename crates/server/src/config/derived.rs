@@ -92,7 +92,8 @@ pub(crate) fn http_options(config: &ServerConfig, is_public: bool) -> HttpConfig
         .max_stream_readers(config.limits.max_stream_readers)
         .allowed_hosts(allowed_hosts(config))
         .allowed_origins(allowed_origins(config, is_public))
-        .listing(!config.web.no_listing)
+        .listing(!config.web.no_listing && !config.routes.confined)
+        .batch(true)
         .outgoing_bytes(config.limits.max_outgoing)
         .max_body_bytes(config.limits.max_body)
         .body_timeout(config.limits.body_timeout)
@@ -107,7 +108,7 @@ pub(crate) fn http_options(config: &ServerConfig, is_public: bool) -> HttpConfig
         .https(config.tls.is_on())
         .trust_forwarded(config.operation.trust_forwarded);
     options.public_url.clone_from(&config.operation.public_url);
-    config.routes.configure(config.live_appends.configure(options))
+    config.live_appends.configure(options)
 }
 
 #[cfg(test)]
@@ -121,11 +122,9 @@ mod tests {
         let mut system = SystemConfig::default();
         system.busy_streams = memory::max_busy_streams(&config);
         assert_eq!(system_config(&config), system);
-        // Only a server knows the names and origins under which it is reached.
         let http = http_options(&config, false);
-        let http = http.allowed_hosts(AllowedHosts::Any).allowed_origins(AllowedOrigins::Any);
-        // A program may protect its streams by their paths, so it has to turn batches on itself.
-        assert_eq!(http, HttpConfig::default().batch(true));
+        let library = HttpConfig::default().allowed_hosts(AllowedHosts::default());
+        assert_eq!(http, library.batch(true));
     }
 
     #[test]

@@ -68,8 +68,9 @@ pub struct ReadConfig {
     )]
     pub sse_keep_alive: Duration,
 
-    /// `Cache-Control` of cacheable pages: `public` or `private`
-    #[arg(long, default_value = "public")]
+    /// `Cache-Control` of cacheable pages: `private`, or `public` for a CDN. A shared cache serves
+    /// public pages without asking a login in your proxy
+    #[arg(long, default_value = "private")]
     pub cache: Cache,
 }
 

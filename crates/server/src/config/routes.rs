@@ -2,7 +2,6 @@
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use streamkeeper_http::HttpConfig;
 
 use super::value;
 use super::variable::variables;
@@ -30,15 +29,8 @@ pub struct RouteConfig {
     )]
     pub base_path: Vec<String>,
 
-    /// Refuse batch requests (`POST __ds/batch`). Use it if your proxy checks access by URL path,
-    /// because batches bypass that check
+    /// Confine each request to the stream in its path, for a proxy that checks access by path.
+    /// Refuses forks, batches, lists, reads of many streams and subscriptions
     #[arg(long, value_parser = BoolishValueParser::new())]
-    pub no_batch: bool,
-}
-
-impl RouteConfig {
-    /// Passes on the flags that concern the HTTP service.
-    pub(crate) fn configure(&self, http: HttpConfig) -> HttpConfig {
-        http.batch(!self.no_batch)
-    }
+    pub confined: bool,
 }

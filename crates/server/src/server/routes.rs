@@ -38,6 +38,7 @@ pub(super) struct ClientRoutes {
     pub(super) added: Router,
     /// The paths below which streams live, longest first.
     base_paths: Vec<String>,
+    is_confined: bool,
     has_pages: bool,
     has_credentials: bool,
     memory: MemoryGuard,
@@ -61,13 +62,23 @@ impl ClientRoutes {
         let added = Router::new();
         let memory = MemoryGuard::of(config);
         let has_credentials = config.auth.has_credentials();
-        Self { http, gatekeeper, added, base_paths, has_pages, has_credentials, memory }
+        let is_confined = config.routes.confined;
+        Self {
+            http,
+            gatekeeper,
+            added,
+            base_paths,
+            is_confined,
+            has_pages,
+            has_credentials,
+            memory,
+        }
     }
 
     /// Creates the service for the streams, without a base path.
     pub(super) fn streams(&self, keeper: &Streamkeeper) -> StreamService {
         let http = self.http.clone().base_paths(self.base_paths.clone());
-        let streams = StreamService::new(keeper.clone(), http);
+        let streams = streamkeeper_http::server::service(keeper.clone(), http, self.is_confined);
         if self.gatekeeper.is_needed() {
             streams.authorizer(self.gatekeeper.clone())
         } else {

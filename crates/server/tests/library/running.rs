@@ -13,7 +13,7 @@ use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderName, Request};
 use hyper::body::Incoming;
 use streamkeeper::{AppendRequest, CreateRequest, Streamkeeper};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_server::config::StorageKind;
 use streamkeeper_server::connection::{self, ConnectionLimits};
 use streamkeeper_server::{RunError, Server, ServerConfig};
@@ -209,9 +209,10 @@ async fn a_page_that_a_layer_has_changed_is_sent_as_it_is_then() {
         *response.body_mut() = Body::from("changed");
         response
     };
-    let routes = streamkeeper_http::router(keeper, HttpConfig::default());
-    let changed = routes.clone().layer(axum::middleware::map_response(change));
-    let app = Router::new().nest("/as-it-is", routes).nest("/changed", changed);
+    let streams = StreamService::open(keeper, HttpConfig::default());
+    let changed =
+        streams.clone().at("/changed").routes().layer(axum::middleware::map_response(change));
+    let app = changed.nest_service("/as-it-is", streams);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
     let serving =

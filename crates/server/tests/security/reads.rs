@@ -1,6 +1,7 @@
 //! Responses show no more than was asked for, and only to those who may see it.
 
 use streamkeeper_auth::KeyEntry;
+use streamkeeper_server::config::Cache;
 
 use crate::security::authority::Authority;
 use crate::security::kit::{Keys, code, send, start, start_secure};
@@ -28,7 +29,11 @@ async fn a_shared_cache_keeps_tenants_apart() {
     let keys = Keys::new();
     let tenant = keys.add("*:*", |entry| KeyEntry { tenant: "acme/".to_owned(), ..entry });
     let public = "read:acme/".parse().expect("a grant");
-    let server = start(keys, |config| config.auth.anonymous = vec![public]).await;
+    let server = start(keys, |config| {
+        config.auth.anonymous = vec![public];
+        config.reads.cache = Cache::Public;
+    })
+    .await;
     server.create(&tenant, "a").await;
     let own = server.send(&tenant, "GET", "/v1/stream/a?offset=-1&live=long-poll").await;
     assert!(own.headers()["cache-control"].as_bytes().starts_with(b"private"));

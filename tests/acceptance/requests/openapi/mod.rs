@@ -102,7 +102,7 @@ impl Tour {
 
     async fn reads(&mut self) {
         self.ask("PUT json", &[JSON], r#"[{"n":1},{"n":2}]"#, 201).await;
-        self.ask("PATCH json?where=n=1", &[("Stream-Erase", "-1..now")], "", 200).await;
+        self.ask("PATCH json?where=n=1", &[("Stream-Erase", "-1..now; filtered")], "", 200).await;
         self.ask("PATCH json", &[("Stream-Erase", "deleted")], "", 200).await;
         let page = self.ask("GET json", &[], "", 200).await;
         let tag = page.header("etag").unwrap();
@@ -126,6 +126,14 @@ impl Tour {
         self.ask("GET none?offset=-1&live=raw&missing=204&keep-alive=15", &[], "", 204).await;
 
         self.ask("GET ?prefix=&after=a&limit=1", &[], "", 200).await;
+        self.ask("GET x/?list=true&prefix=&after=a&limit=1", &[], "", 200).await;
+        self.ask("PUT folder/closed", &[CLOSED], "", 201).await;
+        let follow = "GET folder/?list=true&live=sse&offset=-1&stream=closed";
+        let end = self.ask(follow, &[], "", 200).await.text();
+        self.ask(follow, &[("Last-Event-ID", last_id(&end))], "", 204).await;
+        let below = [("Stream-Erase", "deleted-below")];
+        self.ask("PATCH folder/", &below, "", 200).await;
+        self.ask("PATCH folder/?progress=true", &below, "", 202).await;
         self.ask("GET ?limit=0", &[], "", 400).await;
         let deleted = [("Stream-Erase", "deleted")];
         self.ask("PATCH ?prefix=none/", &deleted, "", 200).await;

@@ -10,7 +10,7 @@ use axum::serve::ListenerExt;
 use streamkeeper::storage::Storage;
 use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, StandardPolicy, Verdict};
 use streamkeeper::{CreateRequest, StreamName, Streamkeeper, SystemConfig};
-use streamkeeper_http::HttpConfig;
+use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Stream, spawn};
 use tokio::net::TcpListener;
@@ -64,7 +64,7 @@ impl ServedSystem {
         let builder = builder.policy(AnyVerdict);
         let keeper = builder.start().await.unwrap();
         let options = HttpConfig::default().batch(true).long_poll_timeout(HOUR).sse_lifetime(HOUR);
-        let app = Router::new().nest(MOUNT, streamkeeper_http::router(keeper.clone(), options));
+        let app = Router::new().nest_service(MOUNT, StreamService::open(keeper.clone(), options));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let listener = listener.tap_io(|socket| socket.set_nodelay(true).unwrap());

@@ -104,7 +104,7 @@ pub(super) fn readable(cell: &Cell<'_>, answer: &Answer) {
 
 pub(in crate::matrix) async fn caching(seed: u64) -> RuleServer {
     // Everyone may read the streams below `open/` of each cell.
-    let server = RuleServer::start_with(seed, &[], |case, keys| {
+    let server = RuleServer::start_with(seed, &["--cache=public"], |case, keys| {
         case.others.push(keys.add("*:*", |_| {}));
         case.others.push(keys.add("*:*", |entry| entry.tenant = format!("{}/", case.id)));
         Some(format!("--anonymous=read:{}/open/", case.id))

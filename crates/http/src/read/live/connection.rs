@@ -24,7 +24,7 @@ use crate::request::lease::Lease;
 use crate::request::query::Projection;
 use crate::request::target::Target;
 use crate::response::vary_by_credential;
-use crate::{Api, LiveEnd, Problem};
+use crate::{Api, CacheVisibility, LiveEnd, Problem};
 
 /// Proxies that buffer would delay live data.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
@@ -174,14 +174,14 @@ impl Connection {
         // The jitter in thousandths; this is exact enough.
         let early = lifetime / JITTER / 1000 * (keeper.random() % 1000) as u32;
         let keep_alive = Some(options.sse_keep_alive).filter(|idle| !idle.is_zero());
-        let has_login =
-            self.renderer.api.has_own_login() || self.renderer.api.authorizer().is_some();
+        let may_have_login =
+            options.cache == CacheVisibility::Private || self.renderer.api.authorizer().is_some();
         let mut response = self.respond(source, begun, keep_alive, Some(lifetime - early));
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, no-transform"));
         // Browsers store the events despite `no-cache`, and reuse them if a page asks for its cache.
-        if has_login {
+        if may_have_login {
             vary_by_credential(headers);
         }
         response

@@ -274,7 +274,7 @@ mod tests {
         let body = format!("[{}]", messages.join(","));
         keeper.create("log", CreateRequest::json().body(body)).await.unwrap();
         let streams =
-            StreamService::new(keeper, HttpConfig::default().page_bytes(1 << 20)).at("/s");
+            StreamService::open(keeper, HttpConfig::default().page_bytes(1 << 20)).at("/s");
         let request = Request::get("/s/log?where=text=y").header("host", "localhost");
         let request = request.body(Body::empty()).unwrap();
         let mut turns = 0;

@@ -49,7 +49,7 @@ pub struct StreamEntries {
 
 impl BatchContext {
     pub(super) fn new(api: Arc<Api>, batch: Box<Target>) -> Self {
-        let needs_heads = api.names.is_some() || batch.authorization.needs_entry_heads();
+        let needs_heads = !api.names.is_empty() || batch.authorization.needs_entry_heads();
         let head_bytes = if needs_heads { heads::memory(&batch.request) } else { 0 };
         Self { api, batch, needs_heads, head_bytes }
     }

@@ -1,4 +1,5 @@
-//! PATCH at the mount point with `Stream-Erase: deleted`: erases what is deleted below a prefix.
+//! Erases what is deleted below a prefix: PATCH of a folder with `Stream-Erase: deleted-below`, or
+//! of the mount point with `Stream-Erase: deleted`.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use super::progress::{Event, HEARTBEAT, lines};
 use super::{DELETED, explain};
 use crate::request::query::Query;
 use crate::request::strict_headers;
-use crate::request::target::Target;
+use crate::request::target::{ErasureScope, Target};
 use crate::{Api, Denied, Problem, header, response};
 
 /// An erasure in progress. Dropping it interrupts the erasure.
@@ -28,9 +29,13 @@ struct Running {
 }
 
 /// Answers when the erasure has ended, or with lines of progress if the query asks for them.
-pub(crate) async fn handle(api: Arc<Api>, target: Box<Target>) -> Result<Response, Problem> {
+pub(crate) async fn handle(
+    api: Arc<Api>,
+    target: Box<Target>,
+    scope: ErasureScope,
+) -> Result<Response, Problem> {
     let query = Query::parse(target.operation, &target.request.uri)?;
-    let prefix = full_prefix(&target, &query)?;
+    let prefix = full_prefix(&target, &scope, &query)?;
     let (sender, progress) = watch::channel(EraseProgress::default());
     let prefix = prefix.on_progress(move |progress| _ = sender.send_replace(progress));
     let keeper = api.keeper.clone();
@@ -51,7 +56,11 @@ pub(crate) async fn handle(api: Arc<Api>, target: Box<Target>) -> Result<Respons
 }
 
 /// Checks a request, and returns its prefix behind that of the caller.
-fn full_prefix(target: &Target, query: &Query) -> Result<ErasePrefix, Problem> {
+fn full_prefix(
+    target: &Target,
+    scope: &ErasureScope,
+    query: &Query,
+) -> Result<ErasePrefix, Problem> {
     let headers = target.headers();
     strict_headers::check(headers)?;
     strict_headers::unconditional(headers)?;
@@ -59,19 +68,37 @@ fn full_prefix(target: &Target, query: &Query) -> Result<ErasePrefix, Problem> {
         let detail = "Stream-Earliest-Offset needs the URL of a stream; nothing was done";
         return Err(Problem::invalid("erase_and_trim", detail));
     }
-    if header::get(headers, &header::STREAM_ERASE) != Some(DELETED.as_bytes()) {
-        let detail =
-            "below a prefix, the only value of Stream-Erase is `deleted`; nothing was erased";
+    match scope {
+        ErasureScope::Folder(_) => check_folder(query)?,
+        ErasureScope::Query(prefix) => check_prefix(target, prefix, query)?,
+    }
+    let prefix = scope.prefix(target);
+    Ok(if prefix.is_empty() { ErasePrefix::all() } else { ErasePrefix::new(prefix) })
+}
+
+/// Refuses parameters that select names. A proxy that drops them would widen the erasure.
+fn check_folder(query: &Query) -> Result<(), Problem> {
+    if query.allows_all || query.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty()) {
+        let detail = "`deleted-below` covers the whole folder, and takes neither `prefix` nor \
+                      `all`; nothing was erased";
+        return Err(Problem::invalid("unknown_parameter", detail));
+    }
+    Ok(())
+}
+
+fn check_prefix(target: &Target, prefix: &str, query: &Query) -> Result<(), Problem> {
+    if header::get(target.headers(), &header::STREAM_ERASE) != Some(DELETED.as_bytes()) {
+        let detail = "at the base path, Stream-Erase is `deleted` or `deleted-below`; nothing was \
+                      erased";
         return Err(Problem::invalid("invalid_offset", detail));
     }
-    let prefix = query.prefix.as_deref().unwrap_or_default();
-    if prefix.is_empty() && !query.allows_all {
-        let detail =
-            "give a `prefix` that is not empty, or all=true for all names; nothing was erased";
+    // With both, a proxy that drops `prefix` would widen the erasure.
+    if prefix.is_empty() != query.allows_all {
+        let detail = "give either a `prefix` that is not empty, or all=true for all names; nothing \
+                      was erased";
         return Err(Problem::invalid("prefix_required", detail));
     }
-    let prefix = format!("{}{prefix}", target.prefix);
-    Ok(if prefix.is_empty() { ErasePrefix::all() } else { ErasePrefix::new(prefix) })
+    Ok(())
 }
 
 impl Running {

@@ -187,7 +187,7 @@ where
                 return Poll::Ready(expired());
             }
             if idle_at <= now {
-                return Poll::Ready(idle_for(idle));
+                return Poll::Ready(idle_for(idle, self.api));
             }
             self.timer.as_mut().reset(self.lease.next_check(now).unwrap_or(idle_at).min(idle_at));
         }
@@ -252,11 +252,12 @@ pub(super) fn expired() -> Problem {
     Denied::InvalidCredential { detail: detail.into() }.into()
 }
 
-fn idle_for(idle: Duration) -> Problem {
+fn idle_for(idle: Duration, api: &Api) -> Problem {
     metrics::counter!("streamkeeper_body_timeouts_total").increment(1);
     let detail = format!(
-        "a live append had no data for {} s; continue at Stream-Next-Offset with If-Match, or raise --live-append-idle",
-        idle.as_secs_f64()
+        "a live append had no data for {} s; continue at Stream-Next-Offset with If-Match, or raise {}",
+        idle.as_secs_f64(),
+        api.program.setting("HttpConfig::live_append_idle", "--live-append-idle")
     );
     Problem::new(StatusCode::REQUEST_TIMEOUT, "body_timeout", detail)
 }

@@ -70,7 +70,7 @@ impl Members {
         let mut names = Vec::new();
         let mut first = Event::default();
         for stream in &query.streams {
-            let name = StreamName::new(&format!("{}{stream}", members.target.prefix))?;
+            let name = members.target.full_name(stream)?;
             if may_read(&members.target, &name).await? {
                 names.push(name);
             } else if !is_elsewhere(api.keeper.metadata(&name).await.err()) {
@@ -166,6 +166,10 @@ impl Members {
     pub(super) async fn join(&mut self, name: &StreamName) -> Result<Option<Status>, Problem> {
         let Target { authorization, request, .. } = &self.target;
         let is_below = self.prefix.as_ref().is_some_and(|prefix| name.as_str().starts_with(prefix));
+        if name.as_str() == self.target.prefix {
+            // It has the name of the folder, and is not below it.
+            return Ok(None);
+        }
         let is_seen =
             !is_below || !authorization.visible(vec![name.clone()], request).await?.is_empty();
         if !is_seen || !may_read(&self.target, name).await? {
