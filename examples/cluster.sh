@@ -54,10 +54,12 @@ EOF
 done
 for i in 1 2 3; do await "http://127.0.0.1:2822$i/healthz"; done
 servers=nats://127.0.0.1:24221,nats://127.0.0.1:24222,nats://127.0.0.1:24223
+monitors=http://127.0.0.1:28221,http://127.0.0.1:28222,http://127.0.0.1:28223
 
 echo "== three nodes"
 for i in 1 2 3; do
-    start "n$i" "$streamkeeper" --storage jetstream --nats "$servers" --node-name "n$i" --listen "127.0.0.1:2443$i"
+    start "n$i" "$streamkeeper" --storage jetstream --nats "$servers" --nats-monitor "$monitors" \
+        --node-name "n$i" --listen "127.0.0.1:2443$i"
     await "http://127.0.0.1:2443$i/readyz"
 done
 # Heartbeats, and the shards find their places.

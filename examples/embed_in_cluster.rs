@@ -1,7 +1,9 @@
-//! An axum application that is a node of a cluster. It needs a NATS server with JetStream
-//! (`nats-server -js`); then, in two terminals:
+//! An axum application that is a node of a cluster. It needs a NATS server that syncs each write.
+//! In several terminals:
 //!
 //! ```sh
+//! echo 'jetstream { store_dir: nats-data, sync_interval: always }' > nats.conf
+//! nats-server --config nats.conf --addr 127.0.0.1 --http_port 8222
 //! cargo run -p streamkeeper-examples --example embed_in_cluster -- n1 127.0.0.1:4441
 //! cargo run -p streamkeeper-examples --example embed_in_cluster -- n2 127.0.0.1:4442
 //! curl -X POST http://127.0.0.1:4441/login; curl http://127.0.0.1:4442/v1/stream/audit
@@ -20,7 +22,9 @@ use axum::routing::post;
 use streamkeeper::{Streamkeeper, shutdown_signal};
 use streamkeeper_client::Client;
 use streamkeeper_client::transport::ServiceTransport;
-use streamkeeper_cluster::{Cluster, ClusterOptions, ClusterStorage, InCluster, JetStreamOptions};
+use streamkeeper_cluster::{
+    Cluster, ClusterOptions, ClusterStorage, InCluster, JetStreamOptions, SyncCheck,
+};
 use streamkeeper_http::{HttpConfig, StreamService, serve_until};
 use tokio::net::TcpListener;
 
@@ -33,7 +37,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address = arguments.next().unwrap_or_else(|| "127.0.0.1:4441".to_owned());
     let listener = TcpListener::bind(address).await?;
     // A single NATS server stores one replica. A production cluster has three.
-    let jetstream = JetStreamOptions { replicas: 1, ..JetStreamOptions::default() };
+    let sync_check = SyncCheck::Monitors(vec!["http://127.0.0.1:8222".to_owned()]);
+    let jetstream = JetStreamOptions { sync_check, replicas: 1, ..JetStreamOptions::default() };
     serve(jetstream, &name, listener).await
 }
 
@@ -106,7 +111,9 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await?;
             let url = format!("http://{}", listener.local_addr()?);
             let nats = NatsOptions { servers: servers.urls(), ..NatsOptions::default() };
-            let jetstream = JetStreamOptions { nats, replicas: 1, shards: 4, ..Default::default() };
+            let sync_check = SyncCheck::Monitors(servers.monitors());
+            let jetstream =
+                JetStreamOptions { nats, sync_check, replicas: 1, shards: 4, ..Default::default() };
             let (app, cluster, _) = join(jetstream, name, &listener).await?;
             tokio::spawn(axum::serve(listener, app).into_future());
             nodes.push((url, cluster));
@@ -139,7 +146,9 @@ mod tests {
     async fn node() -> Result<(), Box<dyn Error>> {
         let servers = vec![std::env::var("NATS")?];
         let nats = NatsOptions { servers, ..NatsOptions::default() };
-        let jetstream = JetStreamOptions { nats, replicas: 1, shards: 1, ..Default::default() };
+        let sync_check = SyncCheck::Monitors(vec![std::env::var("MONITOR")?]);
+        let jetstream =
+            JetStreamOptions { nats, sync_check, replicas: 1, shards: 1, ..Default::default() };
         serve(jetstream, "n1", TcpListener::bind("127.0.0.1:0").await?).await
     }
 
@@ -151,7 +160,10 @@ mod tests {
         }
         for signal in program::STOP_SIGNALS {
             let nats = NatsServers::start(1).unwrap();
-            let mut node = program::Program::start(&[("NATS", &nats.urls()[0])]);
+            let mut node = program::Program::start(&[
+                ("NATS", &nats.urls()[0]),
+                ("MONITOR", &nats.monitors()[0]),
+            ]);
             let address = node.printed_address().await;
             Connection::open(address).await.send(&Request::new("POST", "/login")).await.expect(200);
             let request = Request::stream("POST", "audit").header("content-type", "text/plain");

@@ -53,7 +53,8 @@ fn suite_jetstream_drowsy() {
     let title = "suite-jetstream-drowsy";
     let Some(nats) = start_nats() else { return };
     let urls = nats.urls().join(",");
-    let jetstream = ["--storage", "jetstream", "--nats", &urls, "--nats-replicas", "1"];
+    let monitor = format!("--nats-monitor={}", nats.monitors().join(","));
+    let jetstream = ["--storage", "jetstream", "--nats", &urls, &monitor, "--nats-replicas", "1"];
     official_suite(title, &[&jetstream, DROWSY].concat());
 }
 
@@ -62,7 +63,8 @@ fn suite_jetstream_drowsy() {
 fn suite_jetstream_without_a_journal() {
     let Some(nats) = start_nats() else { return };
     let urls = nats.urls().join(",");
-    let jetstream = ["--storage", "jetstream", "--nats", &urls, "--nats-replicas", "1"];
+    let monitor = format!("--nats-monitor={}", nats.monitors().join(","));
+    let jetstream = ["--storage", "jetstream", "--nats", &urls, &monitor, "--nats-replicas", "1"];
     drop(Server::start(&jetstream).expect("it creates the cluster"));
     nats.set_format("streamkeeper", "1").expect("it is set");
     official_suite("suite-jetstream-without-a-journal", &jetstream);
@@ -75,7 +77,8 @@ fn suite_cluster_of_three() {
     let title = "suite-cluster-of-three";
     let Some(nats) = start_nats() else { return };
     let urls = nats.urls().join(",");
-    let jetstream = ["--storage", "jetstream", "--nats", &urls, "--nats-replicas", "1"];
+    let monitor = format!("--nats-monitor={}", nats.monitors().join(","));
+    let jetstream = ["--storage", "jetstream", "--nats", &urls, &monitor, "--nats-replicas", "1"];
     let node = |name| [&jetstream[..], &["--shards", "6", "--node-name", name]].concat();
     let others = ["n1", "n2"].map(|name| {
         let started = Server::start(&[&node(name)[..], COMMON].concat());

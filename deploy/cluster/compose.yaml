@@ -13,6 +13,12 @@ x-node: &node
     context: ../..
     dockerfile: deploy/Dockerfile
   depends_on: [nats1, nats2, nats3]
+  environment:
+    STREAMKEEPER_STORAGE: jetstream
+    STREAMKEEPER_NATS: nats://nats1,nats://nats2,nats://nats3
+    STREAMKEEPER_NATS_MONITOR: http://nats1:8222,http://nats2:8222,http://nats3:8222
+    # Anyone who reaches a node may do anything. Their ports are published only on loopback.
+    STREAMKEEPER_ANONYMOUS: "*:*"
   # Longer than --shutdown-timeout.
   stop_grace_period: 15s
   restart: unless-stopped
@@ -21,6 +27,7 @@ configs:
   nats:
     content: |
       server_name: $$NAME
+      # Monitoring has no password, so its port is not published.
       http: 8222
       jetstream { store_dir: /data, sync_interval: always, max_file_store: 10GB }
       cluster {
@@ -35,15 +42,15 @@ services:
   nats3: { <<: *nats, environment: { NAME: nats3 }, volumes: ["nats3:/data"] }
   node1:
     <<: *node
-    command: ["--storage=jetstream", "--nats=nats://nats1,nats://nats2,nats://nats3", "--node-name=n1", "--advertise=http://node1:4437"]
+    command: ["--node-name=n1", "--advertise=http://node1:4437"]
     ports: ["127.0.0.1:4441:4437"]
   node2:
     <<: *node
-    command: ["--storage=jetstream", "--nats=nats://nats1,nats://nats2,nats://nats3", "--node-name=n2", "--advertise=http://node2:4437"]
+    command: ["--node-name=n2", "--advertise=http://node2:4437"]
     ports: ["127.0.0.1:4442:4437"]
   node3:
     <<: *node
-    command: ["--storage=jetstream", "--nats=nats://nats1,nats://nats2,nats://nats3", "--node-name=n3", "--advertise=http://node3:4437"]
+    command: ["--node-name=n3", "--advertise=http://node3:4437"]
     ports: ["127.0.0.1:4443:4437"]
 
 volumes: { nats1: {}, nats2: {}, nats3: {} }

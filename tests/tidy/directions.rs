@@ -21,6 +21,7 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
             "streamkeeper-scheduling",
             "streamkeeper-storage",
             "streamkeeper-supervisor",
+            "streamkeeper-tls",
         ],
     ),
     (

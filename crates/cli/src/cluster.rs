@@ -42,9 +42,10 @@ enum Action {
     /// Check the nodes and JetStream for problems. The exit status is 1 if there are any
     ///
     /// It finds silent nodes, lost shards, and shards without an owner or a JetStream leader. It
-    /// also finds NATS servers that lag or are outdated, damaged replicas, corrupt streams, and an
-    /// incomplete import. Finally, it reports the used space, nodes that cannot reach each other or
-    /// cannot free space, and differences between their retention rules or clocks.
+    /// also finds NATS servers that lag, are outdated or do not sync, damaged replicas, corrupt
+    /// streams, and an incomplete import. Finally, it reports the used space, nodes that cannot
+    /// reach each other or cannot free space, and differences between their retention rules or
+    /// clocks.
     Doctor,
     /// Move all shards of a node to the others, and wait until they have moved
     Drain {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::{FutureExt, StreamExt};
-use streamkeeper_storage::{Storage, StorageProblemKind};
+use streamkeeper_storage::Storage;
 use streamkeeper_supervisor::{ChildFailure, TaskContext};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -96,7 +96,7 @@ impl Node {
 
     fn heartbeat(&self) -> Heartbeat {
         let health = self.storage.jetstream.health();
-        let stalls = health.problems().iter().filter(|it| it.kind == StorageProblemKind::Stalled);
+        let stalls = health.problems().iter().filter(|it| !it.kind.stops_writes());
         let stalls = stalls.map(|problem| problem.detail.clone());
         let unreachable = self.unreachable.lock().warnings();
         let quotas = self.quotas.lock().clone();

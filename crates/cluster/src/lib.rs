@@ -22,13 +22,16 @@
 //! use axum::Router;
 //! use streamkeeper::Streamkeeper;
 //! use streamkeeper_cluster::{
-//!     Cluster, ClusterOptions, ClusterStorage, InCluster, JetStreamOptions,
+//!     Cluster, ClusterOptions, ClusterStorage, InCluster, JetStreamOptions, SyncCheck,
 //! };
 //! use streamkeeper_http::{HttpConfig, StreamService};
 //!
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let storage = ClusterStorage::connect(JetStreamOptions::default()).await?;
+//! let monitors = ["a", "b", "c"].map(|server| format!("http://{server}:8222"));
+//! let sync_check = SyncCheck::Monitors(monitors.to_vec());
+//! let jetstream = JetStreamOptions { sync_check, ..JetStreamOptions::default() };
+//! let storage = ClusterStorage::connect(jetstream).await?;
 //! let keeper = Streamkeeper::builder().in_cluster(&storage).start().await?;
 //! let streams = StreamService::open(keeper.clone(), HttpConfig::default()).at("/v1/stream");
 //! let options = ClusterOptions::new("n1", "http://10.0.0.1:4437");
@@ -100,7 +103,7 @@ pub use peers::arrival::Arrival;
 pub use peers::connector::PeerLimits;
 pub use peers::relay::TrustError;
 pub use storage::{ClusterStorage, InCluster};
-pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOptions};
+pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOptions, SyncCheck};
 
 use node::Node;
 use peers::arrival::ClusterKey;

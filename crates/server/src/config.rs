@@ -204,6 +204,7 @@ mod tests {
         let message = config.check().expect_err("an error").to_string();
         assert!(message.contains("--storage jetstream"), "{message}");
         config.storage.storage = StorageKind::JetStream;
+        config.cluster.nats_skip_sync_check = true;
         assert_eq!(config.check().is_ok(), cfg!(feature = "cluster"));
     }
 

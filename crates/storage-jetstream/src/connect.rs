@@ -20,6 +20,7 @@ use crate::format::{
 use crate::nats::link::NatsLink;
 use crate::nats::options::{ConnectError, JetStreamOptions};
 use crate::nats::retry::{TIMEOUT, is_not_ready, lacks_servers, patiently, reason};
+use crate::servers::{ServerCheck, check_connected};
 use crate::shards::ShardStreams;
 use crate::streams::fetch::Source;
 use crate::upgrade::StoredFormat;
@@ -30,11 +31,11 @@ const ATTEMPTS: usize = 50;
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Creates the cluster if there is none.
+    /// Checks the NATS servers, and creates the cluster if there is none.
     Serve,
-    /// The same, and accepts an incomplete import.
+    /// The same without the check of syncs. Accepts an incomplete import.
     Import,
-    /// Creates nothing.
+    /// Creates nothing, and accepts any NATS server, so that data can always be saved.
     Read,
 }
 
@@ -48,6 +49,8 @@ pub(crate) struct Connected {
     pub(crate) restore: Option<RestoreId>,
     /// Whether the format has a journal.
     pub(crate) has_journal: bool,
+    /// The check that the servers have passed, if the purpose is to serve.
+    pub(crate) servers: Option<ServerCheck>,
 }
 
 /// Opens a connection. Refuses data of an unknown format, and a cluster that has lost a shard.
@@ -64,6 +67,13 @@ pub(crate) async fn open(
         return Err(ConnectError::Option(format!("1 to {MAX_SHARDS} shards are possible")));
     }
     let link = NatsLink::connect(&options.nats, "streamkeeper").await?;
+    if purpose != Purpose::Read {
+        check_connected(&link.client)?;
+    }
+    let servers = match purpose {
+        Purpose::Serve => Some(ServerCheck::pass(&link.client, options).await?),
+        Purpose::Import | Purpose::Read => None,
+    };
     let jetstream = jetstream::new(link.client.clone());
     let bucket = open_bucket(&jetstream, &names, options, purpose).await?;
     let format = StoredFormat::of(&link.client, names.clone());
@@ -82,13 +92,9 @@ pub(crate) async fn open(
         // Another node may be first. If JetStream is full, the next start writes it.
         drop(bucket.create(ID_KEY, id.to_string().into()).await);
     }
-    tracing::info!(
-        version = link.client.server_info().version,
-        shards,
-        "connected to JetStream. Whether its servers sync each write is unknown: see `sync_interval` in docs/operations/cluster.md"
-    );
+    tracing::info!(version = link.client.server_info().version, shards, "connected to JetStream");
     let source = Source { link: Arc::new(link), names, spool: None, loads: Default::default() };
-    Ok(Connected { source, bucket, shards, id, restore, has_journal })
+    Ok(Connected { source, bucket, shards, id, restore, has_journal, servers })
 }
 
 async fn open_bucket(

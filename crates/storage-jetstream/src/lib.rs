@@ -42,6 +42,7 @@ mod connect;
 mod format;
 mod nats;
 mod replicas;
+mod servers;
 mod shards;
 mod storage;
 mod streams;
@@ -55,11 +56,12 @@ pub use format::{FORMAT_KEY, check_format};
 pub use nats::NatsOptions;
 pub use nats::direct::direct_get;
 pub use nats::link::NatsLink;
-pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
+pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, SyncCheck, Term};
 pub use nats::retry::patiently;
 #[doc(hidden)]
-pub use replicas::{ReplicaCount, replica_differences, version_warning};
+pub use replicas::{ReplicaCount, replica_differences};
 pub use replicas::{ShardReplicas, replicas};
+pub use servers::check_connected;
 #[doc(hidden)]
 pub use shards::{ShardStreams, StoreUsage};
 pub use storage::JetStreamStorage;

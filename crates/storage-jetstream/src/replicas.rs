@@ -13,7 +13,6 @@ use crate::format::names::ClusterNames;
 use crate::format::{SHARDS, shard_count};
 use crate::nats::direct;
 use crate::nats::scan::ScanError;
-use crate::nats::version::{RISK, Support};
 
 /// Maximum time to wait for a response from JetStream. A shard without a leader does not respond.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -93,15 +92,6 @@ pub async fn replica_differences(
         }
         differences => differences.map_err(|error| error.to_string()),
     }
-}
-
-/// A warning if the server of a connection has a version with known faults.
-#[doc(hidden)]
-pub fn version_warning(client: &Client) -> Option<String> {
-    let server = client.server_info();
-    let warning =
-        format!("the NATS server {} has version {}; {RISK}", server.server_name, server.version);
-    (Support::of(&server.version) != Support::Good).then_some(warning)
 }
 
 /// The names of the servers that replicate a stream. Without a cluster, the name may be empty.

@@ -33,6 +33,7 @@ use crate::format::names::shard_of;
 use crate::nats::NatsOptions;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
+use crate::servers::ServerCheck;
 use crate::shards::ShardStreams;
 use crate::streams::Streams;
 use crate::streams::{sweep, trim};
@@ -56,6 +57,8 @@ pub struct JetStreamStorage {
     node: Arc<Node>,
     nats: NatsOptions,
     restore: Option<RestoreId>,
+    /// The check of the NATS servers, and the task that repeats it. An import has none.
+    servers: Option<(Arc<ServerCheck>, Background)>,
     /// The tasks that free space, and those that watch for other owners, lost shards and an
     /// upgrade.
     _background: [Background; 6],
@@ -69,8 +72,8 @@ struct Node {
 }
 
 impl JetStreamStorage {
-    /// Connects to NATS, and creates or checks the streams and the bucket there. The storage owns
-    /// no shard yet.
+    /// Connects to NATS, checks its servers, and creates or checks the streams and the bucket
+    /// there. The storage owns no shard yet.
     ///
     /// # Errors
     ///
@@ -80,7 +83,7 @@ impl JetStreamStorage {
     }
 
     pub(crate) fn start(connected: Connected, options: JetStreamOptions) -> Self {
-        let Connected { source, shards, restore, has_journal, .. } = connected;
+        let Connected { source, shards, restore, has_journal, servers, .. } = connected;
         let stored = ShardStreams::of(&source.link.client, source.names.clone(), shards);
         let watcher = Background::start("looking for lost shards", move || stored.clone().watch());
         let streams = Arc::new(Streams::new(source, &options));
@@ -112,7 +115,11 @@ impl JetStreamStorage {
             move || renewal::run(node.clone())
         });
         let background = [sweeper, trimmer, renewal, listener, watcher, upgrade];
-        Self { node, nats: options.nats, restore, _background: background }
+        let servers = servers.map(Arc::new).map(|check| {
+            let watched = check.clone();
+            (check, Background::start("checking the NATS servers", move || watched.clone().watch()))
+        });
+        Self { node, nats: options.nats, restore, servers, _background: background }
     }
 
     /// The number of shards, which was fixed when the cluster was created.
@@ -440,7 +447,10 @@ impl Storage for JetStreamStorage {
         let stalled =
             |health: StorageHealth, it: String| health.with(StorageProblemKind::Stalled, it);
         let stalls = self.node.streams.stalls.problems();
-        let health = stalls.into_iter().fold(StorageHealth::healthy(), stalled);
+        let mut health = stalls.into_iter().fold(StorageHealth::healthy(), stalled);
+        for problem in self.servers.iter().flat_map(|(check, _)| check.problems()) {
+            health = health.with(StorageProblemKind::Unsynced, problem);
+        }
         if owned.is_empty() && self.node.has_lost.load(Ordering::Relaxed) {
             return health
                 .with(StorageProblemKind::Fenced, "other nodes have taken over all shards");

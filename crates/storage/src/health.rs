@@ -38,6 +38,8 @@ pub enum StorageProblemKind {
     Stalled,
     /// Background work has stopped until the data is repaired or the storage is reopened.
     Stopped,
+    /// A replica may acknowledge data that a power failure would lose.
+    Unsynced,
 }
 
 impl StorageHealth {
@@ -86,7 +88,7 @@ impl StorageProblemKind {
     pub fn stops_writes(self) -> bool {
         match self {
             Self::Failed | Self::Gone | Self::Fenced | Self::Full | Self::Shortage => true,
-            Self::Stalled | Self::Stopped => false,
+            Self::Stalled | Self::Stopped | Self::Unsynced => false,
         }
     }
 
@@ -100,6 +102,7 @@ impl StorageProblemKind {
             Self::Shortage => "storage_shortage",
             Self::Stalled => "storage_stalled",
             Self::Stopped => "storage_stopped",
+            Self::Unsynced => "storage_unsynced",
         }
     }
 }

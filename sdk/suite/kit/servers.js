@@ -63,6 +63,8 @@ export async function startCluster(replicas, core) {
     "jetstream",
     "--nats",
     urls(clients),
+    "--nats-monitor",
+    monitors.map((port) => `http://127.0.0.1:${port}`).join(","),
     "--nats-replicas",
     `${replicas}`,
   ]

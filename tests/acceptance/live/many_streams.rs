@@ -562,7 +562,8 @@ async fn a_hundred_reconnects_lose_and_repeat_nothing() {
 /// Starts a node of a cluster.
 fn node(nats: &NatsServers, name: &str) -> Server {
     let url = nats.urls().remove(0);
-    let flags = ["--storage", "jetstream", "--nats-replicas", "1", "--shards", "4"];
+    let monitor = format!("--nats-monitor={}", nats.monitors()[0]);
+    let flags = ["--storage", "jetstream", &monitor, "--nats-replicas", "1", "--shards", "4"];
     Server::start(&[&flags[..], &["--nats", &url, "--node-name", name]].concat()).unwrap()
 }
 

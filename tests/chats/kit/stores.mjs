@@ -46,6 +46,8 @@ export class Cluster {
         BINARY,
         ...["--listen", address, "--node-name", name, "--shards", "2"],
         ...["--storage", "jetstream", "--nats", this.#url, "--nats-replicas", "1"],
+        // No machine loses its power here.
+        "--nats-skip-sync-check",
         // On a busy machine, living nodes miss the default lease.
         ...["--cluster-lease", "20s"],
       ]),

@@ -21,8 +21,15 @@ fn the_nodes_know_their_flags() {
     let commands: Vec<Vec<String>> =
         commands.map(|command| serde_json::from_str(command).unwrap()).collect();
     assert_eq!(commands.len(), 3);
+    let variables = text.lines().filter_map(|line| line.trim().split_once(": "));
+    let variables = variables.filter(|(name, _)| name.starts_with("STREAMKEEPER_"));
+    let variables: Vec<_> =
+        variables.map(|(name, value)| (name, value.trim_matches('"'))).collect();
+    // The image listens on every interface, which a server without grants refuses.
+    assert!(variables.iter().any(|(name, _)| *name == "STREAMKEEPER_ANONYMOUS"));
     for command in commands {
         let mut check = Command::new(binary::path().unwrap());
+        check.envs(variables.clone());
         let output = check.args(["config", "check"]).args(&command).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{command:?}: {said}");

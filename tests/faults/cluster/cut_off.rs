@@ -7,7 +7,7 @@ use futures::TryStreamExt;
 use futures::future::join_all;
 use streamkeeper::{CreateRequest, Streamkeeper};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, shard_of};
+use streamkeeper_storage_jetstream::{JetStreamStorage, shard_of};
 use streamkeeper_testkit::link::{Link, Way};
 use streamkeeper_testkit::rig::{self, Signal};
 use streamkeeper_testkit::stream::MOUNT;
@@ -26,9 +26,7 @@ async fn a_node_that_was_cut_off_lists_streams_created_by_others() {
 
     link.set(Way::Closed);
     let cut = Instant::now();
-    let nats = NatsOptions { servers: cluster.nats.urls(), ..NatsOptions::default() };
-    let options = JetStreamOptions { nats, ..JetStreamOptions::default() };
-    let storage = Arc::new(JetStreamStorage::connect(options).await.unwrap());
+    let storage = Arc::new(JetStreamStorage::connect(cluster.options()).await.unwrap());
     let shard = shard_of(&StreamName::new("meanwhile").unwrap(), SHARDS as u32);
     storage.acquire(shard, "n2").await.unwrap();
     let other = Streamkeeper::builder().shared_storage(storage.clone()).start().await.unwrap();

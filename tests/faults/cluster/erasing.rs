@@ -174,8 +174,9 @@ async fn an_erasure_waits_for_a_backup_and_the_next_owner_completes_it() {
     let options = cluster.options();
     let path = format!("{MOUNT}/chat");
     let flags = format!(
-        "--storage jetstream --nats {} --nats-replicas {} --shards {SHARDS}",
+        "--storage jetstream --nats {} --nats-monitor {} --nats-replicas {} --shards {SHARDS}",
         options.nats.servers.join(","),
+        cluster.nats.monitors().join(","),
         options.replicas
     );
     let start = || {

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use streamkeeper_client::{Client, RetryPolicy};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, shard_of};
+use streamkeeper_storage_jetstream::{
+    JetStreamOptions, JetStreamStorage, NatsOptions, SyncCheck, shard_of,
+};
 use streamkeeper_testkit::link::Link;
 use streamkeeper_testkit::rig::{self, Signal, Tool};
 use streamkeeper_testkit::stream::MOUNT;
@@ -31,6 +33,7 @@ pub(crate) const LONG_LEASE: Duration = Duration::from_secs(30);
 pub(crate) struct Cluster {
     pub(crate) nats: NatsServers,
     pub(crate) replicas: usize,
+    pub(crate) sync_check: SyncCheck,
     lease: Duration,
 }
 
@@ -51,7 +54,8 @@ impl Cluster {
 
     /// A cluster with a replica on each of these servers.
     pub(crate) fn on(nats: NatsServers, lease: Duration) -> Self {
-        Self { replicas: nats.urls().len(), nats, lease }
+        let sync_check = SyncCheck::Monitors(nats.monitors());
+        Self { replicas: nats.urls().len(), sync_check, nats, lease }
     }
 
     /// The options with which the nodes open their storage.
@@ -59,7 +63,8 @@ impl Cluster {
         let nats = NatsOptions { servers: self.nats.urls(), ..NatsOptions::default() };
         let shards = SHARDS as u32;
         let replicas = self.replicas as u32;
-        JetStreamOptions { nats, shards, replicas, ..JetStreamOptions::default() }
+        let sync_check = self.sync_check.clone();
+        JetStreamOptions { nats, sync_check, shards, replicas, ..JetStreamOptions::default() }
     }
 
     /// Creates the cluster in the format that has no journal and no replacements.
@@ -124,6 +129,11 @@ impl Cluster {
         }
         command.args(["--log-format", "text", "--storage", "jetstream"]);
         command.args(["--nats", nats, "--node-name", name]);
+        // The last release ignores these variables, but would refuse the flags.
+        match &self.sync_check {
+            SyncCheck::Monitors(urls) => command.env("STREAMKEEPER_NATS_MONITOR", urls.join(",")),
+            _ => command.env("STREAMKEEPER_NATS_SKIP_SYNC_CHECK", "true"),
+        };
         command.args(["--shards", &SHARDS.to_string(), "--retention-interval", "20ms"]);
         command.arg("--webhook-allow-localhost");
         command.args(["--nats-replicas", &self.replicas.to_string()]);

@@ -35,6 +35,7 @@ mod restarts;
 mod restores;
 mod shard;
 pub(crate) mod subscriptions;
+mod syncs;
 mod terms;
 mod tls;
 mod traffic;

@@ -30,6 +30,7 @@ fn start(nats: &NatsServers, credentials: &str, flags: &[&str]) -> Result<Server
     let url = nats.urls()[0].replace("://", &format!("://{credentials}"));
     let mut command = Command::new(binary::path().unwrap());
     command.args(["--listen", "127.0.0.1:0", "--storage", "jetstream", "--nats", &url]);
+    command.args(["--nats-monitor", &nats.monitors()[0]]);
     command.args(["--nats-replicas", "1", "--shards", "1"]).args(flags);
     Server::spawn(command).map_err(|error| error.to_string())
 }

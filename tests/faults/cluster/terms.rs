@@ -159,7 +159,8 @@ async fn a_client_receives_the_refusal_of_a_large_forwarded_write() {
 async fn a_server_without_a_name_answers_no_reads_once_another_has_taken_over() {
     let Some(cluster) = Cluster::with_servers(1, LONG_LEASE) else { return };
     let nats = cluster.nats.urls().join(",");
-    let flags = ["--storage", "jetstream", "--nats", &nats, "--nats-replicas", "1"];
+    let monitor = format!("--nats-monitor={}", cluster.nats.monitors()[0]);
+    let flags = ["--storage", "jetstream", "--nats", &nats, &monitor, "--nats-replicas", "1"];
     let first = Server::start(&flags).unwrap();
     let stale = super::moves::stream(&first, "chat");
     stale.send(&stale.put().body("[1]")).await.expect(201);

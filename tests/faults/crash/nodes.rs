@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, shard_of};
+use streamkeeper_storage_jetstream::{
+    JetStreamOptions, JetStreamStorage, NatsOptions, SyncCheck, shard_of,
+};
 use streamkeeper_testkit::rig::{self, Signal};
 use streamkeeper_testkit::{Client, NatsServers, Request, binary};
 use tempfile::TempDir;
@@ -48,7 +50,13 @@ impl Nodes {
         let nats = NatsServers::start_apart(COUNT, "", &space, way).expect("NATS starts");
         if let Some(format) = format {
             let servers = NatsOptions { servers: nats.urls(), ..NatsOptions::default() };
-            let options = JetStreamOptions { nats: servers, shards: SHARDS, ..Default::default() };
+            let sync_check = SyncCheck::Monitors(nats.monitors());
+            let options = JetStreamOptions {
+                nats: servers,
+                sync_check,
+                shards: SHARDS,
+                ..Default::default()
+            };
             drop(JetStreamStorage::connect(options).await.expect("the cluster is created"));
             nats.set_format("streamkeeper", format).expect("the format is set");
         }
@@ -76,6 +84,7 @@ impl Nodes {
         self.starts += 1;
         let mut command = Command::new(binary::path().expect("the server is built"));
         command.args(["--storage", "jetstream", "--nats", &self.urls[at]]);
+        command.args(["--nats-monitor", &self.nats.monitors().join(",")]);
         command.args(["--node-name", &name(at), "--shards", &SHARDS.to_string()]);
         command.args(["--cluster-lease", self.lease, "--sse-lifetime", sse_lifetime]);
         let log = self.dir.path().join(format!("{}-{}.log", name(at), self.starts));

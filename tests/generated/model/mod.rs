@@ -127,5 +127,6 @@ async fn runs_on_nats(backend: fn(Nats) -> Backend) {
     let nats = NatsServers::start(1).expect("NATS starts");
     let report = nats.monitor(0, "/jsz").expect("NATS answers");
     let dir = report["config"]["store_dir"].as_str().expect("a directory").into();
-    runs(backend(Nats { url: nats.urls().join(","), dir }), Focus::Everything).await;
+    let monitor = nats.monitors().join(",");
+    runs(backend(Nats { url: nats.urls().join(","), monitor, dir }), Focus::Everything).await;
 }

@@ -44,6 +44,7 @@ pub(super) enum Backend {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Nats {
     pub(super) url: String,
+    pub(super) monitor: String,
     pub(super) dir: PathBuf,
 }
 
@@ -107,9 +108,10 @@ impl ModelledServer {
         let (storage, more) = match &backend {
             Backend::Memory => ("memory".to_owned(), &[][..]),
             Backend::Log => ("log".to_owned(), LOG_FLAGS),
-            Backend::JetStream(Nats { url, .. }) | Backend::Cluster(Nats { url, .. }) => {
+            Backend::JetStream(Nats { url, monitor, .. })
+            | Backend::Cluster(Nats { url, monitor, .. }) => {
                 let cluster = format!("--nats-replicas 1 --shards 3 --cluster-name model{seed}");
-                (format!("jetstream --nats {url} {cluster}"), &[][..])
+                (format!("jetstream --nats {url} --nats-monitor {monitor} {cluster}"), &[][..])
             }
         };
         let mut flags = format!("--storage {storage}");

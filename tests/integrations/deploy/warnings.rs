@@ -19,6 +19,7 @@ const MEASURED: &[(&str, &str)] = &[
     ("quarantined", "streamkeeper_streams_quarantined 1"),
     ("storage_stalled", "streamkeeper_storage_problems 1"),
     ("storage_stopped", "streamkeeper_storage_problems 1"),
+    ("storage_unsynced", "streamkeeper_storage_problems 1"),
 ];
 
 /// A test for promtool: this many alerts fire if the lines of `/metrics` remain as they are.

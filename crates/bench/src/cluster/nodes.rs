@@ -96,10 +96,12 @@ fn ours(
     options: &cli::Cluster,
 ) -> io::Result<Cluster> {
     let urls = nats.urls().join(",");
+    let monitors = nats.monitors().join(",");
     let shards = options.shards.to_string();
     let mut nodes = Vec::new();
     for node in ["n1", "n2", "n3"] {
         let mut arguments = vec!["--storage", "jetstream", "--nats", &urls, "--shards", &shards];
+        arguments.extend(["--nats-monitor", &monitors]);
         arguments.extend(["--cluster-name", kind.name(), "--node-name", node]);
         arguments.extend(further);
         nodes.push(Server::start(&arguments)?);

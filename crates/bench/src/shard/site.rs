@@ -63,6 +63,7 @@ impl Site {
         let mut command = Command::new(binary::path()?);
         command.args(["--listen", "127.0.0.1:0", "--log-format", "text", "--nats", &urls]);
         command.args(["--storage", "jetstream", "--shards", &SHARDS.to_string()]);
+        command.args(["--nats-monitor", &self.nats.monitors().join(",")]);
         command.args(["--nats-replicas", &self.servers.min(3).to_string()]);
         command.args(["--node-name", &format!("n{}", self.nodes.len())]).args(flags);
         self.nodes.push(Server::spawn(command)?);

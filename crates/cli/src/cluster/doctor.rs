@@ -81,8 +81,8 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
         findings.report(Severity::Error, &format!("{causes}; {FULL_REMEDY}"));
     }
     report_space(bucket, shards.len() as u32, &mut findings).await.map_err(Failure::general)?;
-    if let Some(warning) = bucket.version_warning() {
-        findings.report(Severity::Warning, &warning);
+    if let Err(error) = bucket.check_nats_version() {
+        findings.report(Severity::Error, &error.to_string());
     }
     let replicated = (0..).zip(&shards).filter(|(_, replicas)| replicas.count > 1);
     for shard in [None].into_iter().chain(replicated.map(|(shard, _)| Some(shard))) {

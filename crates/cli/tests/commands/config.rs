@@ -176,7 +176,7 @@ fn a_configuration_with_which_no_server_starts_is_not_valid() {
         (&["--data-dir", &empty], "--data-dir"),
         (&["--listen-unix", &missing], "--listen-unix"),
         (&["--listen", "nowhere.invalid:4437"], "--listen"),
-        (&["--storage", "jetstream", "--nats-ca", &missing], "--nats-ca"),
+        (&["--storage", "jetstream", "--nats-skip-sync-check", "--nats-ca", &missing], "--nats-ca"),
     ] {
         let args = [&["config", "check", "--data-dir", &data], args].concat();
         let args: Vec<&str> = match args.iter().filter(|arg| **arg == "--data-dir").count() {

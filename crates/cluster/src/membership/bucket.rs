@@ -21,8 +21,8 @@ use async_nats::jetstream::{ErrorCode, kv};
 use bytes::Bytes;
 use futures::future::join_all;
 use streamkeeper_storage_jetstream::{
-    ConnectError, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, ShardStreams, patiently,
-    replica_differences, replicas, version_warning,
+    ConnectError, JetStreamStorage, NatsLink, NatsOptions, ShardReplicas, ShardStreams,
+    check_connected, patiently, replica_differences, replicas,
 };
 use tokio::time::sleep;
 
@@ -228,10 +228,13 @@ impl ClusterBucket {
         replica_differences(self.link.client(), &self.store.name, shard).await
     }
 
-    /// A warning if the connected NATS server has a version with known faults.
-    #[doc(hidden)]
-    pub fn version_warning(&self) -> Option<String> {
-        version_warning(self.link.client())
+    /// Checks the version of the connected NATS server.
+    ///
+    /// # Errors
+    ///
+    /// Nodes refuse that version.
+    pub fn check_nats_version(&self) -> Result<(), ConnectError> {
+        check_connected(self.link.client())
     }
 
     /// The shards among `count` whose stream JetStream has lost, each with its error.

@@ -22,7 +22,7 @@ pub(crate) struct Heartbeat {
     pub(crate) rules: String,
     pub(crate) quotas: Option<String>,
     pub(crate) time: Timestamp,
-    /// Its background work that keeps failing: the probes of owners, and the jobs of its storage.
+    /// Its warnings: owners that it cannot reach, and the problems of its storage.
     pub(crate) stalls: Vec<String>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Contents {
     pub(crate) quotas: BTreeMap<String, String>,
     /// The milliseconds by which each node's clock is ahead of JetStream's, if that is known.
     pub(crate) clocks: BTreeMap<String, i64>,
-    /// The background work of each node that keeps failing.
+    /// The warnings of each node.
     pub(crate) stalls: BTreeMap<String, Vec<String>>,
     /// The reason why this node must not serve the stored data.
     pub(crate) unreadable: Option<String>,

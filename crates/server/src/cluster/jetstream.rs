@@ -23,7 +23,7 @@ use streamkeeper_http::{Problem, StreamService};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{
     ConnectError, JetStreamImport, JetStreamOptions, JetStreamSnapshot, JetStreamStorage,
-    NatsOptions, shard_of,
+    NatsOptions, SyncCheck, shard_of,
 };
 use streamkeeper_webhook::{KeyOptions, Keyring};
 
@@ -66,8 +66,14 @@ pub(crate) async fn open(
     check_files(&config.cluster.nats)?;
     let mut options = options(&config.cluster.nats);
     options.cache_bytes = config.storage.read_cache;
+    options.sync_check = if config.cluster.nats_skip_sync_check {
+        SyncCheck::Waived
+    } else {
+        SyncCheck::Monitors(config.cluster.nats_monitor.clone())
+    };
     let storage = JetStreamStorage::connect(options).await.map_err(|error| match error {
         ConnectError::Replicas(_) => failed(&format!("{error} (see --nats-replicas)")),
+        ConnectError::SyncUnknown(_) => failed(&format!("{error}; see --nats-monitor")),
         error => failed(&error),
     })?;
     let storage = Arc::new(storage);

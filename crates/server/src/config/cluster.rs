@@ -91,6 +91,19 @@ pub struct ClusterConfig {
     #[command(flatten)]
     pub nats: NatsConfig,
 
+    /// Monitoring URLs of all NATS servers, separated by commas. The server starts only if they
+    /// show `sync_interval: always`.
+    ///
+    /// At least one must answer. The others are checked later.
+    ///
+    /// Example: `http://a:8222`, `http://b:8222`, `http://c:8222`
+    #[arg(long, value_name = "URLS", value_delimiter = ',', value_parser = value::public_url)]
+    pub nats_monitor: Vec<String>,
+
+    /// Start without --nats-monitor, even if NATS loses acknowledged appends in a power failure
+    #[arg(long, value_parser = BoolishValueParser::new())]
+    pub nats_skip_sync_check: bool,
+
     /// Unique name of this node. Omit it to run a single server on JetStream.
     ///
     /// A single server takes over from the previous one.
@@ -151,6 +164,16 @@ impl ClusterConfig {
         }
         if nats.nats_cert.is_some() != nats.nats_key.is_some() {
             return Some("--nats-cert and --nats-key belong together: give both or none");
+        }
+        if self.nats_monitor.is_empty() && !self.nats_skip_sync_check {
+            return Some(
+                "--storage jetstream must check that NATS syncs each write: name the monitoring URL of each NATS server, as in --nats-monitor http://a:8222,http://b:8222,http://c:8222, or waive the check with --nats-skip-sync-check",
+            );
+        }
+        if !self.nats_monitor.is_empty() && self.nats_skip_sync_check {
+            return Some(
+                "--nats-skip-sync-check would ignore --nats-monitor: give only one of them",
+            );
         }
         if node_name.is_none() {
             let is_node = advertise.is_some() || cluster_ca.is_some() || *cluster_redirect;

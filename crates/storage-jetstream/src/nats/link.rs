@@ -1,7 +1,7 @@
 //! A connection to NATS: limits on the data in transit, and whether its server confirms writes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_nats::connection::State;
@@ -18,7 +18,6 @@ use crate::nats::confirmations::{Confirmations, Target};
 use crate::nats::direct::{self, ASKED_KIB, Repeats};
 use crate::nats::limit::Limit;
 use crate::nats::options::ConnectError;
-use crate::nats::version::{RISK, Support};
 
 /// Interval at which the link checks for a new connection.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -41,8 +40,6 @@ pub struct NatsLink {
     confirmations: Confirmations,
     /// The errors that the server reports on the connection.
     refusals: broadcast::Sender<String>,
-    /// The client's connection count when the server's version was last checked.
-    checked: AtomicU64,
     /// Limits the bytes that were requested and not received yet, in KiB.
     pub(crate) asked: Limit,
     /// Limits the shards that are scanned.
@@ -58,26 +55,19 @@ impl NatsLink {
     ///
     /// # Errors
     ///
-    /// As for [`NatsOptions::connect`], or the server's version cannot be used.
+    /// As for [`NatsOptions::connect`].
     pub async fn connect(nats: &NatsOptions, name: &str) -> Result<Self, ConnectError> {
         let refusals = broadcast::Sender::new(REFUSALS);
         let client = nats.connect_reporting(name, refusals.clone()).await?;
-        let version = client.server_info().version;
-        if Support::of(&version) == Support::Refused {
-            return Err(ConnectError::Version(version));
-        }
-        let link = Self {
+        Ok(Self {
             client,
             confirmations: Confirmations::default(),
             refusals,
-            checked: AtomicU64::new(0),
             asked: Limit::new(ASKED_KIB),
             scans: Limit::new(SCANS),
             repeats: Arc::new(Repeats::new()),
             sent: Semaphore::new(SENT_KIB),
-        };
-        link.check_version();
-        Ok(link)
+        })
     }
 
     /// The client of the connection.
@@ -137,7 +127,6 @@ impl NatsLink {
     /// Records a confirmed write.
     pub(crate) fn confirmed(&self, target: Target) {
         self.confirmations.confirmed(target, Instant::now());
-        self.check_version();
     }
 
     /// Records that a write sent at `sent` was not confirmed. Switches to another server if this
@@ -164,23 +153,5 @@ impl NatsLink {
 
     fn connects(&self) -> u64 {
         self.client.statistics().connects.load(Ordering::Relaxed)
-    }
-
-    /// Logs a warning or an error if the server has known faults. After a reconnect it may be
-    /// another server.
-    fn check_version(&self) {
-        let connects = self.connects();
-        if self.checked.swap(connects, Ordering::Relaxed) == connects {
-            return;
-        }
-        let version = self.client.server_info().version;
-        match Support::of(&version) {
-            Support::Good => {}
-            Support::Risky => tracing::warn!(version, "{RISK}"),
-            Support::Refused => tracing::error!(
-                version,
-                "this version of nats-server can stall under load: upgrade it to 2.12.2 or newer"
-            ),
-        }
     }
 }

@@ -11,6 +11,8 @@ use crate::nats::NatsOptions;
 pub struct JetStreamOptions {
     /// The servers of NATS. Default: one on this machine.
     pub nats: NatsOptions,
+    /// The check that the NATS servers sync each write. A storage does not open until you set it.
+    pub sync_check: SyncCheck,
     /// The prefix of the names of all streams, subjects and buckets: 1 to 32 ASCII letters, digits,
     /// `-` and `_`. Default: `streamkeeper`.
     pub prefix: String,
@@ -30,6 +32,7 @@ impl Default for JetStreamOptions {
     fn default() -> Self {
         Self {
             nats: NatsOptions::default(),
+            sync_check: SyncCheck::Monitors(Vec::new()),
             prefix: "streamkeeper".to_owned(),
             shards: 12,
             replicas: 3,
@@ -37,6 +40,19 @@ impl Default for JetStreamOptions {
             max_awake: 1 << 16,
         }
     }
+}
+
+/// How a storage learns that the NATS servers have `sync_interval: always`. Without that setting, a
+/// power failure loses acknowledged writes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SyncCheck {
+    /// Reads the monitoring URL of each server, such as `http://10.0.0.1:8222`. The storage does
+    /// not open if a server does not sync, or if none answers. A server that is down is checked
+    /// later, and appears in the storage's health until it passes.
+    Monitors(Vec<String>),
+    /// Does not check the setting: for trials, or if the monitoring ports are out of reach.
+    Waived,
 }
 
 /// The reason why a storage in JetStream cannot be opened.
@@ -62,9 +78,31 @@ pub enum ConnectError {
         /// The reason.
         reason: String,
     },
-    /// The server lacks atomic batches, or is a version that can hang under load.
-    #[error("the NATS server has version {0}: upgrade it to 2.12.2 or newer")]
-    Version(String),
+    /// A server has a version with faults that lose data.
+    #[error(
+        "the NATS server {server} has version {version}, which can lose acknowledged data: \
+         upgrade it to 2.14.6 or newer"
+    )]
+    #[non_exhaustive]
+    Version {
+        /// The name of the server.
+        server: String,
+        /// Its version.
+        version: String,
+    },
+    /// A server acknowledges writes before they are on its disk.
+    #[error(
+        "the NATS server {server} does not sync each write, so a power failure can lose \
+         acknowledged data: restart it with `sync_interval: always`"
+    )]
+    #[non_exhaustive]
+    NoSync {
+        /// The name of the server.
+        server: String,
+    },
+    /// The URLs of [`SyncCheck::Monitors`] do not show whether the servers sync, for this reason.
+    #[error("cannot check that NATS syncs each write: {0}")]
+    SyncUnknown(String),
     /// JetStream refuses a request.
     #[error("JetStream: {what}: {reason}")]
     JetStream {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper_protocol::stream::Record;
+use streamkeeper_storage_jetstream::{JetStreamOptions, SyncCheck};
 use streamkeeper_storage_jetstream::{JetStreamSnapshot, JetStreamStorage};
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::{DEADLINE, NatsServers, until};
@@ -93,7 +94,7 @@ async fn announcements_and_keys_do_not_stay_before_a_long_history() {
     }
     let servers = NatsServers::start_apart(1, "", "sync_interval: 2m", |_, _, port| port);
     let servers = servers.expect("it starts");
-    let options = one_shard(&servers);
+    let options = JetStreamOptions { sync_check: SyncCheck::Waived, ..one_shard(&servers) };
     drop(owner(&options, "a").await);
     let storage = owner(&options, "b").await;
     let terms = storage.latest_terms().await;

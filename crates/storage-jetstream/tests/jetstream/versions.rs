@@ -1,7 +1,7 @@
 //! Versions of nats-server that cannot be used.
 
 use streamkeeper_storage_jetstream::{
-    ConnectError, JetStreamOptions, JetStreamStorage, NatsOptions,
+    ConnectError, JetStreamOptions, JetStreamStorage, NatsLink, NatsOptions, SyncCheck,
 };
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -31,15 +31,17 @@ async fn server(version: &'static str) -> String {
     url
 }
 
-/// 2.12.0 and 2.12.1 have atomic batches, and stand still when a stream is read and written at the
-/// same time.
 #[tokio::test]
-async fn a_server_that_stands_still_under_load_is_refused() {
-    for version in ["2.11.9", "2.12.0", "2.12.1"] {
+async fn a_version_that_loses_data_is_refused_even_with_the_waiver() {
+    for version in ["2.11.9", "2.12.1", "2.12.15", "2.14.5"] {
         let nats = NatsOptions { servers: vec![server(version).await], ..NatsOptions::default() };
-        let refused = JetStreamStorage::connect(JetStreamOptions { nats, ..Default::default() });
-        let Err(error) = refused.await else { panic!("{version} is accepted") };
-        assert!(matches!(&error, ConnectError::Version(found) if found == version), "{error}");
-        assert!(error.to_string().contains("2.12.2"), "{error}");
+        assert!(NatsLink::connect(&nats, "tool").await.is_ok(), "tools accept {version}");
+        let options =
+            JetStreamOptions { nats, sync_check: SyncCheck::Waived, ..Default::default() };
+        let Err(error) = JetStreamStorage::connect(options).await else {
+            panic!("{version} is accepted")
+        };
+        let is_named = matches!(&error, ConnectError::Version { version: it, .. } if it == version);
+        assert!(is_named && error.to_string().contains("2.14.6"), "{error}");
     }
 }

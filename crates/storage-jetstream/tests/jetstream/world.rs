@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, ContentType, StreamName, StreamSeq, Timestamp};
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
-use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
+use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, SyncCheck};
 use streamkeeper_testkit::NatsServers;
 
 /// The server shared by all tests. Weak, so that the last test stops it.
@@ -28,7 +28,8 @@ pub(crate) fn options(servers: &NatsServers, replicas: u32) -> JetStreamOptions 
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let prefix = format!("test-{}", NEXT.fetch_add(1, Ordering::Relaxed));
     let nats = NatsOptions { servers: servers.urls(), ..NatsOptions::default() };
-    JetStreamOptions { nats, prefix, shards: 2, replicas, ..Default::default() }
+    let sync_check = SyncCheck::Monitors(servers.monitors());
+    JetStreamOptions { nats, sync_check, prefix, shards: 2, replicas, ..Default::default() }
 }
 
 /// A storage that owns all of its shards.

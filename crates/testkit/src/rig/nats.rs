@@ -151,6 +151,11 @@ impl NatsServers {
         self.ports().map(|port| format!("nats://127.0.0.1:{port}")).collect()
     }
 
+    /// The monitoring URLs.
+    pub fn monitors(&self) -> Vec<String> {
+        self.servers.iter().map(|server| format!("http://127.0.0.1:{}", server.monitor)).collect()
+    }
+
     /// The ports for clients.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
         self.servers.iter().map(|server| server.port)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
+use streamkeeper_storage_jetstream::SyncCheck;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Client, NatsServers, Request, Response, binary, rig, until};
 use tokio::task::{block_in_place, spawn_blocking};
@@ -55,7 +56,9 @@ impl Day {
             |_, _, port| port,
         );
         let has_death = conditions.contains(&Condition::LongDeadNode);
-        let cluster = Cluster::on(nats.unwrap(), if has_death { DEATH_LEASE } else { LONG_LEASE });
+        let lease = if has_death { DEATH_LEASE } else { LONG_LEASE };
+        let mut cluster = Cluster::on(nats.unwrap(), lease);
+        cluster.sync_check = SyncCheck::Waived;
         let shard = Shard::open(&cluster, chance % SHARDS as u32).await;
         let day =
             Self { conditions, nodes: Mutex::default(), cluster, shard, model: Mutex::default() };

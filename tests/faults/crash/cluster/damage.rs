@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use rand::Rng;
-use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
+use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, SyncCheck};
 use streamkeeper_testkit::rig::nats::Damage;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
@@ -52,7 +52,8 @@ impl Campaign {
     /// them back meanwhile. Returns the time until all shards answered again after the last time.
     pub(super) async fn compete(&mut self) -> Duration {
         let nats = NatsOptions { servers: self.nodes.nats.urls(), ..NatsOptions::default() };
-        let options = JetStreamOptions { nats, shards: SHARDS, ..Default::default() };
+        let sync_check = SyncCheck::Monitors(self.nodes.nats.monitors());
+        let options = JetStreamOptions { nats, sync_check, shards: SHARDS, ..Default::default() };
         let connect = |_| JetStreamStorage::connect(options.clone());
         let rivals = join_all((0..2).map(connect)).await;
         let rivals: Vec<_> = rivals.into_iter().map(|it| it.expect("it connects")).collect();

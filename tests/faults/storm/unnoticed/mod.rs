@@ -13,7 +13,7 @@ mod writers;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
-use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions};
+use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, SyncCheck};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
 use streamkeeper_testkit::NatsServers;
 use streamkeeper_testkit::rig::{self, Tool};
@@ -56,7 +56,9 @@ async fn on_each_backend(fault: Fault, total: usize) {
     if rig::require(Tool::Nats) {
         let servers = NatsServers::start(1).unwrap();
         let nats = NatsOptions { servers: servers.urls(), ..NatsOptions::default() };
-        let options = JetStreamOptions { nats, shards: 2, replicas: 1, ..Default::default() };
+        let sync_check = SyncCheck::Monitors(servers.monitors());
+        let options =
+            JetStreamOptions { nats, sync_check, shards: 2, replicas: 1, ..Default::default() };
         let storage = JetStreamStorage::connect(options).await.unwrap();
         for shard in 0..storage.shard_count() {
             storage.acquire(shard, "only").await.unwrap();
