@@ -44,8 +44,8 @@ enum Action {
     /// It finds silent nodes, lost shards, and shards without an owner or a JetStream leader. It
     /// also finds NATS servers that lag, are outdated or do not sync, damaged replicas, corrupt
     /// streams, and an incomplete import. Finally, it reports the used space, nodes that cannot
-    /// reach each other or cannot free space, and differences between their retention rules or
-    /// clocks.
+    /// reach each other or cannot free space, and differences between their retention rules,
+    /// API keys or clocks.
     Doctor,
     /// Move all shards of a node to the others, and wait until they have moved
     Drain {

@@ -1,10 +1,14 @@
-//! Brings the commands of operators to the owners of their streams. Only the server knows the form
-//! of a command and of its answer.
+//! Brings the commands of operators to other nodes. Only the server knows the form of a command and
+//! of its answer.
 
+use std::time::Duration;
+
+use futures::future::join_all;
 use http::StatusCode;
 use serde_json::Value;
 use streamkeeper::StreamName;
 use streamkeeper_http::Problem;
+use tokio::time::{Instant, timeout};
 
 use crate::Cluster;
 use crate::membership::roster::{Owner, RUNS_COMMANDS};
@@ -16,6 +20,40 @@ impl Cluster {
     #[doc(hidden)]
     pub fn answer_commands(&self, answer: Answerer) {
         self.node.commands.get_or_init(|| answer);
+    }
+
+    /// Sends a command to every other node that was listed at the time of the call. Returns the name
+    /// of each with its answer, or with the reason why there is none. A silent node counts too,
+    /// because it may only be paused.
+    #[doc(hidden)]
+    pub async fn send_to_others(
+        &self,
+        command: Value,
+        patience: Duration,
+    ) -> Vec<(String, Result<Value, String>)> {
+        let node = &self.node;
+        let called = Instant::now();
+        node.announce.notify_one();
+        let read =
+            node.until(called + patience, |state, _| state.has_read_since(called).then_some(()));
+        let is_current = read.await.is_some();
+        let others: Vec<String> = node.state(|state, _| {
+            state.roster.listed().filter(|name| *name != node.name).map(str::to_owned).collect()
+        });
+        let question = &Question::Command(command);
+        let ask = |name: String| async move {
+            let answer = match timeout(patience, node.ask(&name, None, question)).await {
+                Ok(answer) => answer.map_err(|unanswered| unanswered.0),
+                Err(_) => Err(format!("no response within {patience:?}")),
+            };
+            (name, answer)
+        };
+        let mut answers = join_all(others.into_iter().map(ask)).await;
+        if !is_current {
+            let reason = "JetStream does not return the list of nodes".to_owned();
+            answers.push(("any new node".to_owned(), Err(reason)));
+        }
+        answers
     }
 
     /// Sends a command to the owner of a stream, and returns its answer. `None` if this node holds

@@ -65,6 +65,7 @@ impl Node {
             versions,
             rules,
             quotas,
+            keys,
             clocks,
             unreadable,
             drained,
@@ -79,6 +80,7 @@ impl Node {
             state.roster.versions = versions;
             state.roster.rules = rules;
             state.roster.quotas = quotas;
+            state.roster.keys = keys;
             state.roster.clocks = clocks;
             state.roster.drain(drained);
             members
@@ -100,10 +102,12 @@ impl Node {
         let stalls = stalls.map(|problem| problem.detail.clone());
         let unreachable = self.unreachable.lock().warnings();
         let quotas = self.quotas.lock().clone();
+        let keys = self.keys.lock().clone();
         Heartbeat {
             member: self.state(|state, now| state.next_heartbeat(now)),
             rules: digest_of(&self.keeper.retention().rules()),
             quotas,
+            keys,
             time: self.keeper.now(),
             stalls: unreachable.into_iter().chain(stalls).take(MAX_STALLS).collect(),
         }
@@ -113,7 +117,7 @@ impl Node {
         let warnings = self.state(|state, now| {
             let roster = &state.roster;
             let live: Vec<&str> = roster.live(now).map(|(node, _)| node).collect();
-            disagreements(&roster.rules, &roster.clocks, &live)
+            disagreements(&roster.rules, &roster.keys, &roster.clocks, &live)
         });
         for warning in known.update(warnings, Instant::now()) {
             tracing::warn!("{warning}");

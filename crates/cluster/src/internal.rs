@@ -144,7 +144,7 @@ impl Node {
             let mut live = state.roster.live(now);
             live.find(|(name, _)| *name == node).map(|(_, member)| member.url.clone())
         });
-        url.ok_or_else(|| Unanswered(format!("{node} has left")))
+        url.ok_or_else(|| Unanswered(format!("{node} is silent or has left")))
     }
 
     /// Sends one request to a node. The response is aborted when that node is considered dead.

@@ -339,6 +339,23 @@ impl Cluster {
         })
     }
 
+    /// Sets the API keys that this node accepts, as texts. The other nodes see only a digest.
+    #[doc(hidden)]
+    pub fn announce_keys(&self, mut keys: Vec<String>) {
+        keys.sort_unstable();
+        *self.node.keys.lock() = Some(membership::rules::digest_of(&keys));
+        self.node.announce.notify_one();
+    }
+
+    /// A warning if the live nodes have different API keys.
+    #[doc(hidden)]
+    pub fn key_difference(&self) -> Option<String> {
+        self.node.state(|state, now| {
+            let live = state.roster.live(now).map(|(node, _)| node);
+            membership::rules::key_difference(&state.roster.keys, live)
+        })
+    }
+
     /// A warning for each owner of shards that this node cannot reach.
     #[doc(hidden)]
     pub fn unreachable_owners(&self) -> Vec<String> {

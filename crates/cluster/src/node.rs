@@ -119,6 +119,8 @@ pub(crate) struct Node {
     pub(crate) commands: OnceLock<Answerer>,
     /// The digest of this node's quotas, once its server has announced them.
     pub(crate) quotas: Mutex<Option<String>>,
+    /// The same for its API keys.
+    pub(crate) keys: Mutex<Option<String>>,
     pub(crate) fences: Fences,
     state: Mutex<State>,
     clock: LeaseClock,
@@ -158,6 +160,7 @@ impl Node {
             usage: OnceLock::new(),
             commands: OnceLock::new(),
             quotas: Mutex::default(),
+            keys: Mutex::default(),
             state: Mutex::new(State::new(name, url, lease, rand::random())),
             clock: LeaseClock::default(),
             changes: watch::Sender::new(0),

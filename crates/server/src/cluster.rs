@@ -129,6 +129,14 @@ pub(crate) trait ClusterNode: Send + Sync {
         command: Value,
     ) -> BoxFuture<'a, Result<Option<Value>, Problem>>;
 
+    /// Sends a command to all other nodes. Returns the name of each with its answer, or with the
+    /// reason why there is none.
+    fn send_to_others(
+        &self,
+        command: Value,
+        patience: Duration,
+    ) -> BoxFuture<'_, Vec<(String, Result<Value, String>)>>;
+
     /// Sums up the streams of all nodes, see [`Streamkeeper::disk_usage`].
     fn disk_usage<'a>(
         &'a self,
@@ -147,6 +155,12 @@ pub(crate) trait ClusterNode: Send + Sync {
 
     /// A warning if the live nodes have different quotas.
     fn quota_difference(&self) -> Option<String>;
+
+    /// Publishes a digest of this node's API keys, so that the other nodes can compare theirs.
+    fn announce_keys(&self, keys: Vec<String>);
+
+    /// A warning if the live nodes have different API keys.
+    fn key_difference(&self) -> Option<String>;
 
     /// A warning for each owner of shards that this node cannot reach.
     fn unreachable_owners(&self) -> Vec<String>;

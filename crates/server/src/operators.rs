@@ -6,6 +6,7 @@ mod api;
 mod observed;
 mod pages;
 pub(crate) mod reload;
+mod revocation;
 pub mod shutdown;
 
 use std::net::SocketAddr;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
 use http::{StatusCode, Uri};
 use streamkeeper_http::{HttpConfig, Problem};
 use streamkeeper_observer::ObserverPages;
@@ -22,6 +24,7 @@ use tokio::net::TcpListener;
 use self::admin::Names;
 use self::api::{AdminApi, Backups};
 use self::reload::Reloader;
+use self::revocation::Revoker;
 use crate::access::auth::Gatekeeper;
 use crate::config::ServerConfig;
 use crate::connection::ConnectionLimits;
@@ -55,8 +58,7 @@ pub(crate) struct Operators {
     pub(crate) added_routes: Router,
     health: Health,
     names: Names,
-    /// The API key file, if there is one.
-    keys: Option<PathBuf>,
+    revoker: Revoker,
     /// The data directory, if the streams are stored on disk.
     data_dir: Option<PathBuf>,
     /// Whether operators may make changes.
@@ -72,8 +74,13 @@ impl Operators {
         traffic: &Arc<Traffic>,
         addresses: &[SocketAddr],
     ) -> Self {
+        let revoker = Revoker {
+            file: config.auth.keys.clone(),
+            gatekeeper: gatekeeper.clone(),
+            keeper: health.backend.keeper.clone(),
+        };
         if let Some(node) = &health.backend.node {
-            api::accept_commands(node, health.backend.keeper.clone());
+            api::accept_commands(node, revoker.clone());
         }
         // A gatekeeper that only limits rates knows no credentials.
         let gatekeeper = config.auth.has_credentials().then(|| gatekeeper.clone());
@@ -87,9 +94,16 @@ impl Operators {
                 allowed: http.allowed_hosts.clone().unwrap_or_default(),
                 public_url: http.public_url.clone(),
             },
-            keys: config.auth.keys.clone(),
+            revoker,
             data_dir: config.storage.directory().map(Into::into),
             acts: config.connections.admin_actions,
+        }
+    }
+
+    /// Revokes the API keys that the other nodes of the cluster have revoked.
+    pub(crate) async fn catch_up(&self) {
+        if let Some(node) = &self.health.backend.node {
+            self.revoker.catch_up(&**node).await;
         }
     }
 
@@ -101,18 +115,34 @@ impl Operators {
         limits: ConnectionLimits,
         ended: impl Future<Output = ()>,
     ) {
-        let Self { gate, observer, added_routes, health, names, keys, data_dir, acts } = self;
+        let Self { gate, observer, added_routes, health, names, revoker, data_dir, acts } = self;
         let keeper = health.backend.keeper.clone();
         let node = health.backend.node.clone();
         let backups = data_dir.map(Backups::new);
         let protections = health.backend.protections.clone();
-        let api = AdminApi { keeper, node, reloader, protections, keys, backups, acts };
+        let api = AdminApi {
+            keeper,
+            node: node.clone(),
+            reloader,
+            protections,
+            revoker: revoker.clone(),
+            backups,
+            acts,
+        };
         let guarded = gate.guard(added_routes.merge(gate.bound_feeds(api.router())));
         // The observer asks the gate itself, because it has a page for signing in.
         let observer = gate.bound_feeds(observer.router(OBSERVER));
         let routes = health.routes().merge(guarded).merge(observer);
         let routes =
             routes.method_not_allowed_fallback(method_not_allowed).fallback(api::nothing_here);
-        admin::serve(listeners, routes, names, limits, ended).await;
+        let ended = ended.shared();
+        let announce = async {
+            let Some(node) = node else { return };
+            tokio::select! {
+                () = revoker.keep_announced(&*node) => {}
+                () = ended.clone() => {}
+            }
+        };
+        tokio::join!(admin::serve(listeners, routes, names, limits, ended.clone()), announce);
     }
 }

@@ -157,6 +157,7 @@ impl Server {
             health,
             addresses,
         };
+        server.operators.catch_up().await;
         server.log_start(config);
         Ok(server)
     }

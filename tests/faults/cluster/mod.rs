@@ -18,6 +18,7 @@ pub(crate) mod erasing;
 mod flags;
 mod fork_storm;
 mod forks;
+mod keys;
 pub(crate) mod kit;
 mod large_move;
 mod lost_forks;

@@ -195,7 +195,8 @@ impl ClusterBucket {
     #[doc(hidden)]
     pub async fn warnings(&self, nodes: &[&str]) -> Result<Vec<String>, BucketError> {
         let contents = patiently(TIMEOUT, || self.read(0), |_| true).await?;
-        let mut warnings = rules::disagreements(&contents.rules, &contents.clocks, nodes);
+        let mut warnings =
+            rules::disagreements(&contents.rules, &contents.keys, &contents.clocks, nodes);
         for node in nodes {
             let stalls = contents.stalls.get(*node).into_iter().flatten();
             warnings.extend(stalls.map(|stall| format!("{node}: {stall}")));

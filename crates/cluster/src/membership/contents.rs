@@ -18,9 +18,10 @@ pub(crate) const DRAIN: &str = "drain.";
 /// All that a node reports about itself.
 pub(crate) struct Heartbeat {
     pub(crate) member: Member,
-    /// The digests of its retention rules and quotas.
+    /// The digests of its retention rules, quotas and API keys.
     pub(crate) rules: String,
     pub(crate) quotas: Option<String>,
+    pub(crate) keys: Option<String>,
     pub(crate) time: Timestamp,
     /// Its warnings: owners that it cannot reach, and the problems of its storage.
     pub(crate) stalls: Vec<String>,
@@ -32,6 +33,7 @@ impl Heartbeat {
         heartbeat["version"] = VERSION.into();
         heartbeat["retention_rules"] = self.rules.into();
         heartbeat["quotas"] = self.quotas.into();
+        heartbeat["keys"] = self.keys.into();
         heartbeat["time"] = self.time.as_millis().into();
         heartbeat["stalls"] = self.stalls.into();
         heartbeat.to_string()
@@ -49,6 +51,8 @@ pub(crate) struct Contents {
     pub(crate) rules: BTreeMap<String, String>,
     /// The digest of each node's quotas, if it announces them.
     pub(crate) quotas: BTreeMap<String, String>,
+    /// The digest of each node's API keys, if it announces them.
+    pub(crate) keys: BTreeMap<String, String>,
     /// The milliseconds by which each node's clock is ahead of JetStream's, if that is known.
     pub(crate) clocks: BTreeMap<String, i64>,
     /// The warnings of each node.
@@ -95,6 +99,8 @@ impl Contents {
             self.rules.insert(node.to_owned(), digest.to_owned());
             let quotas = heartbeat["quotas"].as_str();
             self.quotas.extend(quotas.map(|digest| (node.to_owned(), digest.to_owned())));
+            let keys = heartbeat["keys"].as_str();
+            self.keys.extend(keys.map(|digest| (node.to_owned(), digest.to_owned())));
             if let Some((time, stored_at)) = heartbeat["time"].as_i64().zip(stored_at(message)) {
                 self.clocks.insert(node.to_owned(), time.saturating_sub(stored_at));
             }

@@ -45,6 +45,8 @@ pub(crate) struct Roster {
     pub(crate) rules: BTreeMap<String, String>,
     /// The digest of each member's quotas, if it announces them.
     pub(crate) quotas: BTreeMap<String, String>,
+    /// The digest of each member's API keys, if it announces them.
+    pub(crate) keys: BTreeMap<String, String>,
     /// The milliseconds by which each member's clock is ahead of JetStream's, if that is known.
     pub(crate) clocks: BTreeMap<String, i64>,
     /// The time at which this node last read the heartbeats of the others. Silence after that time
@@ -63,8 +65,8 @@ pub(crate) struct Owner {
 impl Roster {
     /// Creates a roster without members. A member that is silent for `lease` is considered dead.
     pub(crate) fn new(lease: Duration) -> Self {
-        let (members, drained, versions, rules, quotas, clocks) = Default::default();
-        Self { lease, members, drained, versions, rules, quotas, clocks, last_read: None }
+        let (members, drained, versions, rules, quotas, keys, clocks) = Default::default();
+        Self { lease, members, drained, versions, rules, quotas, keys, clocks, last_read: None }
     }
 
     /// Records a heartbeat, which may be a repeated one; `None`: the member has left.
@@ -105,6 +107,11 @@ impl Roster {
             move |last_heard: &Instant| now.saturating_duration_since(*last_heard) < self.lease;
         let live = self.members.iter().filter(move |(_, (_, last_heard))| lives(last_heard));
         live.map(|(node, (member, _))| (node.as_str(), member))
+    }
+
+    /// The names of all members, even of silent ones.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &str> {
+        self.members.keys().map(String::as_str)
     }
 
     /// A live member that is older than a version.

@@ -1,5 +1,6 @@
-//! Compares what all nodes should have in common: retention rules, quotas and the time. Each node
-//! applies its own to the shards that it owns. Heartbeats contain digests of the first two.
+//! Compares what all nodes should have in common: retention rules, quotas, API keys and the time.
+//! Each node applies its own to the shards that it owns. Heartbeats contain digests of the first
+//! three.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +17,10 @@ const DOUBT: Duration = Duration::from_secs(2);
 /// Number of bytes of the hash that a digest contains.
 const DIGEST_BYTES: usize = 4;
 
-/// The digest of no rules, which is also that of a node whose version has none.
+/// The digest of an empty list.
 pub(crate) const NO_RULES: &str = "none";
 
-/// Returns the digest of sorted rules or quotas.
+/// Returns the digest of sorted rules, quotas or keys.
 pub(crate) fn digest_of(rules: &[impl ToString]) -> String {
     if rules.is_empty() {
         return NO_RULES.to_owned();
@@ -55,6 +56,18 @@ pub(crate) fn quota_difference<'a>(
     ))
 }
 
+/// Returns a warning for operators if these nodes accept different API keys.
+pub(crate) fn key_difference<'a>(
+    digests: &BTreeMap<String, String>,
+    nodes: impl Iterator<Item = &'a str>,
+) -> Option<String> {
+    Some(format!(
+        "the nodes have different API keys ({}), so access to a stream depends on its owner; give \
+         all nodes the same file of --keys",
+        differing(digests, nodes)?
+    ))
+}
+
 /// Returns a warning for operators if the clocks of these nodes are more than a minute apart.
 fn clock_difference(clocks: &BTreeMap<String, i64>, nodes: &[&str]) -> Option<String> {
     let known = || nodes.iter().filter_map(|node| clocks.get_key_value(*node));
@@ -73,14 +86,16 @@ fn clock_difference(clocks: &BTreeMap<String, i64>, nodes: &[&str]) -> Option<St
     ))
 }
 
-/// Returns a warning for each difference between these nodes that can remove data.
+/// Returns a warning for each difference between these nodes that can remove or expose data.
 pub(crate) fn disagreements(
     rules: &BTreeMap<String, String>,
+    keys: &BTreeMap<String, String>,
     clocks: &BTreeMap<String, i64>,
     nodes: &[&str],
 ) -> Vec<String> {
     let rules = difference(rules, nodes.iter().copied());
-    rules.into_iter().chain(clock_difference(clocks, nodes)).collect()
+    let keys = key_difference(keys, nodes.iter().copied());
+    rules.into_iter().chain(keys).chain(clock_difference(clocks, nodes)).collect()
 }
 
 /// The current disagreements, each with the time at which it is logged; `None` after that.

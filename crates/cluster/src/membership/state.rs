@@ -131,6 +131,11 @@ impl State {
         }
     }
 
+    /// Whether this node has read all heartbeats that were written before `time`.
+    pub(crate) fn has_read_since(&self, time: Instant) -> bool {
+        self.valid_until.is_some_and(|until| until >= time + self.lease)
+    }
+
     /// Whether the other nodes consider this node alive.
     pub(crate) fn is_valid(&self, now: Instant) -> bool {
         self.valid_until.is_some_and(|until| now < until)

@@ -323,6 +323,14 @@ impl ClusterNode for Node {
         Box::pin(self.cluster.send_command(name, command))
     }
 
+    fn send_to_others(
+        &self,
+        command: Value,
+        patience: Duration,
+    ) -> BoxFuture<'_, Vec<(String, Result<Value, String>)>> {
+        Box::pin(self.cluster.send_to_others(command, patience))
+    }
+
     fn disk_usage<'a>(
         &'a self,
         prefix: &'a str,
@@ -355,6 +363,14 @@ impl ClusterNode for Node {
 
     fn quota_difference(&self) -> Option<String> {
         self.cluster.quota_difference()
+    }
+
+    fn announce_keys(&self, keys: Vec<String>) {
+        self.cluster.announce_keys(keys);
+    }
+
+    fn key_difference(&self) -> Option<String> {
+        self.cluster.key_difference()
     }
 
     fn unreachable_owners(&self) -> Vec<String> {

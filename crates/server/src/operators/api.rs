@@ -7,11 +7,11 @@ mod disk_usage;
 mod keys;
 mod refusal;
 mod request;
+mod revoke;
 mod rules;
 mod settings;
 mod streams;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
@@ -27,10 +27,11 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_http::Problem;
 
 pub(crate) use self::backup::Backups;
-pub(crate) use self::command::accept_commands;
+pub(super) use self::command::accept_commands;
 use self::refusal::Refusal;
 use crate::cluster::ClusterNode;
 use crate::operators::reload::Reloader;
+use crate::operators::revocation::Revoker;
 use crate::retention::protection::Protections;
 
 /// The path prefix of the routes.
@@ -49,8 +50,7 @@ pub(crate) struct AdminApi {
     pub(crate) node: Option<Arc<dyn ClusterNode>>,
     pub(crate) reloader: Reloader,
     pub(crate) protections: Arc<Protections>,
-    /// The API key file, if there is one.
-    pub(crate) keys: Option<PathBuf>,
+    pub(super) revoker: Revoker,
     /// The data directory, if the streams are stored on disk.
     pub(crate) backups: Option<Backups>,
     /// Whether operators may make changes.
@@ -82,7 +82,7 @@ fn table() -> Vec<(&'static str, &'static str, MethodRouter<Arc<AdminApi>>)> {
         ("get", "/retention-preview", get(rules::preview)),
         ("get", "/keys", get(keys::list)),
         ("post", "/keys", post(keys::create)),
-        ("delete", "/keys/{id}", delete(keys::revoke)),
+        ("delete", "/keys/{id}", delete(revoke::key)),
         ("post", "/reload", post(settings::reload)),
         ("get", "/log-level", get(settings::log_level)),
         ("put", "/log-level", put(settings::set_log_level)),

@@ -186,6 +186,9 @@ impl Health {
         if let Some(detail) = node.as_ref().and_then(|node| node.quota_difference()) {
             warn("quotas_differ", detail);
         }
+        if let Some(detail) = node.as_ref().and_then(|node| node.key_difference()) {
+            warn("keys_differ", detail);
+        }
         if self.readiness.has_failed_reload.load(Ordering::Relaxed) {
             let detail = "the last reload has refused the configuration, and the next start would \
                           too; the log and `streamkeeper config check` show why";

@@ -14,6 +14,8 @@ pub(super) struct Keys {
     path: PathBuf,
     table: RwLock<Arc<KeyTable>>,
     watched: WatchedFiles,
+    /// Only one reload at a time, so that an older table never undoes a revocation.
+    reloading: tokio::sync::Mutex<()>,
     token_cache: Arc<TokenCache>,
 }
 
@@ -25,7 +27,13 @@ impl Keys {
             tracing::warn!(path = %path.display(), "the file of --keys contains no keys: only --anonymous grants access");
         }
         let table = RwLock::new(Arc::new(table));
-        Ok(Self { path: path.to_owned(), table, watched, token_cache })
+        Ok(Self {
+            path: path.to_owned(),
+            table,
+            watched,
+            reloading: Default::default(),
+            token_cache,
+        })
     }
 
     /// The current keys.
@@ -35,6 +43,7 @@ impl Keys {
 
     /// Reloads the file if it has changed, or if `always` is set. Returns whether it was reloaded.
     pub(super) async fn refresh(&self, always: bool) -> Result<bool, String> {
+        let _reloading = self.reloading.lock().await;
         let changed = self.watched.changed().await;
         if !changed && !always {
             return Ok(false);

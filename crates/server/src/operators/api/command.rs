@@ -1,4 +1,5 @@
-//! The commands that name a stream. In a cluster, the owner of the stream runs them.
+//! The commands that name a stream. In a cluster, the owner of the stream runs them. Also receives
+//! the commands about [keys](crate::operators::revocation).
 
 use std::sync::Arc;
 
@@ -15,6 +16,15 @@ use streamkeeper_observer::Act;
 use super::refusal::Refusal;
 use super::{AdminApi, ApiResult, json};
 use crate::cluster::ClusterNode;
+use crate::operators::revocation::{KeyCommand, Revoker};
+
+/// A command that another node has sent.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Command {
+    Stream(StreamCommand),
+    Keys(KeyCommand),
+}
 
 /// A command of an authorized operator, as it is sent between nodes.
 #[derive(Serialize, Deserialize)]
@@ -67,13 +77,14 @@ impl StreamCommand {
 }
 
 /// Makes a node run the commands that other nodes forward to it.
-pub(crate) fn accept_commands(node: &Arc<dyn ClusterNode>, keeper: Streamkeeper) {
-    node.answer_commands(Box::new(move |command| answer(keeper.clone(), command).boxed()));
+pub(in crate::operators) fn accept_commands(node: &Arc<dyn ClusterNode>, revoker: Revoker) {
+    node.answer_commands(Box::new(move |command| answer(revoker.clone(), command).boxed()));
 }
 
-async fn answer(keeper: Streamkeeper, command: Value) -> Value {
-    let result = match serde_json::from_value::<StreamCommand>(command) {
-        Ok(command) => command.run_here(&keeper).await,
+async fn answer(revoker: Revoker, command: Value) -> Value {
+    let result = match serde_json::from_value(command) {
+        Ok(Command::Keys(command)) => return revoker.answer(command).await,
+        Ok(Command::Stream(command)) => command.run_here(&revoker.keeper).await,
         Err(error) => {
             Err(Refusal::Invalid(format!("the stream's owner does not know the command: {error}")))
         }

@@ -1,22 +1,21 @@
-//! The API key file: listing, issuing and revoking. Changes are in effect before the response is
-//! sent.
+//! The API key file: listing and issuing. A new key is in effect before the response is sent.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::{Extension, Path, State};
-use axum::response::{IntoResponse, Response};
+use axum::extract::{Extension, State};
 use http::StatusCode;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json as value};
-use streamkeeper_auth::keys::{IssuedKey, NewKey, revoke as revoke_key};
+use streamkeeper_auth::keys::{IssuedKey, NewKey};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyFileError};
 
 use super::refusal::Refusal;
 use super::{AdminApi, ApiResult, Shared, json, request};
 use crate::operators::admin::Operator;
+use crate::operators::revocation;
 
 /// The body of a request to issue a key.
 #[derive(Debug, Deserialize)]
@@ -75,29 +74,9 @@ pub(super) async fn create(
     Ok(json(StatusCode::CREATED, &value!({ "id": id, "secret": secret })))
 }
 
-pub(super) async fn revoke(
-    State(api): Shared,
-    Extension(operator): Extension<Operator>,
-    Path(id): Path<String>,
-) -> ApiResult {
-    let path = api.key_file()?;
-    let now = api.keeper.machine_time();
-    let key = id.clone();
-    if !blocking(move || revoke_key(&path, &key, now)).await? {
-        return Err(Refusal::KeyNotFound(id));
-    }
-    tracing::warn!(target: "streamkeeper::audit", act = "revoke_key", key = id, operator = operator.name(), "API key revoked");
-    api.reloader.read_keys().await;
-    Ok(no_content())
-}
-
-fn no_content() -> Response {
-    StatusCode::NO_CONTENT.into_response()
-}
-
 impl AdminApi {
     fn key_file(&self) -> Result<PathBuf, Refusal> {
-        self.keys.clone().ok_or(Refusal::NoKeyFile)
+        self.revoker.file.clone().ok_or(Refusal::NoKeyFile)
     }
 }
 
@@ -130,8 +109,5 @@ impl KeyRequest {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, KeyFileError> + Send + 'static,
 ) -> Result<T, Refusal> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done.map_err(Refusal::Keys),
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
-    }
+    revocation::blocking(work).await.map_err(Refusal::Keys)
 }

@@ -7,9 +7,11 @@ use streamkeeper_auth::KeyFileError;
 use streamkeeper_http::Problem;
 use streamkeeper_observer::ActError;
 
+use crate::operators::revocation::RevokeError;
+
 /// The error codes that only this API uses.
 #[cfg(test)]
-pub(super) const CODES: [&str; 12] = [
+pub(super) const CODES: [&str; 13] = [
     "acts_off",
     "from_page",
     "invalid_request",
@@ -18,6 +20,7 @@ pub(super) const CODES: [&str; 12] = [
     "no_key_file",
     "key_not_found",
     "key_file_unusable",
+    "nodes_missed",
     "log_level_fixed",
     "not_on_disk",
     "backup_runs",
@@ -41,6 +44,10 @@ pub(super) enum Refusal {
     NoKeyFile,
     KeyNotFound(String),
     Keys(KeyFileError),
+    /// The key file was changed, but is not in effect.
+    NotReloaded,
+    /// A key may still be valid on these nodes. Each text has a name and the reason.
+    NodesMissed(Vec<String>),
     /// The embedding program controls the log level.
     LogLevelFixed,
     /// The streams are not stored on disk.
@@ -55,6 +62,15 @@ pub(super) enum Refusal {
 impl From<ActError> for Refusal {
     fn from(error: ActError) -> Self {
         Self::Act(error)
+    }
+}
+
+impl From<RevokeError> for Refusal {
+    fn from(error: RevokeError) -> Self {
+        match error {
+            RevokeError::File(error) => Self::Keys(error),
+            RevokeError::NotReloaded => Self::NotReloaded,
+        }
     }
 }
 
@@ -96,6 +112,19 @@ impl From<Refusal> for Problem {
                     detail += ". Run `streamkeeper key` on the server's machine instead";
                 }
                 Self::custom(status, "key_file_unusable", detail)
+            }
+            Refusal::NotReloaded => {
+                let detail = RevokeError::NotReloaded.to_string();
+                Self::custom(StatusCode::INTERNAL_SERVER_ERROR, "key_file_unusable", detail)
+            }
+            Refusal::NodesMissed(nodes) => {
+                let detail = format!(
+                    "the key may still be valid on {}. No other node accepts it. Repeat the \
+                     request, or run `streamkeeper key revoke` on these machines. \
+                     `streamkeeper cluster forget` removes a dead node",
+                    nodes.join(", ")
+                );
+                Self::custom(StatusCode::SERVICE_UNAVAILABLE, "nodes_missed", detail)
             }
             Refusal::LogLevelFixed => {
                 let detail = "the program that embeds the server configures the log";
