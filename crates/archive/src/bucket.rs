@@ -144,7 +144,7 @@ impl Bucket {
         };
         match size(self.store.head(&path).await) {
             // Some stores differ from a proxy only by the code in the body, which HEAD omits.
-            Err(error) if error.has_no_route() => {
+            Err(StoreError { cause: Cause::NoRoute, .. }) => {
                 size(self.store.get(&path).await.map(|it| it.meta))
             }
             size => size,

@@ -16,7 +16,3 @@ pub use manifest::{FiledObject, JournalEnd, Manifest};
 pub use name::{FiledName, JournalName, Name};
 pub use step::{Content, Part, Step, WriterKind};
 pub(crate) use stub::Stub;
-
-/// The former name of [`Manifest`].
-#[deprecated(since = "0.1.2", note = "use `Manifest`")]
-pub type LogCut = Manifest;

@@ -38,9 +38,7 @@ use tokio::time::{Instant, timeout};
 
 pub use self::error::ArchiverError;
 pub use self::machine::ArchivePhase;
-#[doc(hidden)]
-pub use self::restore::move_log;
-pub use self::restore::{exists, has_log, prepare, restore};
+pub use self::restore::{exists, has_log, move_log, prepare, restore};
 pub use self::start::ArchiveRefusal;
 pub use self::status::ArchiveStatus;
 pub use self::writer::Clock;

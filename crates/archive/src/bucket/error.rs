@@ -11,6 +11,7 @@ use super::refusal::Refusal;
 /// A failed request to a store.
 #[derive(Debug, thiserror::Error)]
 #[error("{location}: {cause}{}", next_step(location, cause))]
+#[non_exhaustive]
 pub struct StoreError {
     /// URL of the archive or the object.
     pub location: String,
@@ -40,6 +41,9 @@ pub enum Cause {
     /// There was no response, or one that may be better later.
     #[error("the store does not respond properly: {0}")]
     Passing(String),
+    /// A proxy, or another program, has responded with 404 in the store's place.
+    #[error("the store does not respond properly: {NoRoute}")]
+    NoRoute,
 }
 
 /// A 404 that is not the store's. It says nothing about the object.
@@ -52,12 +56,7 @@ pub(super) struct NoRoute;
 impl StoreError {
     /// Whether the same request may succeed later without any change.
     pub fn is_passing(&self) -> bool {
-        matches!(self.cause, Cause::Passing(_))
-    }
-
-    /// Whether a proxy, or another program, has responded with 404 in the store's place.
-    pub(crate) fn has_no_route(&self) -> bool {
-        matches!(&self.cause, Cause::Passing(reason) if *reason == NoRoute.to_string())
+        matches!(self.cause, Cause::Passing(_) | Cause::NoRoute)
     }
 
     pub(super) fn is_taken(&self) -> bool {
@@ -78,6 +77,7 @@ impl StoreError {
             return Self { location: url.to_owned(), cause: Cause::Refused(refusal.clone()) };
         }
         let cause = match &error {
+            _ if causes(&error).any(<dyn Error>::is::<NoRoute>) => Cause::NoRoute,
             object_store::Error::AlreadyExists { .. } => Cause::Taken,
             object_store::Error::NotFound { .. } => Cause::Missing,
             object_store::Error::Generic { .. } => {

@@ -86,7 +86,7 @@ async fn the_404_of_a_proxy_is_a_passing_error() {
         bucket.delete(&[STEP]).await,
     ] {
         let error = result.unwrap_err();
-        assert!(error.is_passing() && error.has_no_route(), "{error:?}");
+        assert!(error.is_passing() && matches!(error.cause, Cause::NoRoute), "{error:?}");
     }
     server.heal();
     let error = bucket.get_range(Name::Step(2), 0..1).await.unwrap_err();

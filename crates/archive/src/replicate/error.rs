@@ -45,7 +45,7 @@ impl ArchiverError {
     /// Whether the settings are the likely cause, if they have never worked.
     pub(super) fn suggests_wrong_settings(&self) -> bool {
         self.is_lasting()
-            || matches!(self, Self::Archive(ArchiveError::Store(error)) if error.has_no_route())
+            || matches!(self, Self::Archive(ArchiveError::Store(error)) if matches!(error.cause, Cause::NoRoute))
     }
 
     pub(super) fn refused(bucket: &Bucket) -> impl Fn(ArchiveRefusal) -> Self + '_ {
