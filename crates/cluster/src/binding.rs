@@ -29,17 +29,11 @@
 
 use tokio::time::{Instant, timeout_at};
 
-use crate::membership::roster::{BINDS_TERMS, Owner};
 use crate::membership::state::Route;
 use crate::node::Node;
 use crate::peers::terms::Terms;
 
 impl Node {
-    /// Whether an owner understands terms. An older one would pass the write on.
-    pub(crate) fn can_bind(&self, owner: &Owner) -> bool {
-        !self.state(|state, _| state.roster.is_older(&owner.node, BINDS_TERMS))
-    }
-
     /// The route of a bound write: to this node if it serves the shard in one of `terms`, and
     /// never to another one.
     pub(crate) async fn route_bound(

@@ -62,7 +62,6 @@ impl Node {
         }
         let Contents {
             members,
-            versions,
             rules,
             quotas,
             keys,
@@ -77,7 +76,6 @@ impl Node {
             if let Some(reason) = unreadable.filter(|_| state.refuse_data(now)) {
                 tracing::error!("this node stops serving its shards: {reason}");
             }
-            state.roster.versions = versions;
             state.roster.rules = rules;
             state.roster.quotas = quotas;
             state.roster.keys = keys;

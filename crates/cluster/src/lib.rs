@@ -63,7 +63,6 @@
 // again and again that `Node` is `Send`, which more than doubles the time to compile the crate.
 
 mod binding;
-mod commands;
 mod disk_usage;
 mod erasing;
 mod forks;
@@ -75,6 +74,7 @@ mod peers;
 mod platform;
 mod probes;
 mod routing;
+pub mod server;
 mod stopping;
 mod storage;
 mod tails;
@@ -84,7 +84,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use serde_json::Value;
 use streamkeeper::Streamkeeper;
 use streamkeeper_supervisor::{
     Backoff, ChildFailure, ChildSpec, ChildStartError, Intensity, LONGEST_WAIT, NoObserver,
@@ -92,19 +91,14 @@ use streamkeeper_supervisor::{
 };
 use tokio::time::Instant;
 
-pub use membership::assignment::assign;
-pub use membership::bucket::{Agreed, BucketError, ClusterBucket, Sighting};
-pub use membership::roster::Member;
-pub use membership::upgrade::UpgradeError;
-#[doc(hidden)]
-pub use node::{Answerer, UsageAnswerer};
+pub use membership::bucket::BucketError;
 pub use peers::arrival::Arrival;
-#[doc(hidden)]
 pub use peers::connector::PeerLimits;
 pub use peers::relay::TrustError;
 pub use storage::{ClusterStorage, InCluster};
 pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOptions, SyncCheck};
 
+use membership::bucket::ClusterBucket;
 use node::Node;
 use peers::arrival::ClusterKey;
 use peers::relay::Relay;
@@ -121,6 +115,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The options of a node in its cluster.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct ClusterOptions {
     /// The name of this node: letters, digits, `-` and `_`. It must be unique among the live nodes.
     pub node: String,
@@ -136,6 +131,8 @@ pub struct ClusterOptions {
     /// Whether clients are redirected to the owner of a stream instead of being served through this
     /// node.
     pub redirect: bool,
+    /// The limits of the connections to other nodes.
+    pub limits: PeerLimits,
 }
 
 impl ClusterOptions {
@@ -144,7 +141,7 @@ impl ClusterOptions {
         let node = node.into();
         let url = url.into();
         let lease = Duration::from_secs(2);
-        Self { node, url, ca: None, lease, redirect: false }
+        Self { node, url, ca: None, lease, redirect: false, limits: PeerLimits::default() }
     }
 }
 
@@ -163,6 +160,12 @@ pub enum JoinError {
         /// The URL of the other node.
         url: String,
     },
+    /// The node with this name would get requests and stored data of this release wrong.
+    #[error(
+        "node {0} is too old to share a cluster with this release: upgrade all nodes to 0.1.12 \
+         first, or `streamkeeper cluster forget` it if it is dead"
+    )]
+    OutdatedNode(String),
     /// JetStream does not meet a requirement of the cluster.
     #[error(transparent)]
     Bucket(#[from] BucketError),
@@ -190,6 +193,7 @@ impl std::fmt::Debug for Cluster {
 
 /// The cluster as seen by one node.
 #[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct ClusterStatus {
     /// The node that reports it.
     pub node: String,
@@ -205,6 +209,7 @@ pub struct ClusterStatus {
 
 /// A live node.
 #[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
 pub struct NodeStatus {
     /// Its name.
     pub name: String,
@@ -223,30 +228,23 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// The name is malformed or taken, a file cannot be used, or JetStream does not answer.
+    /// The name is malformed or taken, another node is too old, a file cannot be used, or JetStream
+    /// does not answer.
     pub async fn join(
         options: ClusterOptions,
         storage: ClusterStorage,
         keeper: Streamkeeper,
     ) -> Result<Self, JoinError> {
-        Self::join_with_limits(options, PeerLimits::default(), storage, keeper).await
-    }
-
-    /// Like [`join`](Self::join), with limits for the connections to other nodes.
-    #[doc(hidden)]
-    pub async fn join_with_limits(
-        options: ClusterOptions,
-        limits: PeerLimits,
-        storage: ClusterStorage,
-        keeper: Streamkeeper,
-    ) -> Result<Self, JoinError> {
-        let ClusterOptions { node: name, url, ca, lease, redirect } = options;
+        let ClusterOptions { node: name, url, ca, lease, redirect, limits } = options;
         let lease = lease.min(LONGEST_WAIT);
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         if !(1..=64).contains(&name.len()) || !name.bytes().all(is_plain) {
             return Err(JoinError::Name(name));
         }
         let bucket = ClusterBucket::of(&storage.shards.jetstream).await?;
+        if let Some(node) = bucket.contents().await?.outdated.pop_first() {
+            return Err(JoinError::OutdatedNode(node));
+        }
         let url = url.trim_end_matches('/');
         if let Some(url) = bucket.namesake(&name, url, lease / 2).await? {
             return Err(JoinError::NameTaken { name, url });
@@ -300,66 +298,6 @@ impl Cluster {
         // process before it has contacted their owners.
         self.node.end_forwarded().await;
         self.stop(STOP_TIMEOUT).await;
-    }
-
-    /// Sets the function that answers [`usage_of_others`](Self::usage_of_others) on this node.
-    #[doc(hidden)]
-    pub fn answer_usage(&self, answer: UsageAnswerer) {
-        self.node.usage.get_or_init(|| answer);
-    }
-
-    /// Asks the other nodes about the usage of quotas; `None` unless all of them answer.
-    #[doc(hidden)]
-    pub async fn usage_of_others(&self, question: Value) -> Option<Vec<Value>> {
-        self.node.usage_of_others(question).await.ok()
-    }
-
-    /// A warning if the live nodes have different retention rules.
-    #[doc(hidden)]
-    pub fn rule_difference(&self) -> Option<String> {
-        self.node.state(|state, now| {
-            let live = state.roster.live(now).map(|(node, _)| node);
-            membership::rules::difference(&state.roster.rules, live)
-        })
-    }
-
-    /// Sets the quotas of this node, as texts, which the other nodes compare with theirs.
-    #[doc(hidden)]
-    pub fn announce_quotas(&self, mut quotas: Vec<String>) {
-        quotas.sort_unstable();
-        *self.node.quotas.lock() = Some(membership::rules::digest_of(&quotas));
-    }
-
-    /// A warning if the live nodes have different quotas.
-    #[doc(hidden)]
-    pub fn quota_difference(&self) -> Option<String> {
-        self.node.state(|state, now| {
-            let live = state.roster.live(now).map(|(node, _)| node);
-            membership::rules::quota_difference(&state.roster.quotas, live)
-        })
-    }
-
-    /// Sets the API keys that this node accepts, as texts. The other nodes see only a digest.
-    #[doc(hidden)]
-    pub fn announce_keys(&self, mut keys: Vec<String>) {
-        keys.sort_unstable();
-        *self.node.keys.lock() = Some(membership::rules::digest_of(&keys));
-        self.node.announce.notify_one();
-    }
-
-    /// A warning if the live nodes have different API keys.
-    #[doc(hidden)]
-    pub fn key_difference(&self) -> Option<String> {
-        self.node.state(|state, now| {
-            let live = state.roster.live(now).map(|(node, _)| node);
-            membership::rules::key_difference(&state.roster.keys, live)
-        })
-    }
-
-    /// A warning for each owner of shards that this node cannot reach.
-    #[doc(hidden)]
-    pub fn unreachable_owners(&self) -> Vec<String> {
-        self.node.unreachable.lock().warnings()
     }
 
     /// The cluster as this node sees it now.

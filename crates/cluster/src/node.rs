@@ -39,11 +39,7 @@ const PROOF_PAUSE: Duration = Duration::from_millis(50);
 const TICK: Duration = Duration::from_millis(250);
 
 /// Answers a question whose form only the server knows.
-#[doc(hidden)]
 pub type Answerer = Box<dyn Fn(Value) -> BoxFuture<'static, Value> + Send + Sync>;
-/// Answers a question about the usage of quotas.
-#[doc(hidden)]
-pub type UsageAnswerer = Answerer;
 
 /// The shards of a node's storage.
 pub(crate) struct Shards {
@@ -114,7 +110,7 @@ pub(crate) struct Node {
     pub(crate) forwarders: Forwarders,
     pub(crate) unreachable: Mutex<UnreachableNodes>,
     /// Answers the questions of other nodes about quotas.
-    pub(crate) usage: OnceLock<UsageAnswerer>,
+    pub(crate) usage: OnceLock<Answerer>,
     /// Runs the commands of operators that other nodes forward.
     pub(crate) commands: OnceLock<Answerer>,
     /// The digest of this node's quotas, once its server has announced them.

@@ -82,8 +82,8 @@ impl Node {
         }
     }
 
-    /// Asks a node about an empty list of forks. Nodes of every release answer this request without
-    /// any work, and the answer lists their shards.
+    /// Asks a node about an empty list of forks. That costs it no work, and the answer lists its
+    /// shards.
     async fn ask_for_shards(&self, url: &str) -> Result<UnknownForks, String> {
         let question = Question::Fork(ForkQuestion::Unknown(Vec::new()));
         let envelope = Envelope { shard: None, terms: None, question };

@@ -32,7 +32,7 @@ impl Node {
             .state(|state, now| state.roster.live(now).map(|(node, _)| node.to_owned()).collect());
         let question = Question::EndLive(self.name.clone());
         let answers = nodes.iter().map(|node| self.ask::<()>(node, None, &question));
-        // The requests at a node that is silent or too old remain until their connections close.
+        // The requests at a node that is silent remain until their connections close.
         _ = timeout(TIMEOUT, join_all(answers)).await;
     }
 }

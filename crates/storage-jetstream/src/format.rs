@@ -9,7 +9,6 @@ pub(crate) mod names;
 pub(crate) mod places;
 
 /// The key in the bucket that has the version of the format. `FORMAT.md` lists the versions.
-#[doc(hidden)]
 pub const FORMAT_KEY: &str = "format";
 /// The latest version that this release reads.
 pub(crate) const LATEST: u32 = 3;
@@ -59,7 +58,6 @@ pub(crate) fn shards_value(count: u32, format: &str) -> String {
 /// # Errors
 ///
 /// The reason why this release must not serve the data.
-#[doc(hidden)]
 pub fn check_format(value: &[u8]) -> Result<(), String> {
     match &*String::from_utf8_lossy(value) {
         known if known.parse().is_ok_and(|version| (1..=LATEST).contains(&version)) => Ok(()),

@@ -15,7 +15,8 @@
 //! bucket PREFIX                      the number of shards, and the version of the format
 //! ```
 //!
-//! `FORMAT.md` has the details.
+//! `FORMAT.md` has the details. Applications use this crate through `streamkeeper-cluster`. The items
+//! that it does not re-export are internal, and may change in any release.
 //!
 //! * **One writer.** A new owner announces itself on the shard, which takes a sequence number.
 //!   Every write contains the sequence number that it expects to follow, so writes of the previous
@@ -58,14 +59,9 @@ pub use nats::direct::direct_get;
 pub use nats::link::NatsLink;
 pub use nats::options::{AcquireError, ConnectError, JetStreamOptions, SyncCheck, Term};
 pub use nats::retry::patiently;
-#[doc(hidden)]
-pub use replicas::{ReplicaCount, replica_differences};
-pub use replicas::{ShardReplicas, replicas};
+pub use replicas::{ReplicaCount, ShardReplicas, replica_differences, replicas};
 pub use servers::check_connected;
-#[doc(hidden)]
 pub use shards::{ShardStreams, StoreUsage};
 pub use storage::JetStreamStorage;
-#[doc(hidden)]
 pub use transfer::{JetStreamImport, JetStreamSnapshot};
-#[doc(hidden)]
 pub use upgrade::StoredFormat;

@@ -25,6 +25,7 @@ pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(1);
 
 /// The NATS servers that replicate a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ShardReplicas {
     /// Number of configured replicas; 0 if the shard has no leader, so that nothing can be written.
     pub count: usize,
@@ -76,7 +77,6 @@ pub async fn replicas(client: &Client, prefix: &str) -> Option<Vec<ShardReplicas
 /// # Errors
 ///
 /// The reason why a server cannot be asked.
-#[doc(hidden)]
 pub async fn replica_differences(
     client: &Client,
     prefix: &str,

@@ -116,20 +116,17 @@ impl ShardStreams {
     }
 
     /// The space of one replica of each shard; `None` unless all shards answer.
-    #[doc(hidden)]
     pub async fn usage(&self) -> Option<Vec<StoreUsage>> {
         let usage = |info: stream::Info| StoreUsage::new(info.state.bytes, info.config.max_bytes);
         self.look().await.into_iter().map(|answer| answer.ok().map(usage)).collect()
     }
 
     /// The replicas of each shard; `None` for a shard without a leader.
-    #[doc(hidden)]
     pub async fn replica_counts(&self) -> Vec<Option<ReplicaCount>> {
         self.look().await.into_iter().map(|answer| ReplicaCount::of(&answer.ok()?)).collect()
     }
 
     /// The space of all replicas in the account; `None` if JetStream does not answer.
-    #[doc(hidden)]
     pub async fn account_usage(&self) -> Option<StoreUsage> {
         let info: Value = self.jetstream.request("INFO", &json!({})).await.ok()?;
         Some(StoreUsage::new(info["storage"].as_u64()?, info["limits"]["max_storage"].as_i64()?))

@@ -95,7 +95,6 @@ impl JetStreamSnapshot {
     /// # Errors
     ///
     /// JetStream does not answer, or the file cannot be written. The snapshot works without it.
-    #[doc(hidden)]
     pub async fn prefetch(&mut self, file: File) -> Result<(), Failure> {
         let Streams { source, index, .. } = &self.streams;
         let mut spool = Spool::new(file);
@@ -194,7 +193,6 @@ impl JetStreamStorage {
     /// # Errors
     ///
     /// JetStream does not answer within 20 s.
-    #[doc(hidden)]
     pub async fn acquire_all(&self, node: &str) -> Result<(), AcquireError> {
         let shards = futures::stream::iter((0..self.shard_count()).map(Ok));
         shards

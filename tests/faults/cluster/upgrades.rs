@@ -8,7 +8,7 @@ use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, Stream, rig, until};
 
-use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS};
+use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS};
 use crate::cluster::moves;
 
 /// All messages of a cluster in format 1, by shard and sequence number, followed by its answers.
@@ -164,8 +164,8 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
     node.until_shards(&[("n1", SHARDS)]).await;
     let chat = moves::stream(&node.server, "chat");
     chat.send(&chat.put()).await.expect(201);
-    announce_old_node(&cluster, node.server.url(), json!({})).await;
-    moves::refused(upgrade(), "node old is older than 0.1.5");
+    announce_old_node(&cluster, None).await;
+    moves::refused(upgrade(), "node old is too old");
     let is_journaled = async || {
         chat.append("1").await;
         shard.get_last_raw_message_by_subject("streamkeeper.5._journal").await.ok()
@@ -207,83 +207,42 @@ async fn nodes_refuse_data_of_a_later_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn filters_and_erasures_are_refused_while_a_node_is_older() {
+async fn the_first_erasure_raises_the_first_format() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     cluster.create_in_first_format().await;
     let node = cluster.node("n1");
-    node.until_shards(&[("n1", SHARDS)]).await;
-    let stream = node.fresh("g/a", "application/json").await;
-    stream.send(&stream.put().body(r#"[{"a":1},{"a":2}]"#)).await.expect(201);
-    let jetstream = connect(&cluster).await;
-    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
-    let own = bucket.get("node.n1").await.unwrap().unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&own).unwrap()["version"], 3);
-
-    announce_old_node(&cluster, node.server.url(), json!({})).await;
-    node.until_shards(&[("n1", SHARDS), ("old", 0)]).await;
-    let delete = Request::new("DELETE", format!("{}?where=a=1", stream.path));
-    let many = Request::new("GET", format!("{MOUNT}?prefix=g/&live=sse&offset=-1&wh%65re=a=1"));
-    for request in [&delete, &many] {
-        let refused = stream.send(request).await;
-        assert!(refused.status == 400 || refused.text().contains("node_too_old"), "{refused:?}");
-    }
-    stream.send(&delete).await.expect_problem(503, "node_too_old");
-    let erase = Request::new("PATCH", &stream.path).header("Stream-Erase", "message:0");
-    stream.send(&erase).await.expect_problem(503, "node_too_old");
+    let chat = moves::stream(&node.server, "chat");
+    chat.send(&chat.put().body(r#"["secret"]"#)).await.expect(201);
+    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
     assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
-    assert_eq!(stream.read("where=a=1").await.expect(200).text(), r#"[{"a":1}]"#);
 
-    bucket.delete("node.old").await.unwrap();
-    jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
-    let is_answered = async || (stream.send(&delete).await.status == 400).then_some(());
-    until(DEADLINE, "the answer of a cluster without old nodes", is_answered).await;
-    stream.send(&erase).await.expect(200);
+    let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:0");
+    chat.send(&erase).await.expect(200);
     assert_eq!(bucket.get("format").await.unwrap().unwrap(), "2");
     assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=2"));
 }
 
-/// Writes the heartbeat of a node of 0.1.1 with these shards and terms.
-async fn announce_old_node(cluster: &Cluster, url: &str, shards: Value) {
-    let jetstream = connect(cluster).await;
-    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
-    // The node is leaving, so that it gets no other shards.
-    let old = json!({"url": url, "shards": shards, "leaving": true, "start": 1, "beat": 1});
+/// Writes a heartbeat of the node `old`, with this version of the requests between nodes.
+async fn announce_old_node(cluster: &Cluster, version: Option<u64>) {
+    let bucket = connect(cluster).await.get_key_value("streamkeeper").await.unwrap();
+    let url = format!("http://{}", rig::address());
+    // The node is leaving, so that it gets no shards.
+    let old = json!({"url": url, "shards": {}, "leaving": true, "start": 1, "beat": 1, "version": version});
     bucket.put("node.old", old.to_string().into()).await.unwrap();
-    jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
-    jetstream.client().flush().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_owner_gets_no_command_and_no_write_that_is_bound_to_an_incarnation() {
+async fn a_node_does_not_join_while_an_outdated_one_is_listed() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
-    let node = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
-    // This name is on shard 5.
-    let chat = moves::stream(&node.server, "chat");
-    let created = chat.send(&chat.put()).await.expect(201);
-    announce_old_node(&cluster, node.server.url(), json!({"5": 999})).await;
-    node.until_shards(&[("n1", SHARDS - 1), ("old", 1)]).await;
-    for write in [chat.post("1"), Request::new("DELETE", &chat.path)] {
-        let bound =
-            write.header("Stream-Incarnation", created.header("stream-incarnation").unwrap());
-        chat.send(&bound).await.expect_problem(503, "node_too_old");
-    }
-    let mut operator = Connection::open(node.operators_address().await).await;
-    let refused = operator.send(&Request::new("DELETE", "/v1/admin/quarantine/chat")).await;
-    assert!(refused.code() == "node_too_old" && refused.text().contains("node old"), "{refused:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_silent_old_node_prevents_erasures_until_it_is_forgotten() {
-    let Some(cluster) = Cluster::start(2 * LEASE) else { return };
     cluster.create_in_first_format().await;
-    announce_old_node(&cluster, &format!("http://{}", rig::address()), json!({})).await;
-    let node = cluster.node("n1");
-    node.until_shards(&[("n1", SHARDS)]).await;
-    let chat = moves::stream(&node.server, "chat");
-    chat.send(&chat.put().body(r#"["secret"]"#)).await.expect(201);
-    let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:0");
-    chat.send(&erase).await.expect_problem(503, "node_too_old");
+    for version in [None, Some(2)] {
+        announce_old_node(&cluster, version).await;
+        let said = cluster.try_node("n1").unwrap_err().to_string();
+        assert!(said.contains("node old is too old") && said.contains("forget"), "{said}");
+    }
     assert!(super::operators::cluster_command(&cluster, &["forget", "old"]).status.success());
-    until(DEADLINE, "the erasure", async || (chat.send(&erase).await.status == 200).then_some(()))
-        .await;
+    cluster.node("n1").until_shards(&[("n1", SHARDS)]).await;
+
+    announce_old_node(&cluster, Some(3)).await;
+    cluster.try_node("n2").unwrap();
 }

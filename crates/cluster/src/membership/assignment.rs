@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// its shards up to its quota. A hash of both names (rendezvous hashing) decides which shards it
 /// gives up and who gets those without an owner, so nodes with the same information get the same
 /// result.
-pub fn assign<'a>(nodes: &[&'a str], owners: &[Option<&str>]) -> Vec<Option<&'a str>> {
+pub(crate) fn assign<'a>(nodes: &[&'a str], owners: &[Option<&str>]) -> Vec<Option<&'a str>> {
     let mut assigned = vec![None; owners.len()];
     if nodes.is_empty() {
         return assigned;

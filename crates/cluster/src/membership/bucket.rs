@@ -72,6 +72,7 @@ pub struct ClusterBucket {
 
 /// A node as seen by an operator.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct Sighting {
     /// Its last heartbeat.
     pub member: Member,
@@ -151,12 +152,11 @@ impl ClusterBucket {
         &self,
         time: Duration,
     ) -> Result<BTreeMap<String, Sighting>, BucketError> {
-        let read_all = || patiently(TIMEOUT, || self.read(0), |_| true);
-        let before = read_all().await?;
+        let before = self.contents().await?;
         // Nodes with a long lease would send no heartbeat in time.
         self.notify().await;
         sleep(time).await;
-        let Contents { members, drained, .. } = read_all().await?;
+        let Contents { members, drained, .. } = self.contents().await?;
         let mut found = BTreeMap::new();
         for (node, member) in members {
             let lives = !before.members.iter().any(|seen| (&seen.0, &seen.1) == (&node, &member));
@@ -186,15 +186,13 @@ impl ClusterBucket {
     }
 
     /// The reason why no node of this release serves the data, such as an incomplete import.
-    #[doc(hidden)]
     pub async fn unreadable(&self) -> Result<Option<String>, BucketError> {
-        Ok(patiently(TIMEOUT, || self.read(0), |_| true).await?.unreadable)
+        Ok(self.contents().await?.unreadable)
     }
 
     /// Warnings about these nodes: their differences, and their background work that keeps failing.
-    #[doc(hidden)]
     pub async fn warnings(&self, nodes: &[&str]) -> Result<Vec<String>, BucketError> {
-        let contents = patiently(TIMEOUT, || self.read(0), |_| true).await?;
+        let contents = self.contents().await?;
         let mut warnings =
             rules::disagreements(&contents.rules, &contents.keys, &contents.clocks, nodes);
         for node in nodes {
@@ -224,7 +222,6 @@ impl ClusterBucket {
 
     /// Compares the replicas of a shard, or else those of the bucket. Returns a sentence for each
     /// difference, or the reason why they cannot be read.
-    #[doc(hidden)]
     pub async fn replica_differences(&self, shard: Option<u32>) -> Result<Vec<String>, String> {
         replica_differences(self.link.client(), &self.store.name, shard).await
     }
@@ -239,7 +236,6 @@ impl ClusterBucket {
     }
 
     /// The shards among `count` whose stream JetStream has lost, each with its error.
-    #[doc(hidden)]
     pub async fn lost_shards(
         &self,
         count: u32,
@@ -248,7 +244,6 @@ impl ClusterBucket {
     }
 
     /// Creates a lost shard again, empty, with as many replicas as the bucket has.
-    #[doc(hidden)]
     pub async fn recreate_shard(&self, shard: u32, count: u32) -> Result<(), BucketError> {
         let replicas = self.store.stream.cached_info().config.num_replicas as u32;
         let created = self.shard_streams(count)?.create(shard, replicas).await;
@@ -256,7 +251,6 @@ impl ClusterBucket {
     }
 
     /// The streams of `count` shards.
-    #[doc(hidden)]
     pub fn shard_streams(&self, count: u32) -> Result<ShardStreams, BucketError> {
         let streams = ShardStreams::new(self.link.client(), &self.store.name, count);
         streams.ok_or_else(|| failed("opening")("it belongs to no cluster"))
@@ -356,6 +350,11 @@ impl ClusterBucket {
     ) -> Result<(), BucketError> {
         let replaced = self.store.update(key, value.into(), agreed.revision).await;
         replaced.map(drop).map_err(failed("replacing an agreed value"))
+    }
+
+    /// Reads the changing content, and tries again for up to 15 s.
+    pub(crate) async fn contents(&self) -> Result<Contents, BucketError> {
+        patiently(TIMEOUT, || self.read(0), |_| true).await
     }
 
     /// Reads the changing content, as of revision `least` or later.

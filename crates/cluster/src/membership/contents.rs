@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use streamkeeper::Timestamp;
 use streamkeeper_storage_jetstream::{FORMAT_KEY, check_format};
 
-use crate::membership::roster::{Member, VERSION};
+use crate::membership::roster::{LEAST_VERSION, Member, VERSION};
 use crate::membership::rules;
 
 /// Prefixes of the keys that change while the cluster runs.
@@ -45,8 +45,8 @@ impl Heartbeat {
 pub(crate) struct Contents {
     /// The last heartbeats, oldest first. `None`: the node has left.
     pub(crate) members: Vec<(String, Option<Member>)>,
-    /// The version of each node.
-    pub(crate) versions: BTreeMap<String, u64>,
+    /// The listed nodes whose version is below [`LEAST_VERSION`]. A silent one may only be paused.
+    pub(crate) outdated: BTreeSet<String>,
     /// The digest of each node's retention rules.
     pub(crate) rules: BTreeMap<String, String>,
     /// The digest of each node's quotas, if it announces them.
@@ -94,7 +94,11 @@ impl Contents {
         if let Some(node) = key.strip_prefix(NODE) {
             // The marker of a deletion is empty.
             let heartbeat: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
-            self.versions.insert(node.to_owned(), heartbeat["version"].as_u64().unwrap_or(1));
+            if is_there && heartbeat["version"].as_u64().unwrap_or(1) < LEAST_VERSION {
+                self.outdated.insert(node.to_owned());
+            } else {
+                self.outdated.remove(node);
+            }
             let digest = heartbeat["retention_rules"].as_str().unwrap_or(rules::NO_RULES);
             self.rules.insert(node.to_owned(), digest.to_owned());
             let quotas = heartbeat["quotas"].as_str();

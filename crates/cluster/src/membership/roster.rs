@@ -11,15 +11,12 @@ use crate::membership::assignment::assign;
 /// The version of the requests that this node understands, which its heartbeats have beside the
 /// fields of [`Member`]. Heartbeats without one have version 1.
 pub(crate) const VERSION: u64 = 3;
-/// The first version that runs a forwarded write only in its term.
-pub(crate) const BINDS_TERMS: u64 = 3;
-/// The first version that accepts the commands of operators from other nodes.
-pub(crate) const RUNS_COMMANDS: u64 = 3;
-/// The first version that reads the journal of a shard.
-pub(crate) const READS_JOURNALS: u64 = 3;
+/// The oldest version that can share a cluster with this one.
+pub(crate) const LEAST_VERSION: u64 = 3;
 
 /// A heartbeat: the state that a node reports to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Member {
     /// The URL at which the others reach it, as in `http://10.0.0.1:4437`.
     pub url: String,
@@ -39,8 +36,6 @@ pub(crate) struct Roster {
     lease: Duration,
     members: BTreeMap<String, (Member, Instant)>,
     drained: BTreeSet<String>,
-    /// The [`VERSION`] of each member.
-    pub(crate) versions: BTreeMap<String, u64>,
     /// The digest of each member's retention rules.
     pub(crate) rules: BTreeMap<String, String>,
     /// The digest of each member's quotas, if it announces them.
@@ -65,8 +60,8 @@ pub(crate) struct Owner {
 impl Roster {
     /// Creates a roster without members. A member that is silent for `lease` is considered dead.
     pub(crate) fn new(lease: Duration) -> Self {
-        let (members, drained, versions, rules, quotas, keys, clocks) = Default::default();
-        Self { lease, members, drained, versions, rules, quotas, keys, clocks, last_read: None }
+        let (members, drained, rules, quotas, keys, clocks) = Default::default();
+        Self { lease, members, drained, rules, quotas, keys, clocks, last_read: None }
     }
 
     /// Records a heartbeat, which may be a repeated one; `None`: the member has left.
@@ -112,21 +107,6 @@ impl Roster {
     /// The names of all members, even of silent ones.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &str> {
         self.members.keys().map(String::as_str)
-    }
-
-    /// A live member that is older than a version.
-    pub(crate) fn older_than(&self, version: u64, now: Instant) -> Option<&str> {
-        self.live(now).map(|(node, _)| node).find(|node| self.is_older(node, version))
-    }
-
-    /// The same among all members. A silent one may only be paused.
-    pub(crate) fn listed_older_than(&self, version: u64) -> Option<&str> {
-        self.members.keys().map(String::as_str).find(|node| self.is_older(node, version))
-    }
-
-    /// Whether a member is older than a version.
-    pub(crate) fn is_older(&self, node: &str, version: u64) -> bool {
-        self.versions.get(node).is_some_and(|has| *has < version)
     }
 
     /// The shards that a member claims, each with its term.

@@ -137,7 +137,7 @@ mod tests {
     fn only_clocks_of_live_nodes_that_are_over_a_minute_apart_differ() {
         let ahead = [("a", 3_600_000), ("b", 3_540_000), ("c", 3_539_999)];
         let clocks = BTreeMap::from(ahead.map(|(node, ahead)| (node.to_owned(), ahead)));
-        assert_eq!(clock_difference(&clocks, &["a", "b", "older"]), None);
+        assert_eq!(clock_difference(&clocks, &["a", "b", "unknown"]), None);
         let warning = clock_difference(&clocks, &["a", "c"]).unwrap();
         assert!(warning.contains("(a: +60 min, c: +59 min, "), "{warning}");
     }

@@ -7,7 +7,6 @@ use streamkeeper_storage_jetstream::StoredFormat;
 use tokio::time::{Instant, sleep};
 
 use crate::membership::bucket::ClusterBucket;
-use crate::membership::roster::READS_JOURNALS;
 
 /// Maximum time to retry. JetStream may elect a leader, and a heartbeat may interrupt an attempt.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -19,14 +18,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub enum UpgradeError {
     /// A node that has not left the cluster is too old. It may be silent.
     #[error(
-        "node {0} is older than 0.1.5, so the format remains: upgrade the node, or `forget` it if \
-         it is dead"
+        "node {0} is too old for the latest format, so the format remains: upgrade the node, or \
+         `forget` it if it is dead"
     )]
     OlderNode(String),
     /// The latest owner of a shard is too old. It may be a server without a name.
     #[error(
-        "shard {0} was last served by {1:?}, which is older than 0.1.5, so the format remains: \
-         start the new release in its place first"
+        "shard {0} was last served by {1:?}, which is too old for the latest format, so the \
+         format remains: start this release in its place first"
     )]
     OlderOwner(u32, String),
     /// This release must not change the data, for this reason.
@@ -43,7 +42,6 @@ fn failed(error: impl Display) -> UpgradeError {
 
 impl ClusterBucket {
     /// Whether the cluster has the latest format; `None` if JetStream does not answer.
-    #[doc(hidden)]
     pub async fn has_latest_format(&self) -> Option<bool> {
         self.format().ok()?.has_journal().await.ok()
     }
@@ -83,13 +81,11 @@ impl ClusterBucket {
 
     /// Fails if the bucket, as of a revision or later, lists an older node.
     async fn check_nodes(&self, revision: u64) -> Result<(), UpgradeError> {
-        let contents = self.read(revision).await.map_err(failed)?;
+        let mut contents = self.read(revision).await.map_err(failed)?;
         if let Some(reason) = contents.unreadable {
             return Err(UpgradeError::Unreadable(reason));
         }
-        let mut listed = contents.members.into_iter().filter(|(_, member)| member.is_some());
-        let older = listed.find(|(node, _)| contents.versions[node] < READS_JOURNALS);
-        older.map_or(Ok(()), |(node, _)| Err(UpgradeError::OlderNode(node)))
+        contents.outdated.pop_first().map_or(Ok(()), |node| Err(UpgradeError::OlderNode(node)))
     }
 
     fn format(&self) -> Result<StoredFormat, UpgradeError> {

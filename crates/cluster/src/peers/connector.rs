@@ -15,7 +15,6 @@ use tower::{BoxError, Service, ServiceExt};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The limits of a node's connections to other nodes.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct PeerLimits {
     /// No request is forwarded on a new connection while this many file descriptors are open.

@@ -44,16 +44,10 @@ pub(crate) enum Question {
     /// Sent to every node, with the number of an erasure.
     Erased(u64),
     /// Sent to every node, with the name of a stopping one. Ends the live requests that it has
-    /// forwarded. Nodes before 0.1.8 refuse it.
+    /// forwarded.
     EndLive(String),
     /// Asked of every node. The owner of the stream erases the ranges, and answers with its state.
-    Relative {
-        id: StreamId,
-        erase: Vec<Range<u64>>,
-        /// Nodes before 0.1.4 neither send nor write these.
-        #[serde(default)]
-        placeholders: Vec<u64>,
-    },
+    Relative { id: StreamId, erase: Vec<Range<u64>>, placeholders: Vec<u64> },
 }
 
 /// A request as it is sent.
@@ -61,9 +55,7 @@ pub(crate) enum Question {
 pub(crate) struct Envelope<Q> {
     /// The shard that the request is about. Only the owner of the shard answers it.
     pub(crate) shard: Option<u32>,
-    /// The terms of the receiver, as the sender knows them. The request writes only in these. Nodes
-    /// before 0.1.5 neither send nor check them.
-    #[serde(default)]
+    /// The terms of the receiver, as the sender knows them. The request writes only in these.
     pub(crate) terms: Option<Terms>,
     pub(crate) question: Q,
 }
@@ -211,8 +203,7 @@ pub(crate) struct News {
     pub(crate) seen: Vec<(StreamName, Seen)>,
     /// The trace of the last request that changed a stream, as in `traceparent`.
     pub(crate) trace: Option<String>,
-    /// Its `tracestate`. Nodes of version 0.1.0 do not send it.
-    #[serde(default)]
+    /// Its `tracestate`.
     pub(crate) trace_state: Option<Arc<str>>,
 }
 
@@ -242,9 +233,5 @@ mod tests {
         let sent = serde_json::to_string(&News::new(Vec::new(), Some(&trace))).expect("JSON");
         let received: News = serde_json::from_str(&sent).expect("it was just written");
         assert_eq!(received.trace().as_deref(), Some(&trace));
-        // A node of version 0.1.0 sends only `traceparent`.
-        let earlier = format!(r#"{{"seen":[],"trace":"{parent}"}}"#);
-        let earlier: News = serde_json::from_str(&earlier).expect("valid");
-        assert_eq!(earlier.trace().map(|trace| trace.trace_parent()).as_deref(), Some(parent));
     }
 }

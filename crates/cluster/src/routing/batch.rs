@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::{Body, to_bytes};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
-use futures::stream::{self, FuturesUnordered};
+use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -25,9 +25,6 @@ use crate::peers::relay::{ForwardError, MAX_HOPS, RETRY_PAUSE};
 use crate::peers::terms::Terms;
 use crate::peers::wire::MAX_BYTES;
 use crate::routing::bound::Binding;
-
-/// Maximum number of concurrent single requests of one batch to one node.
-const MAX_SINGLES: usize = 64;
 
 /// The code of an entry that no node has begun.
 const NO_OWNER: &str = "no_owner";
@@ -175,11 +172,6 @@ impl ToOwners {
         let response = self.relay(&owner, &terms, &json_head, body).await;
         let results = match response.status() {
             StatusCode::OK => results_in(response).await.filter(|results| results.len() == count),
-            // The node is older than 0.1.3, or has the route turned off.
-            StatusCode::NOT_FOUND => {
-                let singly = |stream| self.forward_singly(&owner, &terms, stream);
-                return stream::iter(all).map(singly).buffer_unordered(MAX_SINGLES).concat().await;
-            }
             _ => {
                 let result = StreamEntries::result_of(response).await;
                 let finish = |stream: StreamEntries| stream.finish(repeat(result.clone()));
@@ -208,43 +200,19 @@ impl ToOwners {
         finished
     }
 
-    async fn forward_singly(
-        &self,
-        owner: &Owner,
-        terms: &Terms,
-        stream: StreamEntries,
-    ) -> EntryResults {
-        // Version 1 would ignore the incarnation.
-        let is_old = self.cluster.node.state(|all, now| all.roster.older_than(2, now).is_some());
-        if is_old && stream.entries().any(|entry| entry.incarnation.is_some()) {
-            return stream.fail(Problem::node_too_old(&owner.node, "Stream-Incarnation"));
-        }
-        let shard = self.cluster.node.storage.shard_of(stream.name());
-        let terms = &Terms::from([(shard, terms[&shard])]);
-        let mut results = Vec::new();
-        let mut last = EntryResult::default();
-        for entry in stream.entries().collect::<Vec<_>>() {
-            let response = match stream.single_head(entry) {
-                Ok(head) => self.relay(owner, terms, &head, entry.clone().into_data()).await,
-                Err(problem) => problem.into_response(),
-            };
-            last = stream.single_result(entry, response).await;
-            if last.is_retryable() {
-                break;
-            }
-            results.push(last.clone());
-        }
-        stream.finish(results.into_iter().chain(repeat(last)))
-    }
-
     /// Makes one attempt. Retries are left to the client, because they would delay other entries.
     async fn relay(&self, owner: &Owner, terms: &Terms, head: &Parts, body: Vec<u8>) -> Response {
         metrics::counter!("streamkeeper_cluster_relayed_total").increment(1);
         let node = &self.cluster.node;
         let silence = self.cluster.node.silence(&owner.node);
-        let terms = node.can_bind(owner).then_some(terms);
-        let sent =
-            node.relay.send_bound(&owner.url, head, body.into(), &self.arrival, terms, silence);
+        let sent = node.relay.send_bound(
+            &owner.url,
+            head,
+            body.into(),
+            &self.arrival,
+            Some(terms),
+            silence,
+        );
         let (problem, reason) = match sent.await {
             Ok(response) => return response,
             Err(ForwardError::TermEnded(_)) => return Problem::no_owner().into_response(),

@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::response::Response;
 use futures::StreamExt;
 use http::request::Parts;
-use http::{HeaderName, HeaderValue};
 use streamkeeper_http::StreamService;
 
 use crate::Cluster;
@@ -14,21 +13,14 @@ use crate::peers::arrival::Arrival;
 use crate::peers::terms::Terms;
 use crate::peers::wire::ask_again;
 
-/// Request header that leaves out the member `deleted` of events. Nodes of version 1 cannot merge
-/// it, and would report the streams of other nodes as deleted.
-const OMIT_DELETED: HeaderName = HeaderName::from_static("streamkeeper-omit-deleted");
-
 impl Cluster {
     /// Follows streams at their owners. A prefix needs the owners of all shards.
     pub(crate) async fn follow_streams(
         &self,
         streams: &StreamService,
-        mut parts: Parts,
+        parts: Parts,
         arrival: Arrival,
     ) -> Response {
-        if self.node.state(|state, now| state.roster.older_than(2, now).is_some()) {
-            parts.headers.insert(OMIT_DELETED, HeaderValue::from_static("true"));
-        }
         let shards = match streams.followed_names(&parts) {
             Some(names) => self.node.storage.shards_of(&names),
             None => self.node.storage.all_shards(),

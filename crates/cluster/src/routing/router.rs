@@ -5,12 +5,10 @@ use axum::body::{Body, to_bytes};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use http::request::Parts;
 use http::{HeaderMap, Request, StatusCode};
 use streamkeeper_http::StreamService;
 
 use crate::Cluster;
-use crate::peers::arrival::RELAYED;
 use crate::peers::arrival::is_digest_of;
 use crate::peers::wire::{Envelope, MAX_BYTES, PATH, SIGNATURE};
 
@@ -45,19 +43,6 @@ impl Cluster {
     /// path.
     pub fn is_asked(&self, path: &str, headers: &HeaderMap) -> bool {
         path == PATH && self.digest(headers).is_some()
-    }
-
-    /// Whether a request claims to come from another node. The claim is not verified.
-    #[doc(hidden)]
-    pub fn is_from_node(&self, headers: &HeaderMap) -> bool {
-        headers.contains_key(RELAYED)
-    }
-
-    /// Whether a node of this cluster has signed a request.
-    #[doc(hidden)]
-    pub fn is_signed(&self, request: &Parts) -> bool {
-        self.is_asked(request.uri.path(), &request.headers)
-            || self.node.relay.key.verify(request).is_some()
     }
 
     fn digest(&self, headers: &HeaderMap) -> Option<Vec<u8>> {

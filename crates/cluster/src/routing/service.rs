@@ -14,7 +14,6 @@ use http::{Method, Request, StatusCode, Version};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
-use streamkeeper::protocol::header_name::STREAM_INCARNATION;
 use streamkeeper_http::{LiveAppended, Located, Operation, Problem, StreamService};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
@@ -58,9 +57,6 @@ impl Cluster {
             Ok(located) => located,
             Err(problem) => return refuse(streams, parts, body, problem).await,
         };
-        if let Some(problem) = self.check_versions(&parts, &located) {
-            return refuse(streams, parts, body, problem).await;
-        }
         let name = match located {
             Located::Stream(name) => name,
             Located::Subscription(id) => id.stream_name(),
@@ -85,50 +81,6 @@ impl Cluster {
             Some(binding) => binding.serve_stream(&self.node, streams, &name, parts, body).await,
             None => self.serve_stream(streams, &name, parts, body, arrival).await,
         }
-    }
-
-    /// Refuses a request that a node would get wrong, because it is too old.
-    fn check_versions(&self, parts: &Parts, located: &Located) -> Option<Problem> {
-        let erases = parts.method == Method::PATCH
-            && Operation::of(&parts.method, &parts.uri, &parts.headers) == Operation::Erase;
-        if erases {
-            let refusal = |old: &str| Problem::node_too_old(old, "Stream-Erase");
-            return self.node.state(|state, _| state.roster.listed_older_than(2).map(refusal));
-        }
-        let query = parts.uri.query()?;
-        let old =
-            self.node.state(|state, now| state.roster.older_than(2, now).map(str::to_owned))?;
-        // Version 1 ignores filters, except when it reads one stream.
-        let is_ignored = match located {
-            Located::Stream(_) => !matches!(parts.method, Method::GET | Method::HEAD),
-            other => matches!(other, Located::Listing { .. }),
-        };
-        let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
-        let name = names.find(|name| is_ignored && ["where", "fold"].contains(&&**name))?;
-        Some(Problem::node_too_old(&old, &name))
-    }
-
-    /// Refuses a write whose `Stream-Incarnation` the owner would ignore, because it is too old.
-    fn check_owner(&self, owner: &Owner, parts: &Parts) -> Option<Problem> {
-        let is_bound = !parts.method.is_safe() && parts.headers.contains_key(STREAM_INCARNATION);
-        (is_bound && self.node.state(|state, _| state.roster.is_older(&owner.node, 2)))
-            .then(|| Problem::node_too_old(&owner.node, "Stream-Incarnation"))
-    }
-
-    /// Gets the response to a read from the owner of a stream. Returns `None` if that is this node,
-    /// or cannot be reached. For routes of the server that need the stream's owner.
-    #[doc(hidden)]
-    pub async fn forward(
-        &self,
-        name: &StreamName,
-        parts: &Parts,
-        arrival: &Arrival,
-    ) -> Option<Response> {
-        let shard = self.node.storage.shard_of(name);
-        let route = self.node.route(shard, Instant::now() + OWNER_TIMEOUT).await;
-        let Route::There(owner) = route.filter(|_| arrival.hops < MAX_HOPS)? else { return None };
-        let silence = self.node.silence(&owner.node);
-        self.node.relay.send(&owner.url, parts, Body::empty(), arrival, silence).await.ok()
     }
 
     async fn serve_stream(
@@ -178,16 +130,12 @@ impl Cluster {
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
-            if let Some(problem) = self.check_owner(&owner, &parts) {
-                return refuse(streams, parts, body, problem).await;
-            }
             if redirects && may_follow(streams, &parts).await {
                 return redirect(streams, &owner, parts, body).await;
             }
             metrics::counter!("streamkeeper_cluster_relayed_total").increment(1);
             let silence = self.node.silence(&owner.node);
-            let is_bound = !is_read && self.node.can_bind(&owner);
-            let terms = is_bound.then(|| Terms::from([(shard, owner.term)]));
+            let terms = (!is_read).then(|| Terms::from([(shard, owner.term)]));
             let relay = &self.node.relay;
             match relay
                 .send_bound(&owner.url, &parts, body, &arrival, terms.as_ref(), silence)

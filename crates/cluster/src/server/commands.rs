@@ -4,20 +4,17 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use http::StatusCode;
 use serde_json::Value;
 use streamkeeper::StreamName;
 use streamkeeper_http::Problem;
 use tokio::time::{Instant, timeout};
 
-use crate::Cluster;
-use crate::membership::roster::{Owner, RUNS_COMMANDS};
+use super::ServerNode;
 use crate::node::Answerer;
 use crate::peers::wire::Question;
 
-impl Cluster {
+impl ServerNode {
     /// Sets the function that answers [`send_command`](Self::send_command) on this node.
-    #[doc(hidden)]
     pub fn answer_commands(&self, answer: Answerer) {
         self.node.commands.get_or_init(|| answer);
     }
@@ -25,7 +22,6 @@ impl Cluster {
     /// Sends a command to every other node that was listed at the time of the call. Returns the name
     /// of each with its answer, or with the reason why there is none. A silent node counts too,
     /// because it may only be paused.
-    #[doc(hidden)]
     pub async fn send_to_others(
         &self,
         command: Value,
@@ -58,7 +54,6 @@ impl Cluster {
 
     /// Sends a command to the owner of a stream, and returns its answer. `None` if this node holds
     /// the stream: the caller then runs the command, which needs no answer from JetStream.
-    #[doc(hidden)]
     pub async fn send_command(
         &self,
         name: &StreamName,
@@ -68,17 +63,6 @@ impl Cluster {
         let shard = node.storage.shard_of(name);
         if node.state(|state, _| state.owned.contains_key(&shard)) {
             return Ok(None);
-        }
-        let old_owner = node.state(|state, now| {
-            let owner = state.roster.owner(shard, now);
-            owner.filter(|owner| state.roster.is_older(&owner.node, RUNS_COMMANDS))
-        });
-        if let Some(Owner { node, url, .. }) = old_owner {
-            let detail = format!(
-                "node {node} ({url}) serves this stream and is older than 0.1.5, so nothing was \
-                 done: send the command to the admin API of that node"
-            );
-            return Err(Problem::custom(StatusCode::SERVICE_UNAVAILABLE, "node_too_old", detail));
         }
         let answer = node.ask_owner(shard, Question::Command(command)).await;
         answer.map(Some).map_err(|error| {

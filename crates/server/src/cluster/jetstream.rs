@@ -14,11 +14,13 @@ use http::{HeaderMap, Request};
 use serde_json::Value;
 use streamkeeper::supervisor::TaskScope;
 use streamkeeper::{Builder, DiskUsage, NoStorage, StreamName, Streamkeeper, Unavailable};
+pub use streamkeeper_cluster::BucketError;
+use streamkeeper_cluster::server::{Agreed, ServerNode};
+pub use streamkeeper_cluster::server::{ClusterBucket, Member, Sighting};
 use streamkeeper_cluster::{
-    Agreed, Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
+    Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
     PeerLimits,
 };
-pub use streamkeeper_cluster::{BucketError, ClusterBucket, Member, Sighting};
 use streamkeeper_http::{Problem, StreamService};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{
@@ -196,18 +198,17 @@ impl SharedStorage for Connection {
             let own_url = || listener.map(|address| format!("{scheme}://{address}"));
             let needed = "--listen is every interface, so --advertise must say where the other nodes reach this one";
             let url = config.advertise.clone().or_else(own_url).ok_or_else(|| failed(&needed))?;
-            let options = ClusterOptions {
-                node: config.node_name.clone().unwrap_or_default(),
-                url,
-                ca: config.cluster_ca.clone(),
-                lease: config.cluster_lease,
-                redirect: config.cluster_redirect,
-            };
+            let mut options =
+                ClusterOptions::new(config.node_name.clone().unwrap_or_default(), url);
+            options.ca.clone_from(&config.cluster_ca);
+            options.lease = config.cluster_lease;
+            options.redirect = config.cluster_redirect;
+            options.limits = limits;
             let ca = WatchedFiles::new(config.cluster_ca.as_deref());
-            let joined =
-                Cluster::join_with_limits(options, limits, storage.clone(), keeper.clone()).await;
+            let joined = Cluster::join(options, storage.clone(), keeper.clone()).await;
             let cluster = joined.map_err(|error| failed(&error))?;
-            Ok(Some(Arc::new(Node { cluster, ca }) as Arc<dyn ClusterNode>))
+            let server = ServerNode::of(&cluster);
+            Ok(Some(Arc::new(Node { cluster, server, ca }) as Arc<dyn ClusterNode>))
         })
     }
 
@@ -241,6 +242,7 @@ impl SharedStorage for Connection {
 /// A node that has joined its cluster.
 struct Node {
     cluster: Cluster,
+    server: ServerNode,
     /// The file of `--cluster-ca`.
     ca: WatchedFiles,
 }
@@ -275,7 +277,7 @@ impl ClusterNode for Node {
     ) -> BoxFuture<'a, Option<Response>> {
         Box::pin(async move {
             let arrival = self.arrival(parts);
-            self.cluster.forward(name, parts, &arrival).await
+            self.server.forward(name, parts, &arrival).await
         })
     }
 
@@ -296,11 +298,11 @@ impl ClusterNode for Node {
     }
 
     fn is_from_node(&self, headers: &HeaderMap) -> bool {
-        self.cluster.is_from_node(headers)
+        self.server.is_from_node(headers)
     }
 
     fn is_signed(&self, request: &Parts) -> bool {
-        self.cluster.is_signed(request)
+        self.is_internal(request.uri.path(), &request.headers) || self.server.is_forwarded(request)
     }
 
     fn answer(&self, request: Request<Body>) -> BoxFuture<'_, Response> {
@@ -308,11 +310,11 @@ impl ClusterNode for Node {
     }
 
     fn answer_usage(&self, answer: Answerer) {
-        self.cluster.answer_usage(answer);
+        self.server.answer_usage(answer);
     }
 
     fn answer_commands(&self, answer: Answerer) {
-        self.cluster.answer_commands(answer);
+        self.server.answer_commands(answer);
     }
 
     fn send_command<'a>(
@@ -320,7 +322,7 @@ impl ClusterNode for Node {
         name: &'a StreamName,
         command: Value,
     ) -> BoxFuture<'a, Result<Option<Value>, Problem>> {
-        Box::pin(self.cluster.send_command(name, command))
+        Box::pin(self.server.send_command(name, command))
     }
 
     fn send_to_others(
@@ -328,7 +330,7 @@ impl ClusterNode for Node {
         command: Value,
         patience: Duration,
     ) -> BoxFuture<'_, Vec<(String, Result<Value, String>)>> {
-        Box::pin(self.cluster.send_to_others(command, patience))
+        Box::pin(self.server.send_to_others(command, patience))
     }
 
     fn disk_usage<'a>(
@@ -340,41 +342,41 @@ impl ClusterNode for Node {
     }
 
     fn usage_of_others(&self, question: Value) -> BoxFuture<'_, Option<Vec<Value>>> {
-        Box::pin(self.cluster.usage_of_others(question))
+        Box::pin(self.server.usage_of_others(question))
     }
 
     fn status(&self) -> ClusterReport {
-        let ClusterStatus { node, serves, nodes, without_owner } = self.cluster.status();
+        let ClusterStatus { node, serves, nodes, without_owner, .. } = self.cluster.status();
         let nodes = nodes.into_iter().map(|node| {
-            let NodeStatus { name, url, shards, drains } = node;
+            let NodeStatus { name, url, shards, drains, .. } = node;
             NodeReport { name, url, shards, drains }
         });
         ClusterReport { node, serves, nodes: nodes.collect(), without_owner }
     }
 
     fn rule_difference(&self) -> Option<String> {
-        self.cluster.rule_difference()
+        self.server.rule_difference()
     }
 
     fn announce_quotas(&self, quotas: &[StreamQuota]) {
         let limiting = quotas.iter().filter(|quota| **quota != StreamQuota::default());
-        self.cluster.announce_quotas(limiting.map(ToString::to_string).collect());
+        self.server.announce_quotas(limiting.map(ToString::to_string).collect());
     }
 
     fn quota_difference(&self) -> Option<String> {
-        self.cluster.quota_difference()
+        self.server.quota_difference()
     }
 
     fn announce_keys(&self, keys: Vec<String>) {
-        self.cluster.announce_keys(keys);
+        self.server.announce_keys(keys);
     }
 
     fn key_difference(&self) -> Option<String> {
-        self.cluster.key_difference()
+        self.server.key_difference()
     }
 
     fn unreachable_owners(&self) -> Vec<String> {
-        self.cluster.unreachable_owners()
+        self.server.unreachable_owners()
     }
 
     fn refresh_certificates(&self, always: bool) -> BoxFuture<'_, Result<bool, String>> {
@@ -411,7 +413,6 @@ pub async fn bucket(config: &NatsConfig) -> Result<ClusterBucket, BucketError> {
 }
 
 /// Takes a snapshot of a cluster for `streamkeeper log export`. Also returns its webhook keys.
-#[doc(hidden)]
 pub async fn snapshot(
     config: &NatsConfig,
 ) -> Result<(JetStreamSnapshot, Option<Bytes>), Box<dyn Error + Send + Sync>> {
@@ -424,7 +425,6 @@ pub async fn snapshot(
 }
 
 /// Begins `streamkeeper log import`, with the content of a file of webhook keys.
-#[doc(hidden)]
 pub async fn begin_import(
     config: &NatsConfig,
     keys: Option<Vec<u8>>,

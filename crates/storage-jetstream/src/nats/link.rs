@@ -107,7 +107,6 @@ impl NatsLink {
     /// # Errors
     ///
     /// No server answers within 2 s.
-    #[doc(hidden)]
     pub async fn value(
         &self,
         bucket: &kv::Store,

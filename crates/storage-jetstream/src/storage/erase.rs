@@ -27,13 +27,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 impl JetStreamStorage {
     /// Sets the function that informs the other nodes of erasures.
-    #[doc(hidden)]
     pub fn notify_erasures(&self, notifier: ErasureNotifier) {
         self.node.streams.notifier.get_or_init(|| notifier);
     }
 
     /// Drops all that was cached before an erasure of another node.
-    #[doc(hidden)]
     pub fn note_erasure(&self, number: u64) {
         self.node.streams.cache.note_erasure(number);
     }
