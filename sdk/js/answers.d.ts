@@ -229,6 +229,12 @@ export interface LastMessageBody<Message> extends Omit<QuestionBody<Message>, "m
   message: Message
 }
 
+/** Options of {@link mergeQuestion}. */
+export interface QuestionOptions {
+  /** The names of the tools whose results the page may send. Default: none. */
+  browserTools?: readonly string[]
+}
+
 /**
  * Merges a page's request into the history. Returns `null` if the page is too outdated for that.
  *
@@ -239,11 +245,24 @@ export interface LastMessageBody<Message> extends Omit<QuestionBody<Message>, "m
  * - A stored question is edited, or regenerated. This removes the later messages, and is refused
  *   unless the page has `seen` them.
  * - An answer adds its approvals and tool results to the stored one. It is refused if the chat has
- *   continued.
+ *   continued, or if the route has not saved that answer.
+ *
+ * A page writes only in its user's name:
+ *
+ * - A question has text as its `content`, or `parts` with text, data, and files whose URLs begin
+ *   with `data:`, `http:` or `https:`. Beside these, only its `id`, `role` and `metadata` are stored.
+ * - Of an answer that the history lacks, or whose text the page has changed, only the text is
+ *   stored, with `metadata.isUnverified`. `toPrompt` quotes it as the user's words.
+ * - Of any other answer, only approvals and the results of `browserTools` are stored.
+ * - `removed` does not drop a system message.
+ *
+ * @throws an `AnswerError` with the code `invalid_option` if the page sends a new or changed system
+ *   message, any other part of a question, or the result of another tool. Respond with 400 then
  */
 export function mergeQuestion<Message extends { id: string; role: string }>(
   stored: readonly Message[],
   body: QuestionBody<Message> | LastMessageBody<Message>,
+  options?: QuestionOptions,
 ): Message[] | null
 
 /**

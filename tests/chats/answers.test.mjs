@@ -25,6 +25,42 @@ test("approvals of two devices add up, and a denial is final", async (t) => {
   assert.deepEqual([chat.model.payments.length, chat.model.calls.length], [1, 2])
 })
 
+test("by default, a page approves a call, but cannot give its result", async () => {
+  const chat = app.chat()
+  const { end: seen, reply: id, messages } = await chat.turn("q", "#pay | done")
+  const { toolCallId } = messages[0].parts.at(-1)
+  const post = (request, answer) =>
+    chat.post({ id, seen, ...request, answers: [{ toolCallId, ...answer }] }, { profile: "plain" })
+  async function checkRefused(answer) {
+    for (const request of [{ kind: "continue" }, { kind: "answer" }, ask("next", "Next")]) {
+      const { status, code, detail } = await post(request, answer)
+      assert.deepEqual([status, code], [400, "invalid_request"])
+      assert.match(detail, /`pay`.*`browser(Tools|_tools)`/)
+    }
+  }
+  await checkRefused({ approved: true, result: { output: "paid" } })
+  assert.equal((await post({ kind: "answer" }, { approved: true })).status, 200)
+  await checkRefused({ errorText: "failed" })
+  assert.equal((await post({ kind: "continue" }, { approved: true })).status, 202)
+  await chat.shows([], ["#pay | done", "[output-available] done"])
+  assert.equal(chat.model.payments.length, 1)
+})
+
+test("a page shows the error of a route that does not list its tool", async (t) => {
+  const chat = app.chat()
+  const tab = await openTab(t, chat, { profile: "plain" })
+  tab.ask("#locate | done")
+  await becomes(async () => /`locate`.*`browser(Tools|_tools)`/.test(tab.sdk.error?.message), true)
+  assert.deepEqual([await states(chat), chat.model.calls.length], ["[input-available]", 1])
+})
+
+test("a job names the route's browser tools", async () => {
+  const chat = app.chat()
+  await chat.post(ask("q", "Hi"), { profile: "queue" })
+  assert.deepEqual(chat.model.jobs[0].browserTools, ["locate", "sign", "tool"])
+  await chat.call("stop")
+})
+
 test("an answer continues when another device answers its last call at the same time", async (t) => {
   const chat = app.chat()
   const tab = await openTab(t, chat)

@@ -96,7 +96,9 @@ function outline(messages) {
 
 function outcomeOf({ state, approval, output, errorText }, isLast) {
   const isClosed = /was interrupted/.test(errorText) || /not approved/.test(approval?.reason)
-  if (approval?.approved === false && !isClosed) return `denied: ${approval.reason}`
+  // Only a chat tells the model that the reason comes from the user.
+  const reason = approval?.reason?.replace("The user has declined this call. ", "")
+  if (approval?.approved === false && !isClosed) return `denied: ${reason}`
   if (state === "output-available") return `returned ${output}`
   if (state === "output-error" && !isClosed) return `failed: ${errorText}`
   return isLast ? state : "unanswered"

@@ -6,7 +6,7 @@
 //
 // PROFILES has the options of each profile. The model is at MODEL_URL, the queue at MODEL_URL/jobs,
 // and `onEnd` reports to MODEL_URL/ends. `body.refuse` and `body.link` control `admit`, which
-// a profile with `admitsAll` lacks.
+// a profile with `admitsAll` lacks. A profile's `browserTools` are those of its route.
 
 import { createServer } from "node:http"
 import { json } from "node:stream/consumers"
@@ -15,9 +15,12 @@ import { aiSdk, createChats, pipe, plainText, shutdown } from "streamkeeper/chat
 const { MODEL_URL, PORT, PROFILES } = process.env
 const onEnd = (end) => post(`${MODEL_URL}/ends`, end)
 const profiles = {}
-for (const [name, { text, queue, admitsAll, ...options }] of Object.entries(JSON.parse(PROFILES))) {
+for (const [name, { text, queue, admitsAll, browserTools, ...options }] of Object.entries(
+  JSON.parse(PROFILES),
+)) {
   profiles[name] = {
     queue,
+    browserTools,
     admit: admitsAll ? undefined : admit,
     chats: createChats({ ...options, onEnd, format: text ? plainText : aiSdk }),
   }
@@ -53,9 +56,10 @@ async function call({ verb, args }) {
 async function route(request) {
   if (request.url === "/call") return Response.json(await call(await json(request)))
   const [, profile, user, id] = request.url.split("?")[0].split("/").map(decodeURIComponent)
-  const { chats, queue, admit } = profiles[profile]
+  const { chats, queue, admit, browserTools } = profiles[profile]
   const name = ["users", user, id]
-  return chats.handle(name, request, queue ? { admit, enqueue } : { admit, answer: model(name) })
+  const writer = queue ? { enqueue } : { answer: model(name) }
+  return chats.handle(name, request, { ...writer, admit, browserTools })
 }
 
 // A server that closes an idle connection may do so just as the test uses it again.

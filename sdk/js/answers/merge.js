@@ -5,7 +5,9 @@
 "use strict"
 
 const { AnswerError } = require("../client/error.js")
+const { accepted } = require("./accept.js")
 const { isSame, partsOf, withUnsaved } = require("./unsaved.js")
+const { checkedTools, isUnverified } = require("./untrusted.js")
 
 /** @typedef {import("./unsaved.js").Message} Message */
 /** @typedef {Partial<import("../answers").QuestionBody<Message>> & { message?: Message }} Body */
@@ -25,11 +27,30 @@ const removedIn = ({ removed }) => (Array.isArray(removed) ? removed : [])
 /**
  * @param {readonly Message[]} stored
  * @param {Body} body
+ * @param {import("../answers").QuestionOptions} [options]
  */
-function mergeQuestion(stored, body) {
+function mergeQuestion(stored, body, options) {
+  const browserTools = checkedTools(options?.browserTools)
   const sent = checked(body?.messages ?? (body?.message && [body.message]))
   if (!Array.isArray(body.seen ?? []))
     throw invalid("`seen` must be an array of the ids of messages")
+  const isContinuation = isAnswer(sent[sent.length - 1])
+  const context = { stored, browserTools, isContinuation }
+  const trusted = new Set(stored)
+  const merged = requested(stored, sent, body)?.map((message) =>
+    trusted.has(message) ? message : accepted(message, context),
+  )
+  // The model's next words would share the mark of an unverified answer.
+  return !merged || (isContinuation && isUnverified(merged[merged.length - 1])) ? null : merged
+}
+
+/**
+ * The history that the page asks for, with its messages as it has sent them.
+ * @param {readonly Message[]} stored
+ * @param {readonly Message[]} sent
+ * @param {Body} body
+ */
+function requested(stored, sent, body) {
   if (!stored.length) return [...sent]
   const kept = withRemovals(stored, sent, body)
   if (!kept || !sent.length) return kept
@@ -42,8 +63,8 @@ function mergeQuestion(stored, body) {
 }
 
 /**
- * Replaces each message of `removed` by the page's copy, or drops it if there is none. Returns
- * `null` unless the page has seen all that follows.
+ * Replaces each message of `removed` by the page's copy, or drops it if there is none. A system
+ * message is never dropped. Returns `null` unless the page has seen all that follows.
  *
  * @param {readonly Message[]} stored
  * @param {readonly Message[]} sent
@@ -55,9 +76,10 @@ function withRemovals(stored, sent, body) {
   const first = stored.findIndex(isRemoved)
   const affected = first < 0 ? [] : stored.slice(first)
   if (!affected.every((it) => isRemoved(it) || body.seen?.includes(it.id))) return null
-  return stored.flatMap((message) =>
-    isRemoved(message) ? (sent.find(({ id }) => id === message.id) ?? []) : [message],
-  )
+  return stored.flatMap((message) => {
+    if (!isRemoved(message)) return [message]
+    return sent.find(({ id }) => id === message.id) ?? (message.role === "system" ? [message] : [])
+  })
 }
 
 /**
@@ -103,6 +125,7 @@ function continued(stored, sent) {
  * @param {Body} body
  */
 function rewritten(stored, at, question, { trigger, seen }) {
+  if (stored[at].role !== "user") return null
   const isEdit = trigger !== "regenerate-message" && !isSame(stored[at], question)
   const later = stored.slice(at + 1)
   const isAllowed = seen

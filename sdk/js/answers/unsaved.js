@@ -38,16 +38,30 @@ const contentOf = ({ parts, content }) => JSON.stringify([parts, content], sorte
 const isSame = (a, b) => a.id === b.id && contentOf(a) === contentOf(b)
 
 /**
+ * Pairs each part of an answer with the same tool call in a page's copy, if there is one. Some
+ * providers use an id again in a later step, so calls with one id are paired in their order.
+ * @param {Message} answer
+ * @param {Message} copy
+ * @returns {[Record<string, any>, Record<string, any> | undefined][]}
+ */
+function counterparts(answer, copy) {
+  const unpaired = [...partsOf(copy)]
+  return partsOf(answer).map((part) => {
+    const id = part?.toolCallId
+    const at = id ? unpaired.findIndex((other) => other?.toolCallId === id) : -1
+    return [part, at < 0 ? undefined : unpaired.splice(at, 1)[0]]
+  })
+}
+
+/**
  * The stored answer with the approvals and tool results of a page's copy.
  * @param {Message} answer
  * @param {Message} copy
  */
 function withResults(answer, copy) {
-  const parts = partsOf(answer).map((part) => {
-    const id = part?.toolCallId
-    const own = id && partsOf(copy).find((other) => other?.toolCallId === id)
-    return own && progressOf(own) > progressOf(part) ? own : part
-  })
+  const parts = counterparts(answer, copy).map(([part, own]) =>
+    own && progressOf(own) > progressOf(part) ? own : part,
+  )
   return parts.length ? { ...answer, parts } : answer
 }
 
@@ -65,4 +79,4 @@ function withUnsaved(stored, shown) {
   return isUnsaved && isSame(last, shown[at]) ? [...stored, next] : [...stored]
 }
 
-module.exports = { contentOf, isSame, partsOf, withUnsaved }
+module.exports = { contentOf, counterparts, isSame, partsOf, withUnsaved }

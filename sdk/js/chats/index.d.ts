@@ -178,6 +178,8 @@ export interface ChatJob {
   name: string[]
   run: string
   body: Record<string, unknown>
+  /** Those of the route, if it lists any. A worker in Python needs them. */
+  browserTools?: string[]
 }
 
 /** Give either `answer` or `enqueue`. */
@@ -191,6 +193,11 @@ export interface ChatHandlers<Message> {
    * to refuse it.
    */
   admit?: (turn: ChatTurn<Message> & ChatIds) => Admission<Message> | Promise<Admission<Message>>
+  /**
+   * The names of the tools that run in the browser. A page's result or error for any other tool is
+   * refused with `invalid_request`. Approvals need no entry. Default: none.
+   */
+  browserTools?: readonly string[]
 }
 
 /** Options of {@link Chats.list}. */

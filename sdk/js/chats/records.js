@@ -3,6 +3,7 @@
 "use strict"
 
 const { isObject } = require("./json.js")
+const { withQuotes } = require("./quotes.js")
 
 /** @typedef {import("./types").ChatMessage} Message */
 /** @typedef {import("./json.js").Members} Answer An approval or a tool result of a browser. */
@@ -199,7 +200,8 @@ function gapAfter({ messages, last, gap }, record, followsErased) {
  * @param {Turn} turn
  */
 function promptOf({ forModel }, messages, turn) {
-  const prompt = turn.kind === "continue" ? messages : messages.slice(0, turn.place)
+  const visible = turn.kind === "continue" ? messages : messages.slice(0, turn.place)
+  const prompt = visible.flatMap(withQuotes)
   return forModel ? prompt.flatMap(forModel) : prompt
 }
 

@@ -3,7 +3,9 @@
 // sdk/cases/chats contains their cases.
 "use strict"
 
+const { isUnverified } = require("../answers/untrusted.js")
 const { ChatError, busy, invalid, stale } = require("./error.js")
+const { checkResults } = require("./formats/ai-sdk-calls.js")
 const { isUnexplained } = require("./formats/ai-sdk-marks.js")
 const { isEqual, omit, pick } = require("./json.js")
 const { metadataOf } = require("./metadata.js")
@@ -30,9 +32,10 @@ const RECENT_CLAIMS = 100
  * @param {TurnRequest} request
  * @param {{ run: string, reply: string, at: number, wait: number }} fresh unused ids, the time, and
  *   the time for a writer to begin
+ * @param {readonly string[]} browserTools the tools whose results the request may contain
  * @returns {{ append: Turn } | { join: { run: string, reply: string } }}
  */
-function decideTurn(format, chat, request, fresh) {
+function decideTurn(format, chat, request, fresh, browserTools = []) {
   const { kind, id, seen, tab } = request
   const key = kind === "ask" ? `ask ${id}` : `${kind} ${id} ${seen ?? "-"}`
   const known = chat.claims.get(key)
@@ -42,10 +45,13 @@ function decideTurn(format, chat, request, fresh) {
   }
   if (kind !== "ask" && seen !== runOf(chat.last)) throw stale()
   if (isTurn(chat.last)) throw busy()
+  // The answers of a stale tab belong to calls that have been closed since.
+  const given = "answers" in request && seen === runOf(chat.last) ? request.answers : []
+  checkResults(chat.messages.at(-1), given, browserTools)
   const change =
     request.kind === "continue"
       ? continuation(format, chat, request)
-      : newAnswer(format, chat, request)
+      : newAnswer(format, chat, request, given)
   return { append: { ...fresh, kind, key, tab, ...change } }
 }
 
@@ -84,6 +90,8 @@ function placeToContinue({ messages, last }, id) {
     throw new ChatError("stopped", "The answer was stopped.")
   const place = messages.length - 1
   if (messages[place]?.id !== id || messages[place].role !== "assistant") throw stale()
+  // The model's next words would share the mark.
+  if (isUnverified(messages[place])) throw invalid("an unverified answer cannot be continued")
   return place
 }
 
@@ -102,11 +110,10 @@ function continuation(format, chat, { id, answers }) {
  * @param {Format} format
  * @param {Chat} chat
  * @param {Exclude<TurnRequest, { kind: "continue" }>} request
+ * @param {unknown[]} given answers for the last message
  */
-function newAnswer(format, { messages: old, last }, request) {
+function newAnswer(format, { messages: old, last }, request, given) {
   const question = placeOfQuestion(old, request)
-  // The answers of a stale tab belong to calls that have been closed since.
-  const given = request.kind === "ask" && request.seen === runOf(last) ? request.answers : []
   const earlier = withAnswers(format, old, [...(last.answers ?? []), ...given])
     .slice(0, question)
     .map((message) => format.repair(message))
@@ -136,7 +143,18 @@ function placeOfQuestion(messages, request) {
   }
   const place = replaces === undefined ? messages.length : indexOf(replaces)
   if (found >= 0 || place < 0) throw stale()
-  return place
+  return afterInstructions(messages, place)
+}
+
+/**
+ * The first place from which a page may drop messages. It drops a system message only together with
+ * an earlier question, so it can never remove the instructions at the start of a chat.
+ * @param {Message[]} messages
+ * @param {number} place
+ */
+function afterInstructions(messages, place) {
+  const roles = [...messages.slice(place).map((message) => message?.role), "user"]
+  return place + roles.lastIndexOf("system", roles.indexOf("user")) + 1
 }
 
 /**
@@ -145,13 +163,15 @@ function placeOfQuestion(messages, request) {
  * @param {Format} format
  * @param {Chat} chat
  * @param {import("./requests.js").AnswersRequest} request
+ * @param {readonly string[]} browserTools
  * @returns {LogRecord | null}
  */
-function decideAnswers(format, chat, { id, seen, answers: given }) {
+function decideAnswers(format, chat, { id, seen, answers: given }, browserTools = []) {
   if (!format.collect) throw invalid("this chat takes answers only with a continuation")
   if (seen !== runOf(chat.last)) throw stale()
   if (isTurn(chat.last)) throw busy()
   const from = placeToContinue(chat, id)
+  checkResults(chat.messages[from], given, browserTools)
   const pending = chat.last.answers ?? []
   const { answers } = format.collect(chat.messages[from], pending, given)
   if (isEqual(answers, pending)) return null

@@ -27,6 +27,8 @@ export interface PromptOptions<Message> {
  * * System messages come first, as one message.
  * * Roles alternate, beginning with the user. A question without an answer is joined to the next
  *   one, so the model still sees it after a stop or a failure. Adjacent answers are joined too.
+ * * Text from a page counts as the user's. An answer that is marked `isUnverified` becomes a quote
+ *   in a question, and the reason of a denial follows "The user has declined this call."
  * * Empty answers and blank text are left out. An answer with only data parts counts as empty.
  * * An open tool call becomes an error or a denial, except for an approval that the last message
  *   has just received.

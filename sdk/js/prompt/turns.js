@@ -5,6 +5,7 @@
 
 const { isRefused, isUnexplained } = require("../chats/formats/ai-sdk-marks.js")
 const { isObject } = require("../chats/json.js")
+const { withQuotes } = require("../chats/quotes.js")
 const { AnswerError } = require("../client/error.js")
 const {
   concluded,
@@ -29,7 +30,8 @@ function toPrompt(messages, { budget, measure } = {}) {
   if (!Array.isArray(messages) || !messages.every((it) => isObject(it) && ROLES.includes(it.role)))
     throw invalid("`messages` must be an array of objects with the role system, user or assistant")
   const instructions = joinInstructions(messages.filter(({ role }) => role === "system"))
-  const turns = turnsOf(messages.filter(({ role }) => role !== "system").flatMap(withFailure))
+  const conversation = messages.filter(({ role }) => role !== "system").flatMap(withQuotes)
+  const turns = turnsOf(conversation.flatMap(withFailure))
   const selected = budget === undefined ? turns : withinBudget(instructions, turns, budget, measure)
   return [...instructions, ...alternating(selected)]
 }

@@ -39,8 +39,8 @@ function cases(file, check) {
   }
 }
 
-cases("merge-question", ({ name, stored, body, merged }) => {
-  assert.deepEqual([name, mergeQuestion(stored, body)], [name, merged])
+cases("merge-question", ({ name, stored, body, browserTools, merged }) => {
+  assert.deepEqual([name, mergeQuestion(stored, body, { browserTools })], [name, merged])
 })
 
 cases("merge-answer", ({ name, stored, messages, merged }) => {

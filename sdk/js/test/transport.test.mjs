@@ -73,7 +73,7 @@ class Routes {
   /** `unseen` are turns that the route puts before the question. */
   ask(unseen = []) {
     const id = `own${this.count("ask")}`
-    const messages = mergeQuestion(this.history, this.body)
+    const messages = mergeQuestion(this.history, this.body, { browserTools: ["locate"] })
     const asked = [...messages.slice(0, -1), ...unseen, messages.at(-1)]
     this.history = this.savesAnswers ? [...asked, answer(id)] : asked
     this.newest = `${id} ended`
@@ -446,12 +446,14 @@ test("with `onlyChanges`, the next question saves an answer whose save has faile
 })
 
 test("with `onlyChanges`, a question carries an unsent tool result", async (context) => {
-  const call = (state) => ({ ...answer("a1"), parts: [{ toolCallId: "1", state }] })
+  const part = { type: "tool-locate", toolCallId: "1" }
+  const call = (state, result) => ({ ...answer("a1"), parts: [{ ...part, state, ...result }] })
   const history = [TURNS[0], call("input-available")]
   const page = await open(context, { history, onlyChanges: true })
-  await page.send([TURNS[0], call("output-available"), TURNS[2]])
+  const answered = call("output-available", { output: "here" })
+  await page.send([TURNS[0], answered, TURNS[2]])
   assert.deepEqual(idsOf(page.routes.body.messages), ["a1", "q2"])
-  assert.deepEqual(page.routes.history[1], call("output-available"))
+  assert.deepEqual(page.routes.history[1], answered)
 })
 
 test("`checkInterval` sets the time between checks, also after an error", async (context) => {

@@ -40,7 +40,8 @@ def outcome(case):
 @cases("merge-question")
 def test_merging_a_question(case):
     with outcome(case):
-        assert merge_question(case["stored"], case["body"]) == case["merged"]
+        tools = case.get("browserTools", ())
+        assert merge_question(case["stored"], case["body"], browser_tools=tools) == case["merged"]
 
 
 @cases("merge-answer")

@@ -30,6 +30,10 @@ def fold(format, case):
     return draft.messages()
 
 
+def tools(case):
+    return getattr(case, "browserTools", ())
+
+
 def partial_removal(_, case):
     record, count = decide_partial_removal(case.log, case.id)
     return {"record": record, "count": count}
@@ -38,14 +42,14 @@ def partial_removal(_, case):
 FORMATS = {"ai-sdk": AiSdk(), "text": PlainText()}
 RULES = {
     "turns": lambda format, case: decide_turn(
-        format, replay(case.log), parse_request(format, case.request), case.fresh
+        format, replay(case.log), parse_request(format, case.request), case.fresh, tools(case)
     ),
     "ends": lambda format, case: decide_end(format, case.turn, case.events, case.how),
     "stops": lambda format, case: decide_stop(format, case.last, case.id),
     "removals": lambda _, case: decide_removal(replay(case.log), case.id),
     "partial-removals": partial_removal,
     "answers": lambda format, case: decide_answers(
-        format, replay(case.log), parse_request(format, case.request)
+        format, replay(case.log), parse_request(format, case.request), tools(case)
     ),
     "checkpoints": lambda _, case: checkpoint_of(replay(case.log), case.record),
     "gaps": lambda _, case: replay(case.log).gap,

@@ -255,11 +255,6 @@ def test_a_call_without_a_name_fails_only_itself(provider):
     assert results(provider.prompts[-1]) == ["The call names no tool."]
 
 
-def test_a_call_of_another_tool_waits_for_the_browser(provider):
-    parts, error = with_openai(provider, "mail")
-    assert (parts[-1]["state"], error) == ("input-available", None)
-
-
 @pytest.mark.parametrize("converter", ["openai", "langgraph"])
 def test_a_converter_marks_a_cut_without_to_prompt_until_the_answer_is_completed(converter):
     def answer_of(turn, reason):

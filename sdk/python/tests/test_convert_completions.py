@@ -66,6 +66,7 @@ class Chat:
         self.replies = list(replies)
         self.prompts = []
         self.messages = []
+        self.browser_tools = []
         http_client = httpx2.AsyncClient(transport=httpx2.MockTransport(self.respond))
         self.client = AsyncOpenAI(
             base_url="http://127.0.0.1", api_key="none", http_client=http_client
@@ -111,7 +112,7 @@ class Chat:
 
     def run(self, answer, kind, base):
         async def read():
-            async for chunk in answer(Turn(kind, history, {})):
+            async for chunk in answer(Turn(kind, history, {}, browser_tools=self.browser_tools)):
                 assert draft.push(as_json(chunk)), chunk
 
         history = prompt_of(FORMAT, self.messages, {"kind": "continue"})
@@ -394,10 +395,13 @@ def test_the_dates_decimals_and_dataclasses_of_a_tool_become_json():
     assert calls_in(stored)[0]["output"] == json.loads(chat.prompts[-1][-1]["content"]) == expected
 
 
-def test_only_a_named_browser_tool_waits():
+@pytest.mark.parametrize("place", ["route", "option"])
+def test_only_a_listed_browser_tool_waits(place, caplog):
     chat = Chat([call("invented"), event("tool_calls")], [call("locate"), event("tool_calls")])
-    stored = chat.ask(chat.openai(browser_tools=["locate"]))
+    chat.browser_tools = ["locate"] if place == "route" else []
+    stored = chat.ask(chat.openai(browser_tools=["locate"]) if place == "option" else chat.openai())
     assert [it["state"] for it in calls_in(stored)] == ["output-error", "input-available"]
-    assert chat.prompts[-1][-1]["content"] == "There is no tool with this name."
+    assert "`browser_tools`" in chat.prompts[-1][-1]["content"]
+    assert "'invented'" in caplog.text and "`browser_tools`" in caplog.text
     with pytest.raises(AnswerError, match="browser_tools"):
         chat.ask(chat.openai(browser_tools="locate"))

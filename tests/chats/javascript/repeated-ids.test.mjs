@@ -61,7 +61,11 @@ async function openPage(name) {
     })
     return ai.toUIMessageStream({ stream })
   }
-  const fetch = (url, init) => chats.handle(["ids", name], new Request(url, init), answer)
+  const fetch = (url, init) =>
+    chats.handle(["ids", name], new Request(url, init), {
+      answer,
+      browserTools: ["atOnce", "later"],
+    })
   const transport = chatTransport(`http://127.0.0.1/${name}`, { fetch })
   const chat = new Chat({
     transport,

@@ -13,18 +13,21 @@ export const WORKER = process.env.STREAMKEEPER_CHAT_WORKER
   ? JSON.parse(process.env.STREAMKEEPER_CHAT_WORKER)
   : JAVASCRIPT
 
+const browserTools = ["locate", "sign", "tool"]
+
 /**
  * Only tests that expect a dead writer use short times: on a busy machine they would end healthy
  * runs.
  */
 const PROFILES = {
-  chat: { startTimeout: 60 },
-  open: { admitsAll: true, startTimeout: 60 },
+  chat: { startTimeout: 60, browserTools },
+  open: { admitsAll: true, startTimeout: 60, browserTools },
+  plain: { admitsAll: true, startTimeout: 60 },
   text: { text: true },
   small: { maxBody: 1000, followFor: 0.2, startTimeout: 0.1 },
-  beating: { heartbeat: 0.3 },
-  quick: { heartbeat: 1, deadAfter: 3 },
-  queue: { queue: true },
+  beating: { heartbeat: 0.3, browserTools },
+  quick: { heartbeat: 1, deadAfter: 3, browserTools },
+  queue: { queue: true, browserTools },
   hasty: { queue: true, queueTimeout: 0.1, heartbeat: 0.3 },
 }
 

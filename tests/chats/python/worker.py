@@ -28,18 +28,16 @@ async def on_end(end):
 def profile(text=False, queue=False, **given):
     options = {re.sub("([A-Z])", r"_\1", name).lower(): value for name, value in given.items()}
     admits_all = options.pop("admits_all", False)
+    route = {"admit": None if admits_all else admit}
+    if "browser_tools" in options:
+        route["browser_tools"] = options.pop("browser_tools")
     own = {
         name: options.pop(name)
         for name in ("max_body", "queue_timeout", "follow_for")
         if name in options
     }
     format = PlainText() if text else AiSdk()
-    return Chats(Answers(**options), format=format, on_end=on_end, **own), queue, admits_all
-
-
-PROFILES = {
-    name: profile(**options) for name, options in json.loads(os.environ["PROFILES"]).items()
-}
+    return Chats(Answers(**options), format=format, on_end=on_end, **own), queue, route
 
 
 async def model(name, turn):
@@ -70,6 +68,11 @@ def admit(turn):
     return {"message": {**turn.messages[-1], "parts": parts}}
 
 
+PROFILES = {
+    name: profile(**options) for name, options in json.loads(os.environ["PROFILES"]).items()
+}
+
+
 async def enqueue(job):
     (await client.post(f"{MODEL_URL}/jobs", json=job)).raise_for_status()
 
@@ -98,13 +101,11 @@ async def call(request):
 
 async def route(request):
     path = request.path_params
-    chats, queue, admits_all = PROFILES[path["profile"]]
+    chats, queue, options = PROFILES[path["profile"]]
     name = ["users", path["user"], path["id"]]
     if queue:
-        return await chats.handle(request, name, enqueue=enqueue, admit=admit)
-    return await chats.handle(
-        request, name, partial(model, name), admit=None if admits_all else admit
-    )
+        return await chats.handle(request, name, enqueue=enqueue, **options)
+    return await chats.handle(request, name, partial(model, name), **options)
 
 
 routes = [

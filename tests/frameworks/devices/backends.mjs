@@ -86,7 +86,10 @@ export function aiSdk() {
   const user = "ada"
   const { history, versions } = observed(example("history.js")({}, { process: { env: { DATABASE: ":memory:" } } }))
   const files = { "./model.js": { model }, "./history.js": history }
-  const routes = example("chat.js")({ ai: { ...ai, streamText }, ...files })
+  const answers = installed("streamkeeper/answers")
+  const mergeQuestion = (stored, body) => answers.mergeQuestion(stored, body, { browserTools: ["locate"] })
+  const packages = { ai: { ...ai, streamText }, "streamkeeper/answers": { ...answers, mergeQuestion } }
+  const routes = example("chat.js")({ ...packages, ...files })
   function route(path, init) {
     const url = new URL(path, "http://127.0.0.1")
     const [id, verb] = url.pathname.split("/").slice(3)

@@ -2,6 +2,7 @@
 // Tool calls in messages of the AI SDK, and the answers that a browser gives to them.
 "use strict"
 
+const { problemOfResult } = require("../../answers/untrusted.js")
 const { invalid, stale } = require("../error.js")
 const { isEqual, isObject, pick } = require("../json.js")
 
@@ -107,6 +108,22 @@ function matchCalls(parts, answers) {
 }
 
 /**
+ * Refuses each result for an open call, unless its tool runs in the browser. Stored answers have
+ * passed this check already.
+ * @param {unknown} message
+ * @param {unknown[]} given the answers of a request, which may be malformed
+ * @param {readonly string[]} browserTools
+ */
+function checkResults(message, given, browserTools) {
+  const results = given.filter(isObject).filter((it) => plainResult(it) ?? resultOf(it))
+  for (const call of partsOf(message).filter(isOpenCall)) {
+    const hasResult = results.some(({ toolCallId }) => toolCallId === call.toolCallId)
+    const problem = hasResult && problemOfResult(call, browserTools)
+    if (problem) throw invalid(problem)
+  }
+}
+
+/**
  * Applies answers to their calls, and passes the other parts through `otherwise`.
  * @param {Part[]} parts
  * @param {unknown[]} answers
@@ -162,6 +179,7 @@ function collectAnswers(parts, pending, given) {
 
 module.exports = {
   answerCalls,
+  checkResults,
   collectAnswers,
   isApproved,
   isCall,

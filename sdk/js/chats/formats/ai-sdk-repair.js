@@ -11,6 +11,7 @@ const { parsePartialObject } = require("./partial-json.js")
 
 const DID_NOT_RUN = "The call was interrupted. The tool did not run."
 const MAY_HAVE_RUN = "The call was interrupted. The tool may have run."
+const NOT_APPROVED = "The call was not approved."
 
 /** Members by which a request refers to an item that the provider has stored. */
 const REFERENCES = ["itemId", "reasoningEncryptedContent"]
@@ -46,7 +47,7 @@ function closePart(part) {
   }
   if (part.state === "approval-responded") return { ...part, state: "output-denied" }
   if (!needsApproval(part)) return part
-  const approval = { ...part.approval, approved: false, reason: "The call was not approved." }
+  const approval = { ...part.approval, approved: false, reason: NOT_APPROVED }
   return { ...part, state: "output-denied", approval }
 }
 
@@ -140,4 +141,12 @@ const asFailure = (call) => ({
   errorText: `${MAY_HAVE_RUN} Its last output was: ${JSON.stringify(call.output)}`,
 })
 
-module.exports = { closePart, isBlank, isContent, lacksResult, partsForModel, repairParts }
+module.exports = {
+  NOT_APPROVED,
+  closePart,
+  isBlank,
+  isContent,
+  lacksResult,
+  partsForModel,
+  repairParts,
+}

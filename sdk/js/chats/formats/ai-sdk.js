@@ -2,6 +2,7 @@
 // Chats of the AI SDK's UI messages, which Pydantic AI also speaks. It does not import the SDK.
 "use strict"
 
+const { PART_RULE, questionPart } = require("../../answers/untrusted.js")
 const { invalid } = require("../error.js")
 const { isObject, pick } = require("../json.js")
 const {
@@ -15,30 +16,6 @@ const {
 const { Draft } = require("./ai-sdk-draft.js")
 const { isCut, isRefused } = require("./ai-sdk-marks.js")
 const { closePart, isContent, partsForModel, repairParts } = require("./ai-sdk-repair.js")
-
-/**
- * Options for the provider are left out: they could name the files of other users.
- * @param {import("../json.js").Members} part
- * @param {unknown[]} storedUrls links that the application has stored, and so may have any scheme
- */
-function questionPart(part, storedUrls) {
-  const { type, text, url, mediaType, filename, id, data = null } = part
-  /** @param {unknown[]} values */
-  const areTexts = (...values) => values.every((value) => typeof value === "string")
-  if (type === "text" && areTexts(text)) return { type, text }
-  const isFile = type === "file" && areTexts(url, mediaType, filename ?? "")
-  if (isFile && (isFileUrl(url) || storedUrls.includes(url)))
-    return { type, ...pick(part, "mediaType", "filename", "url") }
-  if (areTexts(type, id ?? "") && type.startsWith("data-"))
-    return { type, ...pick(part, "id"), data }
-  throw invalid(
-    "each part of a question must be text, data, or a file with a data:, http: or https: URL",
-  )
-}
-
-/** @param {string} url */
-const isFileUrl = (url) =>
-  /^data:[^,]*,/.test(url) || (/^https?:\/\//.test(url) && URL.canParse(url))
 
 /** @param {unknown} part */
 const isPart = (part) =>
@@ -59,11 +36,8 @@ function unanswered(part) {
 /** @type {typeof import("../types").aiSdk & import("../records.js").Extensions} */
 const aiSdk = {
   question(message, /** @type {import("../records.js").Message[]} */ stored = []) {
-    const storedUrls = stored
-      .filter((other) => other?.role === "user")
-      .flatMap(partsOf)
-      .map(({ url }) => url)
-    const parts = partsOf(message).map((part) => questionPart(part, storedUrls))
+    const parts = partsOf(message).map((part) => questionPart(part, stored))
+    if (parts.includes(undefined)) throw invalid(PART_RULE)
     if (!parts.length) throw invalid("`message.parts` must be an array of objects, and not empty")
     return { id: message.id, role: message.role, ...pick(message, "metadata"), parts }
   },

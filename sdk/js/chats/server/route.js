@@ -2,6 +2,7 @@
 // The one route of a chat: GET follows it, and POST takes a turn or stops one.
 "use strict"
 
+const { checkedTools } = require("../../answers/untrusted.js")
 const { track } = require("../../client/running.js")
 const { toJson } = require("../../client/text.js")
 const { ChatError } = require("../error.js")
@@ -16,7 +17,7 @@ const { Claim, stop, storeAnswers } = require("./turns.js")
 const { abandon, write } = require("./write.js")
 
 /** @typedef {import("./options.js").Address} Address */
-/** @typedef {import("../index").ChatHandlers<any>} Handlers */
+/** @typedef {import("../index").ChatHandlers<any> & { browserTools: string[] }} Handlers */
 
 /** Ends a request with the response of `admit`. */
 class Refusal extends Error {
@@ -39,16 +40,18 @@ const tracked = (work) => work.finally(track())
  * @param {import("./options.js").Settings} settings
  * @param {import("../index").ChatName} name
  * @param {import("../index").ChatRequest} request
- * @param {import("../index").ChatAnswer<any> | Handlers} given
+ * @param {import("../index").ChatAnswer<any> | import("../index").ChatHandlers<any>} given
  */
 async function handle(settings, name, request, given) {
-  const handlers = typeof given === "function" ? { answer: given } : { ...given }
-  const names = Object.entries(handlers).flatMap(([key, value]) =>
+  const { browserTools, ...functions } =
+    typeof given === "function" ? { answer: given } : { ...given }
+  const handlers = { ...functions, browserTools: checkedTools(browserTools) }
+  const names = Object.entries(functions).flatMap(([key, value]) =>
     value === undefined ? [] : [typeof value === "function" ? key : "?"],
   )
   if (!/^(admit,)?(answer|enqueue)$/.test(names.sort().join())) {
     throw invalidOption(
-      "`handle` takes a function, or an object with one of the functions `answer` and `enqueue`, and optionally `admit`",
+      "`handle` takes a function, or an object with one of the functions `answer` and `enqueue`, and optionally `admit` and `browserTools`",
     )
   }
   if (!request?.headers || !request.method)
@@ -79,7 +82,8 @@ async function respond(chat, request, handlers) {
   const asked = await parseBody(chat, await readJson(request, chat.maxBody))
   if (asked.kind === "stop") return json(200, { stopped: await stop(chat, asked.id) })
   if (asked.kind !== "answer") return json(202, await tracked(takeTurn(chat, asked, handlers)))
-  return json(200, { stored: await storeAnswers(chat, asked, admission(chat, asked, handlers)) })
+  const admit = admission(chat, asked, handlers)
+  return json(200, { stored: await storeAnswers(chat, asked, handlers.browserTools, admit) })
 }
 
 /**
@@ -123,7 +127,7 @@ const admission =
  * @param {Handlers} handlers
  */
 async function takeTurn(chat, request, handlers) {
-  const { admit, answer, enqueue } = handlers
+  const { admit, answer, enqueue, browserTools } = handlers
   const { body } = request
   const wait = enqueue ? chat.queueMs : Math.ceil(chat.answers.deadAfterMs)
   const claim = new Claim(
@@ -131,6 +135,7 @@ async function takeTurn(chat, request, handlers) {
     request,
     wait,
     !enqueue,
+    browserTools,
     admit && admission(chat, request, handlers),
   )
   const { run, reply, history, incarnation } = await claim.take()
@@ -141,7 +146,7 @@ async function takeTurn(chat, request, handlers) {
     )
     chat.answers.waitUntil?.(written)
   }
-  const job = { name: [...chat.name], run, body }
+  const job = { name: [...chat.name], run, body, ...(browserTools.length > 0 && { browserTools }) }
   const queued = incarnation && enqueue && Promise.resolve(job).then(enqueue).catch(fail)
   // A repeated request also writes the row, because the first worker may have died before it did.
   const at = history.last.at ?? Date.now()

@@ -41,6 +41,7 @@ class Claim {
   #chat
   #request
   #fresh
+  #browserTools
   /** @type {Admit | undefined} */
   #admit
   /**
@@ -71,9 +72,11 @@ class Claim {
    * @param {import("../requests.js").TurnRequest} request
    * @param {number} wait milliseconds for a writer to begin
    * @param {boolean} writes whether this worker will write the run, instead of a job
+   * @param {readonly string[]} browserTools
    * @param {Admit} [admit]
    */
-  constructor(chat, request, wait, writes, admit) {
+  constructor(chat, request, wait, writes, browserTools, admit) {
+    this.#browserTools = browserTools
     this.#chat = chat
     this.#request = request
     this.#fresh = { run: uniqueId(), reply: uniqueId(), at: 0, wait }
@@ -131,7 +134,7 @@ class Claim {
    */
   #decide(state, refusal) {
     try {
-      return decideTurn(this.#chat.format, state, this.#request, this.#fresh)
+      return decideTurn(this.#chat.format, state, this.#request, this.#fresh, this.#browserTools)
     } catch (error) {
       throw refusal && error instanceof ChatError && error.code === "busy" ? refusal : error
     }
@@ -190,13 +193,14 @@ class Claim {
  * Stores approvals and tool results for a later turn.
  * @param {Address} chat
  * @param {import("../requests.js").AnswersRequest} request
+ * @param {readonly string[]} browserTools
  * @param {Admit} admit
  */
-function storeAnswers(chat, request, admit) {
+function storeAnswers(chat, request, browserTools, admit) {
   let isAdmitted = false
   return untilDecided(chat.log, async () => {
     const { history } = await readSettled(chat)
-    const record = decideAnswers(chat.format, history ?? replay([]), request)
+    const record = decideAnswers(chat.format, history ?? replay([]), request, browserTools)
     if (!history || !record) return true
     const ids = { run: record.end ?? "", reply: request.id }
     const messages = withAnswers(chat.format, history.messages, record.answers)

@@ -22,14 +22,14 @@ import {
 const FORMATS = { "ai-sdk": aiSdk, text: plainText }
 
 const RULES = {
-  turns: (format, { log, request, fresh }) =>
-    decideTurn(format, replay(log), parseRequest(format, request), fresh),
+  turns: (format, { log, request, fresh, browserTools }) =>
+    decideTurn(format, replay(log), parseRequest(format, request), fresh, browserTools),
   ends: (format, { turn, events, how }) => decideEnd(format, turn, events, how),
   stops: (format, { last, id }) => decideStop(format, last, id),
   removals: (_, { log, id }) => decideRemoval(replay(log), id),
   "partial-removals": (_, { log, id }) => decidePartialRemoval(log, id),
-  answers: (format, { log, request }) =>
-    decideAnswers(format, replay(log), parseRequest(format, request)),
+  answers: (format, { log, request, browserTools }) =>
+    decideAnswers(format, replay(log), parseRequest(format, request), browserTools),
   checkpoints: (_, { log, record }) => checkpointOf(replay(log), record),
   gaps: (_, { log }) => replay(log).gap ?? null,
   deltas: (_, { known, record, newest }) =>

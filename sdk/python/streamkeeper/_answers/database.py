@@ -10,9 +10,9 @@ from .._client.errors import AnswerError
 from .._client.options import require
 from .application import in_thread
 from .history import Change, changed
-from .merge import is_same
 from .names import Name
 from .sync.loop import call_in
+from .unsaved import is_same
 
 
 class HistoryStore(Protocol):

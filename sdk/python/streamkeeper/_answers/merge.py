@@ -1,24 +1,24 @@
 """Adds a page's request, and later its answer, to the stored history.
 
 The page may be outdated, so its list can add messages, but a message that the list lacks does not
-count as removed. The page names its removals in `removed`. The npm package's merge.js and
-unsaved.js have the same rules. No I/O.
+count as removed. The page names its removals in `removed`. The npm package's merge.js has the
+same rules. No I/O.
 """
 
 from __future__ import annotations
 
 from itertools import dropwhile
-from typing import Any, Dict, Mapping, Sequence
+from typing import Any, Collection, Mapping, Sequence
 
 from .._client.options import require
-
-Message = Dict[str, Any]
-
-_PENDING = ("input-streaming", "input-available", "approval-requested", "approval-responded")
-"""The states of a tool call of the AI SDK, until it has a result."""
+from .accept import Context, accepted
+from .unsaved import Message, ids_of, is_answer, is_same, with_unsaved
+from .untrusted import any_parts, checked_tools, is_unverified
 
 
-def merge_question(stored: Sequence[Message], body: Mapping[str, Any]) -> list[Message] | None:
+def merge_question(
+    stored: Sequence[Message], body: Mapping[str, Any], *, browser_tools: Collection[str] = ()
+) -> list[Message] | None:
     """Merges a page's request into the history. Returns `None` if the page is too outdated.
 
     `body` is a request of `useChat`. Its `messages` each have an `id`, a `role`, and `parts` or
@@ -34,23 +34,49 @@ def merge_question(stored: Sequence[Message], body: Mapping[str, Any]) -> list[M
       unless `seen` contains their ids. Without `seen`, any edit is accepted, but only the last
       answer can be regenerated. With the `trigger` `regenerate-message`, the question is unchanged.
     * An answer adds its approvals and tool results to the stored one. It is refused if the chat has
-      continued.
+      continued, or if the route has not saved that answer.
+
+    A page writes only in its user's name:
+
+    * A question has text as its `content`, or `parts` with text, data, and files whose URLs begin
+      with `data:`, `http:` or `https:`. Beside these, only `id`, `role` and `metadata` are stored.
+    * Of an answer that the history lacks, or whose text the page has changed, only the text is
+      stored, with `isUnverified` in its metadata. `to_prompt` quotes it as the user's words.
+    * Of any other answer, only approvals and the results of `browser_tools` are stored.
+    * `removed` does not drop a system message.
+
+    Raises `invalid_option` if the page sends a new or changed system message, any other part of a
+    question, or the result of another tool. Respond with 400 then.
     """
     sent = _checked(_messages_of(body))
     seen = body.get("seen")
     require(seen is None or isinstance(seen, list), "seen must be a list of the ids of messages")
+    is_continuation = bool(sent) and is_answer(sent[-1])
+    context = Context(stored, checked_tools(browser_tools), is_continuation)
+    if (requested := _requested(stored, sent, body)) is None:
+        return None
+    trusted = set(map(id, stored))
+    merged = [it if id(it) in trusted else accepted(it, context) for it in requested]
+    # The model's next words would share the mark of an unverified answer.
+    return None if is_continuation and is_unverified(merged[-1]) else merged
+
+
+def _requested(
+    stored: Sequence[Message], sent: list[Message], body: Mapping[str, Any]
+) -> list[Message] | None:
+    """The history that the page asks for, with its messages as it has sent them."""
     if not stored:
         return sent
     kept = _with_removals(stored, sent, body)
     if kept is None or not sent:
         return kept
     last = sent[-1]
-    if _is_answer(last):
+    if is_answer(last):
         return _continued(kept, sent) if kept else None
-    if last["id"] in _ids(kept):
-        return _rewritten(kept, _ids(kept).index(last["id"]), last, body)
-    has_removed = any(id in _removed_in(body) for id in _ids(stored))
-    return _appended(kept, sent, seen if has_removed else None)
+    if last["id"] in ids_of(kept):
+        return _rewritten(kept, ids_of(kept).index(last["id"]), last, body)
+    has_removed = any(id in _removed_in(body) for id in ids_of(stored))
+    return _appended(kept, sent, body.get("seen") if has_removed else None)
 
 
 def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list[Message]:
@@ -64,7 +90,7 @@ def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list
     """
     if not _checked(messages):
         return list(stored)
-    if (id := messages[-1]["id"]) in _ids(stored):
+    if (id := messages[-1]["id"]) in ids_of(stored):
         require(
             not _is_id_taken(stored, messages),
             "the answer was not saved, because another message has its id. "
@@ -81,7 +107,7 @@ def merge_answer(stored: Sequence[Message], messages: Sequence[Message]) -> list
     question, answer = messages[-2:]
     at = next((n for n, message in enumerate(stored) if is_same(message, question)), -1)
     later = stored[at + 1 :]
-    is_answered = bool(later) and _is_answer(later[0])
+    is_answered = bool(later) and is_answer(later[0])
     # The question was edited or removed, or the chat has continued from another answer to it.
     if at < 0 or (is_answered and len(later) > 1):
         return list(stored)
@@ -97,20 +123,22 @@ def _removed_in(body: Mapping[str, Any]) -> list[Any]:
 def _with_removals(
     stored: Sequence[Message], sent: Sequence[Message], body: Mapping[str, Any]
 ) -> list[Message] | None:
-    """Replaces each message of `removed` by the page's copy, or drops it if there is none. Returns
-    `None` unless the page has seen all that follows.
+    """Replaces each message of `removed` by the page's copy, or drops it if there is none. A
+    system message is never dropped. Returns `None` unless the page has seen all that follows.
     """
     removed = _removed_in(body)
     known = [*removed, *(body.get("seen") or [])]
-    affected = dropwhile(lambda id: id not in removed, _ids(stored))
+    affected = dropwhile(lambda id: id not in removed, ids_of(stored))
     if not all(id in known for id in affected):
         return None
     kept = []
     for message in stored:
         if message.get("id") not in removed:
             kept.append(message)
-        elif message.get("id") in _ids(sent):
-            kept.append(sent[_ids(sent).index(message.get("id"))])
+        elif message.get("id") in ids_of(sent):
+            kept.append(sent[ids_of(sent).index(message.get("id"))])
+        elif message.get("role") == "system":
+            kept.append(message)
     return kept
 
 
@@ -123,13 +151,13 @@ def _appended(
     answer counts as new only if the page has put it in place of removed messages. `seen` is given
     only if the page has removed messages.
     """
-    merged = _with_unsaved(stored, sent) if stored else []
-    ids = _ids(merged)
+    merged = with_unsaved(stored, sent) if stored else []
+    ids = ids_of(merged)
 
     def is_new(message: Message) -> bool:
         if message["id"] in ids:
             return False
-        return not _is_answer(message) or (seen is not None and message["id"] not in seen)
+        return not is_answer(message) or (seen is not None and message["id"] not in seen)
 
     start = len(sent) - 1
     while start > 0 and is_new(sent[start - 1]):
@@ -139,9 +167,9 @@ def _appended(
 
 def _continued(stored: Sequence[Message], sent: Sequence[Message]) -> list[Message] | None:
     """An approval or a tool's result, after which the model continues the last answer."""
-    merged = _with_unsaved(stored, sent)
+    merged = with_unsaved(stored, sent)
     answer = merged[-1]
-    is_behind = len(_parts(sent[-1])) < len(_parts(answer))
+    is_behind = len(any_parts(sent[-1])) < len(any_parts(answer))
     adds_nothing = is_same(answer, stored[-1])
     return None if answer.get("id") != sent[-1]["id"] or (is_behind and adds_nothing) else merged
 
@@ -150,33 +178,15 @@ def _rewritten(
     stored: Sequence[Message], at: int, question: Message, body: Mapping[str, Any]
 ) -> list[Message] | None:
     """An edit or a regeneration, which removes the messages after its question."""
+    if stored[at].get("role") != "user":
+        return None
     is_edit = body.get("trigger") != "regenerate-message" and not is_same(stored[at], question)
     later = stored[at + 1 :]
     if body.get("seen") is None:
-        is_allowed = is_edit or all(map(_is_answer, later))
+        is_allowed = is_edit or all(map(is_answer, later))
     else:
-        is_allowed = all(id in body["seen"] for id in _ids(later))
+        is_allowed = all(id in body["seen"] for id in ids_of(later))
     return [*stored[:at], question if is_edit else stored[at]] if is_allowed else None
-
-
-def _with_unsaved(stored: Sequence[Message], shown: Sequence[Message]) -> list[Message]:
-    """The history, with the page's tool results or its copy of an answer that was not saved."""
-    last = stored[-1]
-    if last.get("id") not in _ids(shown):
-        return list(stored)
-    copy, *later = shown[_ids(shown).index(last["id"]) :]
-    if _is_answer(last):
-        parts = [_further(part, copy) for part in _parts(last)]
-        return [*stored[:-1], {**last, "parts": parts} if parts else last]
-    is_unsaved = bool(later) and _is_answer(later[0]) and later[0]["id"] not in _ids(stored)
-    return [*stored, later[0]] if is_unsaved and is_same(last, copy) else list(stored)
-
-
-def _further(part: Any, copy: Message) -> Any:
-    """A stored part, or the same tool call in the page's copy if that has advanced further."""
-    id = _call_id(part)
-    own = next((other for other in _parts(copy) if id and _call_id(other) == id), None)
-    return own if own and _progress(own) > _progress(part) else part
 
 
 def _is_id_taken(stored: Sequence[Message], messages: Sequence[Message]) -> bool:
@@ -188,40 +198,14 @@ def _is_id_taken(stored: Sequence[Message], messages: Sequence[Message]) -> bool
     id = messages[-1]["id"]
     question = _last_question(messages[:-1])
     return any(
-        _last_question(each[: _ids(each).index(id)]) != question
+        _last_question(each[: ids_of(each).index(id)]) != question
         for each in (stored, messages)
-        if not id or question in _ids(each)
+        if not id or question in ids_of(each)
     )
 
 
 def _last_question(messages: Sequence[Message]) -> object:
     return next((it.get("id") for it in reversed(messages) if it.get("role") == "user"), None)
-
-
-def _call_id(part: object) -> object:
-    return part.get("toolCallId") if isinstance(part, dict) else None
-
-
-def _progress(part: Mapping[str, Any]) -> int:
-    return _PENDING.index(part["state"]) if part.get("state") in _PENDING else len(_PENDING)
-
-
-def _parts(message: Message) -> list[Any]:
-    parts = message.get("parts")
-    return parts if isinstance(parts, list) else []
-
-
-def _ids(messages: Sequence[Message]) -> list[object]:
-    return [message.get("id") for message in messages]
-
-
-def _is_answer(message: Message) -> bool:
-    return message.get("role") == "assistant"
-
-
-def is_same(a: Message, b: Message) -> bool:
-    """An edit keeps the id of its question, so the content counts too."""
-    return all(a.get(name) == b.get(name) for name in ("id", "parts", "content"))
 
 
 def _messages_of(body: Any) -> Any:

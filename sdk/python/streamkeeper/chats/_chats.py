@@ -7,13 +7,14 @@ import json
 import math
 import re
 from dataclasses import replace
-from typing import Any, Callable
+from typing import Any, Callable, Collection
 
 from .._answers.answers import Answers
 from .._answers.application import outlive_request
 from .._answers.names import Name
 from .._answers.responses import AsgiRequest
 from .._answers.sync.loop import call
+from .._answers.untrusted import checked_tools
 from .._client.errors import AnswerError
 from .._client.options import require, require_seconds
 from ._errors import ChatError, invalid
@@ -132,6 +133,7 @@ class Chats:
         *,
         enqueue: Callable[[Job], object] | None = None,
         admit: Callable[[Turn], object] | None = None,
+        browser_tools: Collection[str] = (),
     ) -> Any:
         """Serves GET and POST of a chat. Bad input and failures of the server become responses.
 
@@ -144,9 +146,11 @@ class Chats:
             enqueue: Gets a job for `write`, instead of a call of `answer`.
             admit: Runs before a valid turn is stored. It refuses the turn by a response or an
                 exception. It may return `{"message": ...}` to replace the question.
+            browser_tools: The names of the tools that run in the browser. A page's result or error
+                for any other tool is refused with `invalid_request`. Approvals need no entry.
         """
         http = Http(request)
-        handlers = Handlers(answer, enqueue, admit)
+        handlers = Handlers(answer, enqueue, admit, checked_tools(browser_tools))
         chat = None
         try:
             chat = self._address(name)
@@ -167,7 +171,8 @@ class Chats:
             stopping = tracked(turns.stop(chat, asked.id))
             return http.json(200, {"stopped": await outlive_request(stopping)})
         if asked.kind == "answer":
-            storing = tracked(turns.store_answers(chat, asked, handlers.admission(chat, asked)))
+            admit = handlers.admission(chat, asked)
+            storing = tracked(turns.store_answers(chat, asked, handlers.browser_tools, admit))
             return http.json(200, {"stored": await outlive_request(storing)})
         taking = tracked(handlers.take_turn(chat, asked, self._queue_timeout))
         return http.json(202, await outlive_request(taking))

@@ -8,6 +8,7 @@ from typing import AbstractSet, Any, Dict, NamedTuple, Sequence
 
 from ._extensions import for_model
 from ._json import Members, are_texts, member, pick
+from ._quotes import with_quotes
 from ._types import ChatFormat, Draft, Message
 
 Record = Dict[str, Any]
@@ -114,7 +115,7 @@ def _gap_after(known: int, last: Record, record: Record, follows_erased: bool) -
 def prompt_of(format: ChatFormat, messages: list[Message], turn: Record) -> list[Message]:
     """The messages that the model receives, of those after the turn."""
     prompt = messages if turn["kind"] == "continue" else messages[: turn["place"]]
-    return [kept for message in prompt for kept in for_model(format, message)]
+    return [kept for message in with_quotes(prompt) for kept in for_model(format, message)]
 
 
 def mark_unexplained(prompt: list[Message], chat: State) -> list[Message]:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Any, Collection
 
+from .._answers.untrusted import is_unverified
 from ._errors import ChatError, busy, invalid, stale
 from ._extensions import collector_of, empty_answer, has_content, with_answers
+from ._formats.calls import check_results
 from ._formats.marks import is_unexplained
 from ._json import Members, is_equal, member, omit, pick
 from ._metadata import metadata_of
@@ -20,11 +22,16 @@ _RECENT_CLAIMS = 100
 
 
 def decide_turn(
-    format: ChatFormat, chat: State, request: Request, fresh: Members
+    format: ChatFormat,
+    chat: State,
+    request: Request,
+    fresh: Members,
+    browser_tools: Collection[str] = (),
 ) -> dict[str, Record]:
     """The turn to `append`, or the run of an equal request to `join`. Raises a refusal.
 
-    `fresh` has the members `run`, `reply`, `at` and `wait` of a new turn.
+    `fresh` has the members `run`, `reply`, `at` and `wait` of a new turn. The request may contain
+    results only for `browser_tools`.
     """
     kind = request.kind
     key = f"ask {request.id}" if kind == "ask" else f"{kind} {request.id} {request.seen or '-'}"
@@ -36,8 +43,13 @@ def decide_turn(
         raise stale()
     if is_turn(chat.last):
         raise busy()
-    decide = _continuation if kind == "continue" else _new_answer
-    change = decide(format, chat, request)
+    # The answers of a stale tab belong to calls that have been closed since.
+    given = request.answers if request.seen == run_of(chat.last) else []
+    check_results(chat.messages[-1] if chat.messages else None, given, browser_tools)
+    if kind == "continue":
+        change = _continuation(format, chat, request)
+    else:
+        change = _new_answer(format, chat, request, given)
     return {"append": {**fresh, "kind": kind, "key": key, "tab": request.tab, **change}}
 
 
@@ -69,6 +81,9 @@ def _place_to_continue(chat: State, id: str) -> int:
     message = chat.messages[-1] if chat.messages else {}
     if member(message, "id") != id or member(message, "role") != "assistant":
         raise stale()
+    # The model's next words would share the mark.
+    if is_unverified(message):
+        raise invalid("an unverified answer cannot be continued")
     return len(chat.messages) - 1
 
 
@@ -78,11 +93,9 @@ def _continuation(format: ChatFormat, chat: State, request: Request) -> Members:
     return {"from": place, "messages": [message], "place": place, "reply": request.id}
 
 
-def _new_answer(format: ChatFormat, chat: State, request: Request) -> Members:
+def _new_answer(format: ChatFormat, chat: State, request: Request, given: list[Any]) -> Members:
     old = chat.messages
     question = _place_of_question(old, request)
-    # The answers of a stale tab belong to calls that have been closed since.
-    given = request.answers if request.seen == run_of(chat.last) else []
     answered = with_answers(format, old, [*chat.last.get("answers", ()), *given])
     earlier = [format.repair(message) for message in answered[:question]]
     changed = (index for index, message in enumerate(earlier) if message != old[index])
@@ -104,10 +117,25 @@ def _place_of_question(messages: list[Message], request: Request) -> int:
         return ids.index(request.id)
     if request.id in ids or request.replaces not in (None, *ids):
         raise stale()
-    return len(ids) if request.replaces is None else ids.index(request.replaces)
+    if request.replaces is None:
+        return len(ids)
+    return _after_instructions(messages, ids.index(request.replaces))
 
 
-def decide_answers(format: ChatFormat, chat: State, request: Request) -> Record | None:
+def _after_instructions(messages: list[Message], place: int) -> int:
+    """The first place from which a page may drop messages.
+
+    It drops a system message only together with an earlier question, so it can never remove the
+    instructions at the start of a chat.
+    """
+    roles = [*(member(message, "role") for message in messages[place:]), "user"]
+    ends = (index + 1 for index in range(roles.index("user")) if roles[index] == "system")
+    return place + max(ends, default=0)
+
+
+def decide_answers(
+    format: ChatFormat, chat: State, request: Request, browser_tools: Collection[str] = ()
+) -> Record | None:
     """The record that stores answers without calling the model. `None` if all are stored."""
     if not (collect := collector_of(format)):
         raise invalid("this chat takes answers only with a continuation")
@@ -116,6 +144,7 @@ def decide_answers(format: ChatFormat, chat: State, request: Request) -> Record 
     if is_turn(chat.last):
         raise busy()
     place = _place_to_continue(chat, request.id)
+    check_results(chat.messages[place], request.answers, browser_tools)
     pending = chat.last.get("answers", [])
     answers, _ = collect(chat.messages[place], pending, request.answers)
     if is_equal(answers, pending):

@@ -37,6 +37,8 @@ class Turn:
     """The id of this call of the model."""
     reply: str = ""
     """The id of the answer's message. Its continuations share it."""
+    browser_tools: List[str] = field(default_factory=list)
+    """The names of the tools that the route lets the browser run."""
 
 
 @dataclass(frozen=True)
@@ -103,7 +105,12 @@ It returns the answer's events, or a streaming response of Starlette or Django.
 """
 
 
-class Job(TypedDict):
+class _OptionalJobMembers(TypedDict, total=False):
+    browserTools: List[str]
+    """The `browser_tools` of the route, if it lists any."""
+
+
+class Job(_OptionalJobMembers):
     """A run that waits for `Chats.write`. It can be sent as JSON."""
 
     name: List[str]

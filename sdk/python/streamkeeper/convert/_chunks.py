@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from typing import Any, AsyncGenerator, AsyncIterator, Dict, Iterable, TypeVar
 
 from .._client.tasks import logger
+from ..chats._quotes import without_label
 
 T = TypeVar("T")
 
@@ -54,7 +55,9 @@ def approval_request(id: str, approval_id: str) -> Chunk:
 
 def approval_response(approval: Part) -> Chunk:
     """Repeats the user's decision, for a call that is sent again."""
-    decision = {name: approval[name] for name in ("approved", "reason") if name in approval}
+    decision = {"approved": approval["approved"]}
+    if "reason" in approval:
+        decision["reason"] = without_label(approval["reason"])
     return {"type": "tool-approval-response", "approvalId": approval["id"], **decision}
 
 

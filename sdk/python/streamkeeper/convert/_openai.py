@@ -18,6 +18,7 @@ from typing import (
 )
 
 from .._answers.application import in_thread
+from .._answers.untrusted import checked_tools, tool_name
 from .._answers.values import as_json
 from .._client.options import require
 from .._client.tasks import logger
@@ -32,7 +33,6 @@ from ._prompt import (
     calls_of,
     for_provider,
     to_openai,
-    tool_name,
     without_files,
     without_provider_members,
 )
@@ -44,7 +44,7 @@ CallModel = Callable[[Any], Union[Awaitable[Any], AsyncIterable[Any]]]
 Tools = Mapping[str, Callable[..., object]]
 
 _TOOL_FAILED = "The tool failed."
-_NO_SUCH_TOOL = "There is no tool with this name."
+_NO_SUCH_TOOL = "There is no tool with this name in `tools` or `browser_tools`."
 
 
 async def openai_answer(
@@ -56,7 +56,7 @@ async def openai_answer(
     max_steps: int = 10,
     media_types: Collection[str] = MEDIA_TYPES,
     prompt: Prompt | None = None,
-    browser_tools: Collection[str] | None = None,
+    browser_tools: Collection[str] = (),
     send_reasoning: bool = False,
     provider: str | None = None,
 ) -> AsyncGenerator[Chunk, None]:
@@ -72,9 +72,9 @@ async def openai_answer(
     and then also without the provider's own members in earlier answers.
 
     A refusal has the status 400, 413, 415 or 422, and is logged as a warning. The provider's own
-    members are Gemini's `extra_content`, DeepSeek's `reasoning_content` and OpenRouter's
-    `reasoning_details`. The chat stores them in the provider metadata of the answer's parts, which
-    pages receive but do not show.
+    members are Gemini's `extra_content`, DeepSeek's `reasoning_content`, OpenRouter's
+    `reasoning_details` and LiteLLM's `thinking_blocks`. The chat stores them in the provider
+    metadata of the answer's parts, which pages receive but do not show.
 
     Args:
         turn: The argument of `answer`.
@@ -88,19 +88,19 @@ async def openai_answer(
         media_types: The types of the files that the model receives. Others become a note.
         prompt: Takes the history, and returns the messages for the model. Pass `to_prompt`, or a
             function that calls it. The answer then also passes through `mark_ending`.
-        browser_tools: The names of the tools whose calls wait for the browser's result. A call of
-            any other unknown tool returns an error to the model. By default, all such calls wait.
+        browser_tools: Only for `keep`, where no chat's route lists them: the names of the tools
+            whose calls wait for the browser's result, beside those of `turn.browser_tools`. A call
+            of any other unknown tool returns an error to the model, and is logged as a warning.
         send_reasoning: Whether the answer contains the model's reasoning as reasoning parts. They
             are for pages: neither `prompt` nor the model receives them.
         provider: Your name for the provider, if a chat can move between several. The provider's own
             members then return only to answers with the same name.
     """
     require(not isinstance(needs_approval, str), "needs_approval must be a list of tool names")
-    require(not isinstance(browser_tools, str), "browser_tools must be a list of tool names")
     options = _Options(
         tools=tools or {},
         needs_approval=needs_approval,
-        browser_tools=browser_tools,
+        browser_tools=checked_tools(browser_tools),
         media_types=media_types,
         prompt=prompt or list,
         send_reasoning=send_reasoning,
@@ -118,14 +118,11 @@ async def openai_answer(
 class _Options:
     tools: Tools
     needs_approval: Collection[str]
-    browser_tools: Collection[str] | None
+    browser_tools: Collection[str]
     media_types: Collection[str]
     prompt: Prompt
     send_reasoning: bool
     provider: str | None
-
-    def is_known(self, tool: str) -> bool:
-        return self.browser_tools is None or tool in self.browser_tools or tool in self.tools
 
 
 class _Answer:
@@ -133,6 +130,7 @@ class _Answer:
 
     def __init__(self, turn: Turn, call_model: CallModel, options: _Options) -> None:
         continued = continued_answer(turn)
+        self._turn = turn
         self._continued = continued
         self._finish_reason: str | None = None
         self.draft = AiSdk().draft("", continued)
@@ -214,10 +212,15 @@ class _Answer:
                     yield chunk
         self._finish_reason = completion.finish_reason
         for chunk in completion.end():
-            if chunk["type"] == "tool-input-available" and not options.is_known(chunk["toolName"]):
+            if chunk["type"] == "tool-input-available" and not self._is_known(chunk["toolName"]):
+                logger.warning("the model has called %r. %s", chunk["toolName"], _NO_SUCH_TOOL)
                 yield {**chunk, "type": "tool-input-error", "errorText": _NO_SUCH_TOOL}
             else:
                 yield chunk
+
+    def _is_known(self, tool: str) -> bool:
+        options = self._options
+        return tool in options.tools or tool in (*self._turn.browser_tools, *options.browser_tools)
 
     def _calls(self) -> list[Part]:
         return [call for message in self.draft.messages() for call in calls_of(message["parts"])]

@@ -6,15 +6,15 @@ import json
 import re
 from typing import Any, Collection, Iterator, Sequence
 
+from .._answers.untrusted import tool_name
 from .._client.options import require
 from ..chats import Message
 from ..chats._formats.calls import parts_of
 from ..chats._json import member, omit
+from ..chats._quotes import DECLINED, with_quotes, without_label
 from ._chunks import Chunk, Part
 from ._files import MEDIA_TYPES, file_block, file_note
 from ._messages import NO_ANSWER, NO_QUESTION
-
-_DENIED = "The user has declined this call."
 
 _PROVIDER = "chatCompletions"
 """The key in a part's provider metadata for the members that a provider wants back."""
@@ -28,8 +28,8 @@ def to_openai(
 
     Text, tool calls with their results, and the user's images and PDF files are converted. A file
     whose type is not in `media_types` becomes a note with its name. Reasoning parts, sources, data
-    and the model's files are left out. The `reasoning_content`, `reasoning_details` and
-    `extra_content` that `openai_answer` has stored return to their places.
+    and the model's files are left out. The provider's own members that `openai_answer` has stored,
+    such as `reasoning_content`, return to their places.
 
     A PDF file needs a `data:` URL. A question without content, or a removed question before a tool
     call, becomes a note that the user has written nothing.
@@ -47,7 +47,7 @@ def convert_messages(messages: Sequence[Message], media_types: Collection[str]) 
     """Like `to_openai`, but adds no message of its own."""
     require(not isinstance(media_types, str), "media_types must be a list of media types")
     prompt: list[Part] = []
-    for message in messages:
+    for message in with_quotes(messages):
         if message["role"] != "assistant":
             content = _user_content(message["parts"], media_types)
             prompt.append({"role": message["role"], "content": content})
@@ -89,15 +89,10 @@ def calls_of(parts: Sequence[Part]) -> list[Part]:
     return [part for part in parts if "toolCallId" in part and not part.get("providerExecuted")]
 
 
-def tool_name(call: Part) -> str:
-    """The name of a call's tool."""
-    return str(call["toolName"] if call["type"] == "dynamic-tool" else call["type"][len("tool-") :])
-
-
 def denial_text(call: Part) -> str:
     """The result that the model sees for a declined call."""
-    reason = call.get("approval", {}).get("reason")
-    return f"{_DENIED} {reason}" if reason else _DENIED
+    reason = member(call.get("approval"), "reason")
+    return f"{DECLINED} {without_label(reason)}" if reason else DECLINED
 
 
 def _bare(part: Part) -> Part:
@@ -142,8 +137,9 @@ def _assistant_messages(step: list[Part]) -> Iterator[Part]:
     text = "".join(part["text"] for part in step if part["type"] == "text")
     # Providers refuse a call without a result.
     calls = [call for call in calls_of(step) if call["state"].startswith("output-")]
-    reasoning = {**_stored(step, "reasoning_content"), **_stored(step, "reasoning_details")}
-    message = {"role": "assistant", "content": text or None, **reasoning}
+    message: Part = {"role": "assistant", "content": text or None}
+    for name in ("reasoning_content", "reasoning_details"):
+        message.update(_stored(step, name))
     if calls:
         yield {**message, "tool_calls": [_request(call) for call in calls]}
     elif text:

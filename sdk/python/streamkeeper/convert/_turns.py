@@ -13,6 +13,7 @@ from .._client.options import require
 from ..chats import Message
 from ..chats._formats.marks import is_refused, is_unexplained
 from ..chats._json import member
+from ..chats._quotes import with_quotes
 from ._messages import (
     concluded,
     join_answers,
@@ -51,6 +52,8 @@ def to_prompt(
     * System messages come first, as one message.
     * Roles alternate, beginning with the user. A question without an answer is joined to the next
       one, so the model still sees it after a stop or a failure. Adjacent answers are joined too.
+    * Text from a page counts as the user's. An answer that is marked `isUnverified` becomes a quote
+      in a question, and the reason of a denial follows "The user has declined this call."
     * Empty answers and blank text are left out. An open tool call becomes an error or a denial,
       except for an approval that the last message has just received.
     * A short note replaces an empty or missing question. Another note is appended to an answer that
@@ -73,7 +76,8 @@ def to_prompt(
         "messages must be a list of dictionaries with the role system, user or assistant",
     )
     instructions = join_instructions([it for it in messages if it["role"] == "system"])
-    exchanges = _exchanges_of(_with_failures([it for it in messages if it["role"] != "system"]))
+    conversation = with_quotes([it for it in messages if it["role"] != "system"])
+    exchanges = _exchanges_of(_with_failures(conversation))
     if budget is not None:
         if not _is_size(budget) or not callable(measure):
             problem = "budget must be a number of at least 0, and needs the function measure"

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import copy
-import re
 from typing import Any, Sequence
-from urllib.parse import urlsplit
 
+from ..._answers.untrusted import PART_RULE, question_part
 from .._errors import invalid
 from .._json import Members, are_texts, member, pick
 from .._types import Draft, Message
@@ -19,22 +18,21 @@ from .repair import close_part, is_content, parts_for_model, repair_parts
 class AiSdk:
     """The UI messages and chunks of the AI SDK, which Pydantic AI also speaks."""
 
-    _stored_urls: Sequence[object] = ()
-    """Links that the application has stored, and so may have any scheme."""
+    _stored: Sequence[Message] = ()
+    """The history, whose links the application has stored, and so may have any scheme."""
 
     def question(self, message: Message) -> Message:
-        """Takes text, files and data. Options for the provider are left out: they could name
-        another user's files.
-        """
-        parts = [_question_part(part, self._stored_urls) for part in parts_of(message)]
+        """Takes text, files and data, without options for the provider."""
+        parts = [question_part(part, self._stored) for part in parts_of(message)]
+        if None in parts:
+            raise invalid(PART_RULE)
         if not parts:
             raise invalid("`message.parts` must be an array of objects, and not empty")
         return {**pick(message, "id", "role", "metadata"), "parts": parts}
 
     def _with_files(self, stored: list[Message]) -> AiSdk:
-        questions = (message for message in stored if member(message, "role") == "user")
         extended = copy.copy(self)
-        extended._stored_urls = [part.get("url") for it in questions for part in parts_of(it)]
+        extended._stored = stored
         return extended
 
     def draft(self, id: str, base: Message | None) -> Draft:
@@ -109,31 +107,3 @@ def _is_part(part: object) -> bool:
     return are_texts(kind) and (
         kind not in ("text", "reasoning") or are_texts(member(part, "text"))
     )
-
-
-def _question_part(part: Members, stored_urls: Sequence[object]) -> Members:
-    kind = member(part, "type")
-    url = member(part, "url")
-    if kind == "text" and are_texts(part.get("text")):
-        return pick(part, "type", "text")
-    if (
-        kind == "file"
-        and are_texts(url, part.get("mediaType"), member(part, "filename", ""))
-        and (_is_file_url(url) or url in stored_urls)
-    ):
-        return pick(part, "type", "mediaType", "filename", "url")
-    if are_texts(kind, member(part, "id", "")) and kind.startswith("data-"):
-        return {**pick(part, "type", "id"), "data": part.get("data")}
-    raise invalid(
-        "each part of a question must be text, data, or a file with a data:, http: or https: URL"
-    )
-
-
-def _is_file_url(url: str) -> bool:
-    if not url.startswith(("http://", "https://")):
-        return url.startswith("data:") and "," in url
-    try:
-        parts = urlsplit(url)
-        return parts.port != 0 and bool(re.fullmatch(r"[\w.:-]+", parts.hostname or ""))
-    except ValueError:
-        return False

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Callable
+from typing import Any, Callable, Collection
 
+from ..._answers.untrusted import problem_of_result
 from .._errors import invalid, stale
 from .._json import Members, are_texts, is_equal, member, merge, pick
 
@@ -44,6 +45,19 @@ def is_approved(call: Members) -> bool:
 def needs_answer(part: Members) -> bool:
     """Whether a continuation must wait for the browser's answer to a part."""
     return _is_open_call(part) and not is_approved(part)
+
+
+def check_results(message: object, given: list[Any], browser_tools: Collection[str]) -> None:
+    """Refuses each result for an open call, unless its tool runs in the browser.
+
+    `given` has the answers of a request, which may be malformed. Stored answers have passed this
+    check already.
+    """
+    answers = [answer for answer in given if isinstance(answer, dict)]
+    ids = [it.get("toolCallId") for it in answers if _plain_result(it) or _result_of(it)]
+    for call in filter(_is_open_call, parts_of(message)):
+        if call["toolCallId"] in ids and (problem := problem_of_result(call, browser_tools)):
+            raise invalid(problem)
 
 
 def answer_calls(

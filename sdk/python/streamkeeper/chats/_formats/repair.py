@@ -10,6 +10,7 @@ from .._json import Members, member, merge, omit, serialize
 from .calls import is_approved, is_call, needs_approval
 from .partial_json import parse_partial_object
 
+NOT_APPROVED = "The call was not approved."
 _DID_NOT_RUN = "The call was interrupted. The tool did not run."
 _MAY_HAVE_RUN = "The call was interrupted. The tool may have run."
 _REFERENCES = ("itemId", "reasoningEncryptedContent")
@@ -32,7 +33,7 @@ def close_part(part: Members) -> Members:
         metadata = merge(part.get("resultProviderMetadata"), _INTERRUPTED)
         return {**omit(part, "preliminary"), "resultProviderMetadata": metadata}
     if needs_approval(part):
-        denial = {"approved": False, "reason": "The call was not approved."}
+        denial = {"approved": False, "reason": NOT_APPROVED}
         return {**part, "state": "output-denied", "approval": merge(part.get("approval"), denial)}
     return {**part, "state": "output-denied"} if state == "approval-responded" else part
 

@@ -29,11 +29,12 @@ class Refusal(Exception):
 
 @dataclass(frozen=True)
 class Handlers:
-    """The functions that `handle` has received."""
+    """The functions and tools that `handle` has received."""
 
     answer: Answer | None
     enqueue: Callable[[Job], object] | None
     admit: Callable[[Turn], object] | None
+    browser_tools: list[str]
 
     def __post_init__(self) -> None:
         given = [
@@ -45,13 +46,20 @@ class Handlers:
                 "handle takes the function answer or enqueue, and optionally admit",
             )
 
+    def _job(self, chat: Address, asked: Request, run: str) -> Job:
+        job = Job(name=list(chat.name), run=run, body=asked.body)
+        if self.browser_tools:
+            job["browserTools"] = list(self.browser_tools)
+        return job
+
     def admission(self, chat: Address, asked: Request) -> Admit:
         """The function that calls `admit`, and raises its refusal."""
 
         async def admit(turn: Record, prompt: list[Message]) -> Message | None:
             if not self.admit:
                 return None
-            result = await resolved(self.admit(turn_of(chat, turn, prompt, asked.body)))
+            job = self._job(chat, asked, turn["run"])
+            result = await resolved(self.admit(turn_of(chat, turn, prompt, job)))
             if result is None:
                 return None
             if hasattr(result, "status_code"):
@@ -69,16 +77,16 @@ class Handlers:
         """Starts or joins a run, and returns its `run` and `reply`."""
         wait = queue_timeout if self.enqueue else chat.options.dead_after
         admit = self.admission(chat, asked) if self.admit else None
-        claim = Claim(chat, asked, wait, not self.enqueue, admit)
+        claim = Claim(chat, asked, wait, not self.enqueue, self.browser_tools, admit)
         ids, history, run = await claim.take()
+        job = self._job(chat, asked, ids["run"])
         if run and self.answer:
-            writing = _write(chat, history, run, asked.body, self.answer, claim)
+            writing = _write(chat, history, run, job, self.answer, claim)
             tracked(writing, chat.options.report)
         # A repeated request also writes the row, because the first worker may have died before it
         # did.
         listing = None if asked.kind == "continue" else tracked(_list_chat(chat, history))
         if run and self.enqueue:
-            job = Job(name=list(chat.name), run=ids["run"], body=asked.body)
             try:
                 await resolved(self.enqueue(job))
             except Exception as error:
@@ -92,12 +100,12 @@ async def _write(
     chat: Address,
     history: History,
     run: Incarnation,
-    body: Members,
+    job: Job,
     answer: Answer,
     claim: Claim,
 ) -> None:
     try:
-        await write(chat, history, run, body, answer, is_proven=await claim.is_proven())
+        await write(chat, history, run, job, answer, is_proven=await claim.is_proven())
     except AnswerError as error:
         await abandon(chat, history, error)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import math
 import secrets
-from typing import Awaitable, Callable, List, NamedTuple, Optional
+from typing import Awaitable, Callable, Collection, List, NamedTuple, Optional
 
 from ..._client.errors import AnswerError
 from ..._client.stream import Incarnation
@@ -52,8 +52,15 @@ class Claim:
     """
 
     def __init__(
-        self, chat: Address, asked: Request, wait: float, writes: bool, admit: Admit | None
+        self,
+        chat: Address,
+        asked: Request,
+        wait: float,
+        writes: bool,
+        browser_tools: Collection[str],
+        admit: Admit | None,
     ) -> None:
+        self._browser_tools = browser_tools
         self._chat = chat
         self._asked = asked
         self._id = secrets.token_hex(16)
@@ -142,7 +149,9 @@ class Claim:
 
     def _decide(self, state: State, unsaved: Settled | None) -> dict[str, Record]:
         try:
-            return decide_turn(self._chat.format, state, self._asked, self._fresh)
+            return decide_turn(
+                self._chat.format, state, self._asked, self._fresh, self._browser_tools
+            )
         except ChatError as error:
             # The chat seems busy because the server refuses the end of the previous run.
             if unsaved and unsaved.refusal and error.code == "busy":
@@ -185,14 +194,17 @@ class Claim:
             self._chat.options.report(error)
 
 
-async def store_answers(chat: Address, asked: Request, admit: Admit) -> bool:
+async def store_answers(
+    chat: Address, asked: Request, browser_tools: Collection[str], admit: Admit
+) -> bool:
     """Stores approvals and tool results for a later turn."""
     is_admitted = False
 
     async def attempt() -> bool | None:
         nonlocal is_admitted
         history = (await read_settled(chat)).history
-        record = decide_answers(chat.format, history.state if history else NO_CHAT, asked)
+        state = history.state if history else NO_CHAT
+        record = decide_answers(chat.format, state, asked, browser_tools)
         if not history or not record:
             return True
         if not is_admitted:

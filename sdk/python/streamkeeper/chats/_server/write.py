@@ -11,7 +11,7 @@ from ..._answers.recorder import Recorder
 from ..._client.errors import AnswerError
 from ..._client.stream import Incarnation
 from ..._client.tasks import spawn
-from .._json import Members, is_equal, serialize
+from .._json import is_equal, serialize
 from .._records import Record, is_turn, mark_unexplained, prompt_of
 from .._types import Answer, Ending, Job, Message, Turn
 from .address import Address
@@ -25,17 +25,19 @@ from .source import Output, record, resolved
 from .tracking import FAREWELL_SECONDS
 
 
-def turn_of(chat: Address, turn: Record, prompt: list[Message], body: Members) -> Turn:
+def turn_of(chat: Address, turn: Record, prompt: list[Message], job: Job) -> Turn:
     """The application's view of a turn. It may change its messages."""
     messages = json.loads(serialize(prompt))
-    return Turn(turn["kind"], messages, body, list(chat.name), turn["run"], turn["reply"])
+    body = job.get("body", {})
+    tools = list(job.get("browserTools", ()))
+    return Turn(turn["kind"], messages, body, list(chat.name), turn["run"], turn["reply"], tools)
 
 
 async def write(
     chat: Address,
     history: History,
     run: Incarnation,
-    body: Members,
+    job: Job,
     answer: Answer,
     *,
     is_job: bool = False,
@@ -57,7 +59,7 @@ async def write(
         return None
     recorder.track(is_job=is_job)
     prompt = prompt_of(chat.format, history.state.messages, turn)
-    given = turn_of(chat, turn, mark_unexplained(prompt, history.state), body)
+    given = turn_of(chat, turn, mark_unexplained(prompt, history.state), job)
     output = Output(recorder)
     model = spawn(_call(chat, output, answer, given), chat.options.report)
     try:
@@ -83,7 +85,7 @@ async def write_job(chat: Address, job: Job, answer: Answer) -> Ending | None:
         return None
     if not (incarnation and run and run.is_empty):
         return None
-    return await write(chat, history, incarnation, job.get("body", {}), answer, is_job=True)
+    return await write(chat, history, incarnation, job, answer, is_job=True)
 
 
 async def abandon(chat: Address, history: History, error: Exception) -> None:

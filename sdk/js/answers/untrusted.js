@@ -1,0 +1,84 @@
+// @ts-check
+// The limits on what a page may write, which chats and `mergeQuestion` share. A page speaks only for
+// its user: never for the application, the model, or a tool that runs on the server. Python's
+// untrusted.py has the same rules. No I/O.
+"use strict"
+
+const { AnswerError } = require("../client/error.js")
+
+/** @typedef {Record<string, any>} Members */
+
+const PART_RULE =
+  "each part of a question must be text, data, or a file with a data:, http: or https: URL"
+
+/** @param {unknown[]} values */
+const areTexts = (...values) => values.every((value) => typeof value === "string")
+
+/** @param {string} url */
+function isFileUrl(url) {
+  if (!/^https?:\/\//.test(url)) return /^data:[^,]*,/.test(url)
+  // Node.js 18.0 lacks `URL.canParse`.
+  try {
+    return Boolean(new URL(url))
+  } catch {
+    return false
+  }
+}
+
+/**
+ * The stored form of a part of a question. Undefined if it breaks `PART_RULE`. Options for the
+ * provider are left out: they could change the message's role, or name the files of other users.
+ *
+ * @param {unknown} part
+ * @param {readonly Members[]} stored the history, whose questions may have links of any scheme
+ * @returns {Members | undefined}
+ */
+function questionPart(part, stored) {
+  const { type, text, url, mediaType, filename = null, id = null, data = null } = Object(part)
+  if (type === "text" && areTexts(text)) return { type, text }
+  const isFile = type === "file" && areTexts(url, mediaType, filename ?? "")
+  if (isFile && (isFileUrl(url) || stored.some((message) => hasLink(message, url))))
+    return { type, mediaType, ...(filename !== null && { filename }), url }
+  if (areTexts(type, id ?? "") && type.startsWith("data-"))
+    return { type, ...(id !== null && { id }), data }
+  return undefined
+}
+
+/**
+ * @param {Members} message
+ * @param {string} url
+ */
+const hasLink = (message, url) =>
+  message?.role === "user" &&
+  Array.isArray(message.parts) &&
+  message.parts.some((part) => part?.url === url)
+
+/**
+ * @param {unknown} names the option `browserTools`
+ * @returns {string[]}
+ */
+function checkedTools(names = []) {
+  if (Array.isArray(names) && areTexts(...names)) return [...names]
+  throw new AnswerError("invalid_option", "`browserTools` must be an array of the names of tools")
+}
+
+/**
+ * The reason why a page must not give a call its result, if there is one.
+ * @param {Members} call as it is stored
+ * @param {readonly string[]} browserTools
+ */
+function problemOfResult(call, browserTools) {
+  const name =
+    call.type === "dynamic-tool" ? call.toolName : String(call.type).slice("tool-".length)
+  if (browserTools.includes(name)) return undefined
+  return `a page cannot send a result of the tool \`${name}\`, because the route does not list it in \`browserTools\``
+}
+
+/**
+ * Whether the text of an answer comes from a page, so that the model may never have written it.
+ * @param {Members} [message]
+ */
+const isUnverified = (message) =>
+  message?.role === "assistant" && message.metadata?.isUnverified === true
+
+module.exports = { PART_RULE, checkedTools, isUnverified, problemOfResult, questionPart }
