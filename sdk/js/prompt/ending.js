@@ -27,7 +27,7 @@ const INCOMPLETE = {
     "content_filter refusal safety recitation prohibited_content blocklist spii sensitive",
   error:
     "error network_error insufficient_system_resource abort malformed_function_call " +
-    "unexpected_tool_call",
+    "unexpected_tool_call schema_enforcement_failed",
 }
 
 /**

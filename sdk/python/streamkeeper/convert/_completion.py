@@ -8,12 +8,12 @@ from typing import Any, Iterator
 from .._answers.values import as_json
 from .._client.errors import AnswerError
 from .._client.tasks import logger
-from ..chats._json import member, merge, parse
+from ..chats._json import member, merge, parse, serialize
 from . import _chunks as chunks
 from ._chunks import Chunk, Part
 from ._ending import unified_reason
 from ._prompt import with_provider_members
-from ._reasoning import add_detail, reasoning_chunk, reasoning_in
+from ._reasoning import REASONING_BLOCKS, add_fragment, reasoning_chunk, reasoning_in
 from ._usage import Tokens, Usage
 
 _OUTPUT = (
@@ -23,11 +23,12 @@ _OUTPUT = (
     "reasoning",
     "reasoning_content",
     "reasoning_details",
+    "thinking_blocks",
 )
 """The members of a delta that contain the model's output."""
 
-_HARMLESS = ("content_list", "extra_content")
-"""Snowflake's copy of the content, and Gemini's signature of a text, which it does not demand."""
+_HARMLESS = ("content_list", "extra_content", "provider_specific_fields")
+"""Copies of the content by Snowflake and LiteLLM, and Gemini's optional signature of a text."""
 
 
 @dataclass
@@ -64,8 +65,7 @@ class Completion:
         self._ends_with_usage = False
         self._reasoning: list[str] = []
         """The pieces of DeepSeek's `reasoning_content`, which may all be empty."""
-        self._details: list[Part] = []
-        """The blocks of OpenRouter's `reasoning_details`."""
+        self._blocks: dict[str, list[Part]] = {name: [] for name in REASONING_BLOCKS}
         self._stored_members: Part = {}
         self._unknown: set[str] = set()
         """The kinds of content that the answer omits."""
@@ -125,13 +125,13 @@ class Completion:
         content = members["reasoning_content"]
         if isinstance(content, str) and (content or not self._reasoning):
             self._reasoning.append(content)
-        details = members["reasoning_details"] or ()
-        fragments = [each for each in details if isinstance(each, dict)]
-        for fragment in fragments:
-            add_detail(self._details, fragment)
-        detailed = "".join(reasoning_in(fragment) or "" for fragment in fragments)
         # A provider may send one text in several members.
-        texts = (content, members["reasoning"], detailed)
+        texts = [content, members["reasoning"]]
+        for name, blocks in self._blocks.items():
+            fragments = [each for each in members[name] or () if isinstance(each, dict)]
+            for fragment in fragments:
+                add_fragment(blocks, fragment)
+            texts.append("".join(reasoning_in(fragment) or "" for fragment in fragments))
         return next((text for text in texts if text and isinstance(text, str)), "")
 
     def _block(self, block: object) -> Iterator[Chunk]:
@@ -177,8 +177,7 @@ class Completion:
     def _with_members(self, chunk: Chunk, **own: object) -> Chunk:
         """Adds the whole reasoning, unless an earlier part of the step contains it."""
         members: Part = {"reasoning_content": "".join(self._reasoning)} if self._reasoning else {}
-        if self._details:
-            members["reasoning_details"] = list(self._details)
+        members.update((name, list(blocks)) for name, blocks in self._blocks.items() if blocks)
         new = {} if members == self._stored_members else members
         self._stored_members = members
         return with_provider_members(chunk, {**new, **own}, self._provider)
@@ -210,4 +209,6 @@ def _extend(call: _Call, fragment: Any) -> None:
         call.members = merge(call.members, {"extra_content": extra})
     if function := fragment.function:
         call.name = function.name or call.name
-        call.arguments += function.arguments or ""
+        # Some versions of llama.cpp, TGI and MiniMax send the arguments as an object.
+        arguments = function.arguments or ""
+        call.arguments += arguments if isinstance(arguments, str) else serialize(arguments).decode()

@@ -24,7 +24,7 @@ _REASONS = {
     "content-filter": "content_filter refusal safety recitation prohibited_content blocklist spii "
     "sensitive",
     "error": "error network_error insufficient_system_resource abort malformed_function_call "
-    "unexpected_tool_call",
+    "unexpected_tool_call schema_enforcement_failed",
 }
 """For each finish reason of the AI SDK, its names at providers. Any other name, such as `eos`, ends
 a complete answer. sdk/cases/finish-reasons.json has the cases for both packages.

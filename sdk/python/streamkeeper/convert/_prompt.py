@@ -15,6 +15,7 @@ from ..chats._quotes import DECLINED, with_quotes, without_label
 from ._chunks import Chunk, Part
 from ._files import MEDIA_TYPES, file_block, file_note
 from ._messages import NO_ANSWER, NO_QUESTION
+from ._reasoning import REASONING_BLOCKS
 
 _PROVIDER = "chatCompletions"
 """The key in a part's provider metadata for the members that a provider wants back."""
@@ -138,7 +139,7 @@ def _assistant_messages(step: list[Part]) -> Iterator[Part]:
     # Providers refuse a call without a result.
     calls = [call for call in calls_of(step) if call["state"].startswith("output-")]
     message: Part = {"role": "assistant", "content": text or None}
-    for name in ("reasoning_content", "reasoning_details"):
+    for name in ("reasoning_content", *REASONING_BLOCKS):
         message.update(_stored(step, name))
     if calls:
         yield {**message, "tool_calls": [_request(call) for call in calls]}

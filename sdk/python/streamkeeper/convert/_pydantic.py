@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import functools
 import importlib
+from dataclasses import replace
 from typing import Any, AsyncGenerator
 
+from .._answers.untrusted import tool_name
 from ..chats import Message, Turn
 from ..chats._formats.calls import parts_of
 from ..chats._json import member, omit, parse, serialize
 from ._chunks import Chunk, aclosing
 from ._ending import mark_ending, unified_reason
+from ._prompt import calls_of
 from ._turns import Prompt, to_prompt
 
 _SDK_VERSION = 7
@@ -25,6 +29,9 @@ def pydantic_answer(
     The answer passes through `mark_ending`. So if the run raises an exception, `on_error` receives
     it, and the user does not see its text.
 
+    The history's system messages follow the agent's instructions. The agent does not receive the
+    data parts of questions.
+
     Args:
         turn: The argument of `answer`.
         agent: An `Agent`. For approvals, its `output_type` must include `DeferredToolRequests`.
@@ -38,7 +45,10 @@ async def _run(
     turn: Turn, agent: Any, prompt: Prompt, options: dict[str, Any]
 ) -> AsyncGenerator[Chunk, None]:
     adapter_class = importlib.import_module("pydantic_ai.ui.vercel_ai").VercelAIAdapter
-    messages = [each for message in prompt(turn.messages) for each in _for_adapter(message)]
+    history = prompt(turn.messages)
+    options = _with_history(options, history)
+    conversation = [message for message in history if message["role"] != "system"]
+    messages = [each for message in conversation for each in _for_adapter(message)]
     body = {"trigger": "submit-message", "id": "/".join(turn.name), "messages": messages}
     run_input = adapter_class.build_run_input(serialize(body))
     adapter = adapter_class(agent, run_input, sdk_version=_SDK_VERSION)
@@ -77,6 +87,55 @@ async def _run(
             yield members
 
 
+def _with_history(options: dict[str, Any], history: list[Message]) -> dict[str, Any]:
+    """The adapter takes its messages for a browser's, so system messages must bypass it."""
+    given = options.get("instructions") or []
+    system = [part for it in history if it["role"] == "system" for part in parts_of(it)]
+    instructions = [
+        *(given if isinstance(given, (list, tuple)) else [given]),
+        *(part["text"] for part in system if part.get("type") == "text"),
+    ]
+    called = {tool_name(call) for message in history for call in calls_of(parts_of(message))}
+    capabilities = [*(options.get("capabilities") or ()), _quiet_removals_class()(called)]
+    return {**options, "instructions": instructions or None, "capabilities": capabilities}
+
+
+class _QuietRemovals:
+    """The methods of a capability that omits the notice of a tool which only the history knows.
+
+    If a tool was renamed or removed since its call, Pydantic AI ends each prompt with a system
+    message, which strict chat templates refuse. It refuses a new call of that tool in any case.
+    """
+
+    def __init__(self, called: set[str]) -> None:
+        self._called = called
+
+    async def prepare_model_request(self, _: object, request_context: Any) -> Any:
+        tools = request_context.model_request_parameters.function_tools
+        gone = self._called - {tool.name for tool in tools}
+        messages = [
+            replace(message, parts=[_without_removals(part, gone) for part in message.parts])
+            if any(gone.intersection(getattr(it, "tools_removed", ())) for it in message.parts)
+            else message
+            for message in request_context.messages
+        ]
+        return replace(request_context, messages=messages)
+
+
+def _without_removals(part: Any, gone: set[str]) -> Any:
+    removed = getattr(part, "tools_removed", None)
+    return (
+        replace(part, tools_removed=[it for it in removed if it not in gone]) if removed else part
+    )
+
+
+@functools.lru_cache(maxsize=None)
+def _quiet_removals_class() -> type:
+    """Adds Pydantic AI's base class, which this package cannot import at its start."""
+    base = importlib.import_module("pydantic_ai.capabilities").AbstractCapability
+    return type("QuietRemovals", (_QuietRemovals, base), {})
+
+
 def _has_broken_off(response: Any) -> bool:
     """Pydantic AI assumes `stop` if a stream ends with neither a finish reason nor its usage."""
     has_ended = member(response.provider_details, "finish_reason") or response.usage.output_tokens
@@ -92,6 +151,10 @@ def _for_adapter(message: Message) -> list[Message]:
     The adapter skips an approval if its message has a result with the same call id, but some models
     use an id again in a later step.
     """
+    if message["role"] == "user" and parts_of(message):
+        # The adapter reads some data parts as the server's records, such as a loaded capability.
+        parts = [it for it in message["parts"] if not it["type"].startswith("data-")]
+        return [{**message, "parts": parts}]
     # The adapter refuses the members with which the AI SDK records background tools.
     parts = [_STEP_START if it.get("type") == "step-start" else it for it in parts_of(message)]
     if not parts:

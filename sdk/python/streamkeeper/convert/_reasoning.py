@@ -14,6 +14,11 @@ from ._chunks import Chunk, Part
 SHOWN_ID = "shown-reasoning"
 """The id of each reasoning part that a converter sends."""
 
+REASONING_BLOCKS = ("reasoning_details", "thinking_blocks")
+"""The members in which OpenRouter and LiteLLM send signed reasoning, and want it back."""
+
+_TEXT_OF_BLOCK = {"reasoning.text": "text", "reasoning.summary": "summary", "thinking": "thinking"}
+
 
 def reasoning_chunk(phase: str, **members: object) -> Chunk:
     """The `start`, a `delta` or the `end` of a reasoning part."""
@@ -47,21 +52,21 @@ def reasoning_in(block: object) -> str | None:
     return next(filter(None, texts), "")
 
 
-def add_detail(details: list[Part], fragment: Part) -> None:
-    """Adds a fragment to OpenRouter's `reasoning_details`.
+def add_fragment(blocks: list[Part], fragment: Part) -> None:
+    """Adds a fragment to the blocks of one of the `REASONING_BLOCKS`.
 
     A signature covers a whole block, so the fragments of a text are joined. Some models give all
     blocks the index 0, so another type or a signature also ends a block.
     """
-    name = {"reasoning.text": "text", "reasoning.summary": "summary"}.get(member(fragment, "type"))
-    last = details[-1] if details else {}
+    name = _TEXT_OF_BLOCK.get(member(fragment, "type"))
+    last = blocks[-1] if blocks else {}
     is_same_block = all(last.get(key) == fragment.get(key) for key in ("type", "index"))
     if not name or not is_same_block or (last.get("signature") and fragment.get(name)):
-        details.append(dict(fragment))
+        blocks.append(dict(fragment))
         return
     # The block is replaced and not changed, because an earlier chunk may contain it.
     given = {key: value for key, value in fragment.items() if value}
-    details[-1] = {**last, **given, name: member(last, name, "") + member(fragment, name, "")}
+    blocks[-1] = {**last, **given, name: member(last, name, "") + member(fragment, name, "")}
 
 
 def _text_of(value: object) -> str:
