@@ -289,7 +289,7 @@ async fn the_source_may_be_named_by_its_whole_url() {
     let server = Setup::default().start().await;
     let source = Stream::create(server.address, "text/plain").await;
     source.append("hello").await;
-    for host in ["localhost", "other.test:8080", "Other.Test:8080"] {
+    for host in ["localhost", "other.localhost:8080", "Other.Localhost:8080"] {
         let fork = Stream::fresh(server.address, "text/plain");
         let url = format!("http://{}{}", host.to_lowercase(), source.path);
         let put = fork.put().header("Host", host).header("Stream-Forked-From", url);

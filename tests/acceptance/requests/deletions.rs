@@ -8,7 +8,7 @@ use streamkeeper_testkit::{Request, Stream};
 async fn a_delete_refuses_what_would_limit_it() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = Stream::create(server.address(), "text/plain").await;
-    let subscription = format!("{MOUNT}/__ds/subscriptions/{}", fresh_name());
+    let subscription = format!("{MOUNT}/__ds/subscriptions/{}", fresh_name().replace('/', "-"));
     let config = r#"{"type":"pull-wake","pattern":"no-such-folder/*","wake_stream":"no-wakes"}"#;
     stream.send(&Request::new("PUT", &subscription).body(config)).await.expect(201);
     for path in [&subscription, &stream.path] {

@@ -423,7 +423,8 @@ async fn a_silent_writer_learns_that_its_stream_is_closed_or_deleted() {
         becomes(&stream, "data: one\n\n").await;
         let tail = stream.tail().await;
         stream.append("data: of another writer\n\n").await;
-        let end = Request::new(method, &stream.path).header("Stream-Closed", "true");
+        let end =
+            if method == "POST" { stream.post_close() } else { Request::new(method, &stream.path) };
         stream.send(&end).await.expect(204);
         assert_eq!(writer.response().await.expect_problem(status, code).next_offset(), tail);
     }

@@ -127,7 +127,7 @@ impl Tour {
 
         self.ask("GET ?prefix=&after=a&limit=1", &[], "", 200).await;
         self.ask("GET x/?list=true&prefix=&after=a&limit=1", &[], "", 200).await;
-        self.ask("PUT folder/closed", &[CLOSED], "", 201).await;
+        self.ask("PUT folder%2Fclosed", &[CLOSED], "", 201).await;
         let follow = "GET folder/?list=true&live=sse&offset=-1&stream=closed";
         let end = self.ask(follow, &[], "", 200).await.text();
         self.ask(follow, &[("Last-Event-ID", last_id(&end))], "", 204).await;
