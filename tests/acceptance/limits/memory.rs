@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use streamkeeper_testkit::request::chunk_of;
-use streamkeeper_testkit::{Connection, Request, Server, Stream, rig, until};
+use streamkeeper_testkit::stream::offset;
+use streamkeeper_testkit::{Connection, Request, Server, Stream, eventually, rig, spawn, until};
 use tempfile::TempDir;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -47,6 +48,78 @@ async fn live_appends_are_refused_before_the_memory_is_exceeded() {
     drop(writers);
     let post = post.body("again");
     until(TIMEOUT, "room", async || (stream.send(&post).await.status == 204).then_some(())).await;
+}
+
+/// Opens a live append. Returns `None` if the server refuses it.
+async fn open_live_append(stream: &Stream) -> Option<Connection> {
+    let post = stream.post("").header("Stream-Append", "live");
+    let mut writer = Connection::open(stream.address).await;
+    writer.write(&post.head("Transfer-Encoding: chunked\r\nExpect: 100-continue\r\n")).await;
+    (writer.head().await.unwrap().status == 100).then_some(writer)
+}
+
+#[tokio::test]
+async fn idle_live_appends_that_all_become_fast_stay_within_the_memory() {
+    const WRITERS: usize = 400;
+    const CHUNKS: usize = 8;
+    if !rig::require_linux("figures of memory") {
+        return;
+    }
+    let (_dir, server) = start(&["--memory", "128MiB"]);
+    let mut writers = Vec::new();
+    for _ in 0..WRITERS {
+        let stream = Stream::create(server.address(), "application/octet-stream").await;
+        writers.push((open_live_append(&stream).await.expect("room"), stream));
+    }
+    let chunk = chunk_of(&[b'x'; 64 << 10]);
+    let body = [chunk.repeat(CHUNKS), chunk_of(b"")].concat();
+    let write = async |(mut writer, stream): (Connection, Stream)| {
+        writer.write(&body).await;
+        writer.response("POST").await.expect(204);
+        assert_eq!(stream.tail().await, offset(CHUNKS << 16));
+    };
+    futures::future::join_all(writers.into_iter().map(&write)).await;
+    let memory = |field| rig::memory_bytes(server.pid(), field) >> 20;
+    let peak = memory("VmHWM") - memory("RssFile");
+    assert!(peak < 128, "{peak} MiB");
+}
+
+#[tokio::test]
+async fn the_window_of_each_http2_connection_with_a_live_append_counts() {
+    if !rig::require_linux("figures of memory") {
+        return;
+    }
+    let (_dir, server) = start(&["--memory", "128MiB"]);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    let connect = async || {
+        let socket = tokio::net::TcpStream::connect(stream.address).await.unwrap();
+        let (sender, connection) = h2::client::handshake(socket).await.unwrap();
+        (sender, spawn(async move { _ = connection.await }))
+    };
+    let mut open = Vec::new();
+    let (mut shared, _task) = connect().await;
+    let post = || {
+        let post = http::Request::post(format!("http://{}{}", stream.address, stream.path));
+        post.header("content-type", "text/plain").header("stream-append", "live").body(()).unwrap()
+    };
+    // A connection has one window, however many appends share it.
+    for _ in 0..150 {
+        shared = shared.ready().await.unwrap();
+        let (response, mut body) = shared.send_request(post(), false).unwrap();
+        body.send_data("x\n".into(), false).unwrap();
+        open.push((response, body));
+    }
+    eventually("all are admitted", async || stream.tail().await == offset(300)).await;
+
+    let mut tasks = Vec::new();
+    for _ in 0..128 {
+        let (sender, task) = connect().await;
+        open.push(sender.ready().await.unwrap().send_request(post(), false).unwrap());
+        tasks.push(task);
+    }
+    let responses = open.iter_mut().map(|(response, _)| response);
+    let first = tokio::time::timeout(TIMEOUT, futures::future::select_all(responses)).await;
+    assert_eq!(first.expect("a refusal").0.unwrap().status(), 503);
 }
 
 #[tokio::test]

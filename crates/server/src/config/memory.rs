@@ -6,7 +6,7 @@ use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;
 
-pub(crate) use self::guard::MemoryGuard;
+pub(crate) use self::guard::{HTTP2_WINDOW_BYTES, LiveWindow, MemoryGuard};
 use crate::config::{ServerConfig, StorageKind};
 use crate::platform::available_memory;
 

@@ -12,6 +12,7 @@ use super::activity::Activity;
 use super::limits::ConnectionLimits;
 use super::orders::{report, watch};
 use super::state::ConnectionState;
+use crate::config::memory::HTTP2_WINDOW_BYTES;
 
 /// hyper's time limit for the answer to a ping. It is never reached: the sweep decides, because it
 /// knows whether the ping still waits behind other data.
@@ -32,6 +33,7 @@ pub(super) fn builder(limits: &ConnectionLimits) -> Builder<TokioExecutor> {
         // cancellations. That must not count as a flood.
         .max_pending_accept_reset_streams(limits.http2_max_streams.max(MIN_EARLY_RESETS))
         .max_header_list_size(u32::try_from(limits.max_head).unwrap_or(u32::MAX))
+        .initial_connection_window_size(HTTP2_WINDOW_BYTES)
         .max_send_buf_size(SEND_BUFFER)
         .keep_alive_interval(limits.http2_ping_interval)
         .keep_alive_timeout(NO_PING_TIMEOUT);

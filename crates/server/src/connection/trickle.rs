@@ -4,6 +4,9 @@
 //! the processor's caches. No client waits for the acknowledgement of a token, and a reader does
 //! not notice a few milliseconds. So these sockets move to a second reactor, which pauses after
 //! each poll. Their tasks stay where they are, and other requests never wait.
+//!
+//! hyper enlarges its buffer for a fast writer. If that would take too much memory for all live
+//! appends, their reads are small, so that no buffer grows.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -37,6 +40,8 @@ pub(super) struct Trickles {
 #[derive(Debug, Default)]
 pub(super) struct Trickle {
     all: Arc<Trickles>,
+    /// The number of live appends beyond which reads are small.
+    max_fast: usize,
     is_counted: bool,
     is_in_rounds: bool,
     /// Whether the live append has had a large read.
@@ -44,8 +49,14 @@ pub(super) struct Trickle {
 }
 
 impl Trickle {
-    pub(super) fn new(all: Arc<Trickles>) -> Self {
-        Self { all, is_counted: false, is_in_rounds: false, is_bulk: false }
+    pub(super) fn new(all: Arc<Trickles>, max_fast: usize) -> Self {
+        Self { all, max_fast, is_counted: false, is_in_rounds: false, is_bulk: false }
+    }
+
+    /// The maximum size of the next read, if it has one.
+    pub(super) fn read_limit(&self) -> Option<usize> {
+        (self.is_counted && self.all.open.load(Ordering::Relaxed) > self.max_fast)
+            .then_some(BULK_BYTES)
     }
 
     /// Notes the size of a read.
@@ -122,7 +133,7 @@ mod tests {
         let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let mut stream = listener.accept().await.unwrap().0;
         let all = Arc::new(Trickles::default());
-        let mut trickle = Trickle::new(all.clone());
+        let mut trickle = Trickle::new(all.clone(), MANY - 1);
         let mut others = Vec::new();
         for (open, has_live_append, read, in_rounds) in [
             (MANY - 1, true, 70, false),
@@ -135,11 +146,12 @@ mod tests {
             (MANY, true, 70, true),
             (1, true, 70, false),
         ] {
-            others.resize_with(open - 1, || Trickle::new(all.clone()));
+            others.resize_with(open - 1, || Trickle::new(all.clone(), MANY - 1));
             others.iter_mut().for_each(|other| other.count(true));
             client.write_u8(1).await.unwrap();
             trickle.place(&mut stream, has_live_append);
             assert_eq!(trickle.is_in_rounds, in_rounds, "{open} open, {read} bytes");
+            assert_eq!(trickle.read_limit().is_some(), has_live_append && open == MANY);
             client.write_u8(2).await.unwrap();
             assert_eq!(stream.read_u16().await.unwrap(), 0x0102);
             trickle.received(read);

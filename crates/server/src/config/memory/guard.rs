@@ -3,7 +3,11 @@
 //! A connection or live request takes 5 to 100 KiB, depending on its kind and transport. A fixed
 //! number of them would either exceed the memory or waste it, so the guard measures the process.
 //! Some of each kind are always admitted: other things may fill the memory, and never release it.
+//!
+//! A measurement does not show what an idle live append needs when its writer becomes fast. So the
+//! guard keeps that memory free from the moment at which it admits the append.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::Request;
@@ -29,6 +33,19 @@ const SMALL_BODY_BYTES: u64 = 64 << 10;
 /// Divisor: the part of the memory that may wait unsent in one socket.
 const UNSENT_PART: u64 = 4096;
 
+/// The buffers of a live append whose socket has small reads: that of hyper, the piece that is
+/// being stored, and the next one.
+const LIVE_APPEND_BYTES: u64 = 64 << 10;
+
+/// One live append for each such amount may have large reads, which need six times that memory.
+const LARGE_READS_BYTES: u64 = 8 << 20;
+
+/// The receive window of an HTTP/2 connection, which its live appends can fill.
+pub(crate) const HTTP2_WINDOW_BYTES: u32 = 1 << 20;
+
+/// Number of [`LiveWindow`]s of the process.
+static LIVE_WINDOWS: AtomicU64 = AtomicU64::new(0);
+
 /// Time for which a measurement is used.
 const MAX_AGE: Duration = Duration::from_millis(10);
 
@@ -40,6 +57,23 @@ pub(crate) struct MemoryGuard {
     connections: usize,
     live_appends: usize,
     live_readers: usize,
+}
+
+/// Counts the receive window of an HTTP/2 connection with live appends, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct LiveWindow(());
+
+impl LiveWindow {
+    pub(crate) fn count() -> Self {
+        LIVE_WINDOWS.fetch_add(1, Ordering::Relaxed);
+        Self(())
+    }
+}
+
+impl Drop for LiveWindow {
+    fn drop(&mut self) {
+        LIVE_WINDOWS.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl MemoryGuard {
@@ -70,6 +104,11 @@ impl MemoryGuard {
         u32::try_from(self.limit? / UNSENT_PART).ok()
     }
 
+    /// The number of live appends beyond which all their sockets have small reads.
+    pub(crate) fn max_fast_appends(&self) -> usize {
+        self.limit.map_or(usize::MAX, |limit| (limit / LARGE_READS_BYTES) as usize)
+    }
+
     /// Whether a connection beside `open` ones is refused. Connections may use a third of the
     /// reserve, so that short requests are served while live ones are refused.
     pub(crate) fn refuses_connection(&self, open: usize) -> bool {
@@ -84,7 +123,7 @@ impl MemoryGuard {
     ) -> Option<Problem> {
         let operation = Operation::of(request.method(), request.uri(), request.headers());
         let is_beyond_assured = if operation.is_live_append() {
-            streams.live_appends() >= self.live_appends
+            promised(streams) / LIVE_APPEND_BYTES >= self.live_appends as u64
         } else if operation.is_live_read() {
             streams.live_readers() >= self.live_readers
         } else {
@@ -92,21 +131,27 @@ impl MemoryGuard {
                 && request.body().size_hint().upper().is_none_or(|bytes| bytes > SMALL_BODY_BYTES)
                 && streams.pending_bytes() as u64 > SMALL_BODY_BYTES
         };
-        (is_beyond_assured && self.refuses(|reserve| reserve))
+        (is_beyond_assured && self.refuses(|reserve| reserve.max(promised(streams))))
             .then(|| Unavailable::Overloaded.into())
     }
 
-    /// Whether less than the `needed` part of the reserve is free. Reports the refusal.
-    fn refuses(&self, needed: fn(u64) -> u64) -> bool {
+    /// Whether less memory is free than is `needed`, given the reserve. Reports the refusal.
+    fn refuses(&self, needed: impl FnOnce(u64) -> u64) -> bool {
         let Some(limit) = self.limit else { return false };
         let used = used(limit);
-        let is_short = used > limit - needed((limit / RESERVE_PART).min(MAX_RESERVE_BYTES));
+        let is_short = used + needed((limit / RESERVE_PART).min(MAX_RESERVE_BYTES)) > limit;
         if is_short {
             metrics::counter!("streamkeeper_memory_refusals_total").increment(1);
             tracing::warn!(used, limit, "new work refused: --memory is nearly used up");
         }
         is_short
     }
+}
+
+/// The memory that the open live appends may take without further admission.
+fn promised(streams: &StreamService) -> u64 {
+    let windows = LIVE_WINDOWS.load(Ordering::Relaxed) * u64::from(HTTP2_WINDOW_BYTES);
+    streams.live_appends() as u64 * LIVE_APPEND_BYTES + windows
 }
 
 /// A recent result of [`platform::used_memory`].
