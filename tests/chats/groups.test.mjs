@@ -105,7 +105,7 @@ for (const [basePath, folder] of [
   })
 }
 
-test("a key for one owner finds the base path, and is sent to no shorter one", async (t) => {
+test("a key for one owner erases that owner, and is sent only to its folder", async (t) => {
   const keys = ["--keys", join(newFolder(), "keys.json")]
   const grant = "create,append,close,read,delete,list:app/users/keyed/"
   const key = Program.run("key", "create", ...keys, "--grant", grant).trim()
@@ -115,7 +115,7 @@ test("a key for one owner finds the base path, and is sent to no shorter one", a
   await call("add", ["users", "keyed", "chat"], [question("q", "one")])
   assert.deepEqual(await call("erase", ["users", "keyed"]), ERASED)
   await assert.rejects(call("erase", ["users", "another"]), { code: "forbidden" })
-  assert.ok(proxy.requests.every(({ url }) => url.startsWith("/api/streams/")))
+  assert.ok(proxy.requests.every(({ url }) => url.startsWith("/api/streams/app/users/")))
 })
 
 test("an account is erased on its own server if its group is a part of its name", async (t) => {
@@ -128,22 +128,14 @@ test("an account is erased on its own server if its group is a part of its name"
   assert.ok(!stores(second, secret))
 })
 
-test("an erasure fails if the listing comes from another server", async (t) => {
+test("an account is erased if a proxy sends its folder to a server with the same base path", async (t) => {
   const second = await startServer(t)
   const proxy = await startProxy("/v1/stream/b", second)
   const { call } = await startClient(t, `${proxy.url}/v1/stream`)
-  for (const chat of [
-    ["b", "ada", "chat"],
-    ["b", "bob", "folder", "chat"],
-  ]) {
-    await call("add", chat, [question("q", "one")])
-    await assert.rejects(call("erase", chat.slice(0, 2)), { code: "refused" })
-  }
-  assert.deepEqual(await call("erase", ["nobody"]), { chats: 0, notErased: [] })
-  for (const server of [app.server, second]) {
-    const listing = await fetch(`${server.url}/v1/stream/?limit=1000`)
-    assert.doesNotMatch(await listing.text(), /probe/)
-  }
+  const secret = "text-in-a-routed-folder"
+  await call("add", ["b", "bob", "folder", "chat"], [question("q", secret)])
+  assert.deepEqual(await call("erase", ["b", "bob"]), ERASED)
+  assert.ok(!stores(second, secret))
 })
 
 /** A gateway. `route` returns the server's path for a request, or a status for its own response. */
@@ -152,7 +144,7 @@ async function startGateway(server, route) {
   const url = await serveHttp((request, response) => {
     const { method, headers } = request
     const path = route(request)
-    seen.push({ method, url: request.url, hasKey: "authorization" in headers })
+    seen.push({ method, url: request.url })
     if (typeof path === "number") return response.writeHead(path).end("page not found")
     const forward = (reply) => reply.pipe(response.writeHead(reply.statusCode, reply.headers))
     const sent = http.request(new URL(server.url).origin + path, { method, headers }, forward)
@@ -161,19 +153,34 @@ async function startGateway(server, route) {
   return { url, seen }
 }
 
-test("the application beside a gateway's folder receives no key", async (t) => {
-  let status
+test("an erasure through a gateway's folder only reads and erases in that folder", async (t) => {
   const gateway = await startGateway(app.server, ({ url }) =>
-    url.startsWith("/api/streams/") ? url.replace("/api/streams", "/v1/stream/app1") : status,
+    url.replace("/api/streams", "/v1/stream/app1"),
   )
-  const { call } = await startClient(t, `${gateway.url}/api/streams`, { STREAM_AUTH: "key" })
-  for (status of [200, 401, 404, 502]) {
-    await call("add", ["beside", "chat"], [question("q", "one")])
-    await call("delete", ["beside", "chat"])
-    assert.deepEqual(await call("load", ["beside", "chat"]), [])
-    await assert.rejects(call("erase", ["beside"]))
-  }
-  assert.ok(gateway.seen.every(({ url, hasKey }) => url.startsWith("/api/streams/") || !hasKey))
+  const { call } = await startClient(t, `${gateway.url}/api/streams`)
+  await call("add", ["beside", "chat"], [question("q", "one")])
+  gateway.seen.length = 0
+  assert.deepEqual(await call("erase", ["beside"]), ERASED)
+  assert.deepEqual(await call("erase", ["beside"]), { chats: 0, notErased: [] })
+  for (const { method, url } of gateway.seen)
+    assert.ok(method !== "PUT" && url.startsWith("/api/streams/beside/"), `${method} ${url}`)
+})
+
+test("an erasure and a deletion fail behind a proxy that drops the query", async (t) => {
+  const gateway = await startGateway(app.server, ({ url }) => url.split("?")[0])
+  const { call } = await startClient(t, `${gateway.url}/v1/stream`)
+  const name = ["without-query", "chat"]
+  await app.call("add", [name, [question("q", "one")]])
+  await assert.rejects(call("erase", [name[0]]), { code: "refused" })
+  await assert.rejects(call("delete", name), { code: "refused" })
+  // The request now reads this stream, which looks like an empty list.
+  await put(
+    `${app.streams}/${name[0]}/`,
+    { prefix: "", streams: [] },
+    { "Content-Type": "text/plain" },
+  )
+  await assert.rejects(call("erase", [name[0]]), { code: "refused" })
+  assert.deepEqual(lines(await app.call("load", [name])), ["one"])
 })
 
 for (const [gatewayThat, route] of [
@@ -189,30 +196,39 @@ for (const [gatewayThat, route] of [
   })
 }
 
-test("an erasure creates no stream if the listing comes from the owner's server", async (t) => {
-  const gateway = await startGateway(app.server, ({ url }) => url)
-  const { call } = await startClient(t, `${gateway.url}/v1/stream`)
-  assert.deepEqual(await call("erase", ["users", "without-chats"]), { chats: 0, notErased: [] })
-  assert.ok(gateway.seen.every(({ method }) => method !== "PUT"))
-})
-
-test("a deletion or an erasure is complete or fails, whichever requests get a proxy's 404", async (t) => {
-  let isLost = () => false
-  const gateway = await startGateway(app.server, ({ url }) => (isLost() ? 404 : url))
-  const { call } = await startClient(t, `${gateway.url}/v1/stream`)
-  for (const verb of ["delete", "erase"]) {
-    for (let first = 0, count = Infinity; first < count; first++) {
-      const name = [`outage-${verb}-${first}`, "chat"]
-      await app.call("add", [name, [question("q", "one")]])
-      count = 0
-      isLost = () => [first, first + 1].includes(count++)
-      const failure = await call(verb, verb === "erase" ? [name[0]] : name).then(() => {}, String)
-      if (!failure) assert.deepEqual(await app.call("load", [name]), [], `${verb}, ${first}`)
-      else count = Infinity
-      assert.ok(first < 50, failure)
+for (const status of [404, 200]) {
+  test(`each operation does its work, whichever requests get a proxy's ${status}`, async (t) => {
+    let isLost = () => false
+    const gateway = await startGateway(app.server, ({ url }) => (isLost() ? status : url))
+    const { call, url: worker } = await startClient(t, `${gateway.url}/v1/stream`)
+    async function takeTurn(chat) {
+      const headers = { "Content-Type": "application/json" }
+      const body = JSON.stringify({ tab: "raw", ...ask("q2", "two") })
+      const response = await fetch(`${worker}/chat/${chat.path}`, { method: "POST", headers, body })
+      assert.equal(response.status, 202)
+      await chat.shows([], ["one", "two", "two"])
     }
-  }
-})
+    async function isGone(chat) {
+      const { chats } = await app.call("list", [chat.name.slice(0, -1)])
+      assert.deepEqual([await chat.streams(), chats], [[], []])
+    }
+    const operations = {
+      delete: (chat) => call("delete", chat.name).then(() => isGone(chat)),
+      erase: (chat) => call("erase", chat.name.slice(0, -1)).then(() => isGone(chat)),
+      ask: takeTurn,
+    }
+    for (const [verb, operate] of Object.entries(operations)) {
+      for (let first = 0, count = Infinity; first < count; first++) {
+        const chat = app.chat(`outage-${status}-${verb}-${first}`)
+        await chat.call("add", [question("q", "one")])
+        count = 0
+        isLost = () => [first, first + 1].includes(count++)
+        await operate(chat)
+        assert.ok(first < 50, `${verb} sends ever more requests`)
+      }
+    }
+  })
+}
 
 test("a key that may not create streams can erase an account without chats", async (t) => {
   const keys = ["--keys", join(newFolder(), "keys.json")]

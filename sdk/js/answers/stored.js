@@ -83,8 +83,7 @@ function describeStart(text) {
  * Whether a read has found no stream. Any other 404 comes from a wrong URL.
  * @param {unknown} error
  */
-const isMissing = (error) =>
-  hasStatus(error, 404) ? Object(error).problem === "stream_not_found" : hasStatus(error, ...GONE)
+const isMissing = (error) => hasStatus(error, ...GONE) && Object(error).problem !== "not_found"
 
 /**
  * A name that is used by mistake must not close or delete other data.

@@ -3,9 +3,7 @@
 // requests.
 "use strict"
 
-const { AnswerError } = require("./error.js")
-const { attempt, describe } = require("./request.js")
-const { parseObject } = require("./text.js")
+const { ForeignResponse, attempt, describe } = require("./request.js")
 const { canShare, soon } = require("./transport.js")
 
 /** @typedef {import("./lives.js").Incarnation} Incarnation */
@@ -235,9 +233,10 @@ class Channel {
   async #post(jobs, body) {
     this.#inFlight++
     const headers = { "Content-Type": "application/json" }
-    const reply = await attempt(this.#route, { method: "POST", headers, body, isFrequent: true })
+    const init = { method: "POST", headers, body, result: "results", isFrequent: true }
+    const reply = await attempt(this.#route, init)
     this.#inFlight--
-    const results = reply instanceof Error ? undefined : parseObject(reply.text)?.results
+    const results = reply instanceof Error ? undefined : reply.json()?.results
     if (
       Array.isArray(results) &&
       results.length === jobs.length &&
@@ -250,7 +249,7 @@ class Channel {
             : describe(incarnation.stream, "POST", results[at]),
         ),
       )
-    } else if (reply instanceof AnswerError && reply.code === "unavailable") {
+    } else if (isOutage(reply)) {
       for (const job of jobs) job.settle(reply)
     } else {
       if (reply.status === 413) this.#longest = Math.min(this.#longest, body.length / 2)
@@ -260,6 +259,14 @@ class Channel {
     this.#schedule()
   }
 }
+
+/**
+ * A gateway may lack only the batch route, so a foreign response is no outage here.
+ * @param {unknown} reply
+ * @returns {reply is import("./error.js").Failure & { code: "unavailable" }}
+ */
+const isOutage = (reply) =>
+  Object(reply).code === "unavailable" && !(reply instanceof ForeignResponse)
 
 /**
  * Sends an entry as the request that every server of the protocol knows. Never rejects.

@@ -134,7 +134,6 @@ class Follower {
       waitMs,
       signal,
       cursor: this.#cursor,
-      isKnown: !!this.#incarnation.id,
     })
     checkPage?.(page)
     this.#cursor = page.headers.get("stream-cursor")

@@ -4,7 +4,7 @@
 "use strict"
 
 const { AnswerError } = require("./error.js")
-const { isFromServer, refusal, request } = require("./request.js")
+const { refusal, request } = require("./request.js")
 
 /** @typedef {import("./request.js").Stream} Stream */
 /** @typedef {import("./request.js").Init} Init */
@@ -47,11 +47,7 @@ class Incarnation {
    */
   bound(init) {
     const headers = { ...init.headers, ...(this.id && { "Stream-Incarnation": this.id }) }
-    const isGenuine = (/** @type {Reply} */ reply) =>
-      init.method === "DELETE" && reply.ok
-        ? reply.status === 204
-        : isFromServer(reply, Boolean(this.id))
-    return { ...init, headers, isGenuine }
+    return { ...init, headers }
   }
 
   /** @param {Init} init */
@@ -94,17 +90,12 @@ function batchRoute(url, name) {
 /**
  * The current incarnation of a stream, if it exists.
  * @param {Stream} stream
- * @param {{ isKnown?: boolean }} [options] `isKnown` means that the server is Streamkeeper, so that
- *   a proxy's 404 can be told from its own
  */
-async function find(stream, { isKnown = false } = {}) {
+async function find(stream) {
   const { ok, headers } = await request(stream, {
     method: "HEAD",
     headers: ASK_FOR_BATCH,
     accept: GONE,
-    // The response has no body, and thus no code.
-    isGenuine: (reply) =>
-      isFromServer(reply, isKnown && !reply.headers.get("content-type")?.includes("problem+json")),
   })
   return ok ? new Incarnation(stream, headers) : undefined
 }
@@ -127,7 +118,6 @@ async function create(stream, { contentType, ttl, body }) {
     headers,
     body,
     accept: [409, 412],
-    isGenuine: isFromServer,
   })
   if (reply.problem === "stream_soft_deleted") throw refusal(stream, "PUT", reply)
   return reply.status === 201 ? new Incarnation(stream, reply.headers) : undefined

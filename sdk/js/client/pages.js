@@ -2,7 +2,7 @@
 // Reads a stream page by page. Long-polls pass every proxy, and a slow reader holds only one page.
 "use strict"
 
-const { isFromServer, request } = require("./request.js")
+const { request } = require("./request.js")
 
 /** @typedef {import("./request.js").Stream} Stream */
 
@@ -26,11 +26,10 @@ const LONG_POLL_MS = 30_000
  *
  * @param {Stream} stream
  * @param {string} offset
- * @param {{ waitMs?: number, cursor?: string | null, signal?: AbortSignal, isKnown?: boolean }}
- *   [options]
+ * @param {{ waitMs?: number, cursor?: string | null, signal?: AbortSignal }} [options]
  * @returns {Promise<Page>}
  */
-async function readPage(stream, offset, { waitMs, cursor, signal, isKnown } = {}) {
+async function readPage(stream, offset, { waitMs, cursor, signal } = {}) {
   const live = waitMs && {
     live: "long-poll",
     timeout: (waitMs / 1000).toFixed(3),
@@ -38,10 +37,7 @@ async function readPage(stream, offset, { waitMs, cursor, signal, isKnown } = {}
   }
   const query = { offset, "page-size": String(PAGE_BYTES), ...live }
   const init = { method: "GET", query, signal, waitMs: waitMs && Math.max(waitMs, LONG_POLL_MS) }
-  const { text, headers, isRepeated } = await request(stream, {
-    ...init,
-    isGenuine: (reply) => isFromServer(reply, isKnown),
-  })
+  const { text, headers, isRepeated } = await request(stream, init)
   const isClosed = headers.get("stream-closed") === "true"
   const isUpToDate = isClosed || headers.has("stream-up-to-date")
   return {

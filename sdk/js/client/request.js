@@ -2,7 +2,8 @@
 // Requests that are repeated, with pauses, until a server that restarts is back.
 "use strict"
 
-const { AnswerError } = require("./error.js")
+const { AnswerError, isControlFlow } = require("./error.js")
+const { MAX_REDIRECTS, MISSING, isFromServer, redirectOf } = require("./responses.js")
 const { newDecoder, parseObject } = require("./text.js")
 const { Backoff, sleep } = require("./time.js")
 const { exchange } = require("./transport.js")
@@ -22,8 +23,7 @@ const { exchange } = require("./transport.js")
  * @property {Record<string, string>} [headers]
  * @property {string} [body]
  * @property {number[]} [accept] statuses besides 2xx that are returned
- * @property {(reply: Reply) => boolean} [isGenuine] whether the reply is the server's own, and not
- *   the page of a proxy
+ * @property {string} [result] a member of the JSON that a success contains in place of an offset
  * @property {boolean} [isFrequent] whether it is made for tokens or turns
  * @property {number} [waitMs] time for which the server may hold the request
  * @property {AbortSignal} [signal]
@@ -35,6 +35,7 @@ const { exchange } = require("./transport.js")
  * @property {number} status
  * @property {import("./transport.js").ReplyHeaders} headers
  * @property {string} text
+ * @property {() => Record<string, unknown> | undefined} json parses the text once
  * @property {string} [problem] the server's error code
  */
 
@@ -44,10 +45,21 @@ const { exchange } = require("./transport.js")
  * A connection to a machine that has lost power reports no error, so each attempt has a time limit.
  */
 const ATTEMPT_MS = 10_000
-const REDIRECTS = 5
 
 /** Error codes of Node.js for a connection that the peer has closed. */
 const CLOSED = ["UND_ERR_SOCKET", "ECONNRESET", "EPIPE"]
+
+/** A response that is not the server's own. It counts as an outage. */
+class ForeignResponse extends AnswerError {
+  /**
+   * @param {Stream} stream
+   * @param {string} method
+   * @param {number} status
+   */
+  constructor({ url }, method, status) {
+    super("unavailable", `${method} ${url}: the response (${status}) is not from a stream server`)
+  }
+}
 
 /**
  * Whether a request is repeated, and fails as `unavailable`. This includes every status after which
@@ -70,8 +82,7 @@ async function request(stream, init) {
     const reply = await attempt(stream, init)
     if (init.signal?.aborted) throw init.signal.reason
     if (!(reply instanceof Error)) return { ...reply, isRepeated: backoff !== undefined }
-    // Next.js throws through `fetch` to learn that a page is dynamic.
-    if (Object(reply.cause).digest) throw reply.cause
+    if (isControlFlow(reply.cause)) throw reply.cause
     backoff ??= new Backoff(stream.retryMs)
     const pause = reply.code === "unavailable" ? pauseAfter(reply, backoff) : undefined
     if (pause === undefined) throw reply
@@ -107,42 +118,35 @@ const networkError = (error) => Object(Object(error).cause ?? error)
  * @returns {Promise<Reply | Failure>}
  */
 async function attempt(stream, init) {
-  const { method, query } = init
-  let url = query ? `${stream.url}?${new URLSearchParams(query)}` : stream.url
-  let headers = { ...stream.headers, ...init.headers }
-  const outgoing = stream.isRoute ? { ...init, isFrequent: true } : init
   try {
-    for (let redirects = 0; ; redirects++) {
-      const reply = await receive(url, headers, outgoing)
-      const location = mayFollow(method, reply.status) && reply.headers.get("location")
-      if (!location || redirects === REDIRECTS) return judge(stream, init, reply)
-      const next = new URL(location, url)
-      if (next.origin !== new URL(url).origin) headers = withoutCredentials(headers)
-      url = next.href
-    }
+    return await judge(stream, init, await send(stream, init))
   } catch (cause) {
     const { message, code } = networkError(cause)
     return new AnswerError(
       "unavailable",
-      `${method} ${stream.url}: the server does not answer (${message || code})`,
+      `${init.method} ${stream.url}: the server does not answer (${message || code})`,
       { cause },
     )
   }
 }
 
 /**
- * Only 307 and 308 ask for the same write at another place.
- * @param {string} method
- * @param {number} status
+ * Follows redirects. The configured headers go only to the configured origin.
+ * @param {Stream} stream
+ * @param {Init} init
  */
-const mayFollow = (method, status) =>
-  status === 307 || status === 308 || (status > 300 && status < 304 && /GET|HEAD/.test(method))
-
-/** @param {Record<string, string>} headers */
-const withoutCredentials = (headers) =>
-  Object.fromEntries(
-    Object.entries(headers).filter(([name]) => !/^((proxy-)?authorization|cookie)$/i.test(name)),
-  )
+async function send(stream, init) {
+  let url = init.query ? `${stream.url}?${new URLSearchParams(init.query)}` : stream.url
+  let configured = stream.headers
+  const outgoing = stream.isRoute ? { ...init, isFrequent: true } : init
+  for (let redirects = 0; ; redirects++) {
+    const reply = await receive(url, { ...configured, ...init.headers }, outgoing)
+    const target = redirectOf(url, reply)
+    if (!target || redirects === MAX_REDIRECTS) return reply
+    configured = target.origin === new URL(stream.url).origin ? stream.headers : {}
+    url = target.href
+  }
+}
 
 /**
  * @param {string} url
@@ -156,10 +160,13 @@ function receive(url, headers, { method, body, isFrequent, waitMs = 0, signal })
     const decoder = newDecoder()
     /** @type {Reply} */
     let reply
+    /** @type {ReturnType<typeof parseObject>} */
+    let parsed
+    const json = () => (parsed ??= parseObject(reply.text))
     /** @type {import("./transport.js").Receiver} */
     const receiver = {
       onHead: (status, headers) =>
-        (reply = { ok: status >= 200 && status < 300, status, headers, text: "" }),
+        (reply = { ok: status >= 200 && status < 300, status, headers, text: "", json }),
       onData: (bytes) => (reply.text += decoder.decode(bytes, { stream: true })),
       onEnd(error) {
         clearTimeout(timer)
@@ -179,33 +186,30 @@ function receive(url, headers, { method, body, isFrequent, waitMs = 0, signal })
 }
 
 /**
+ * Every response passes this function.
  * @param {Stream} stream
  * @param {Init} init
  * @param {Reply} reply
+ * @returns {Promise<Reply | Failure>}
  */
-function judge(stream, { method, accept, isGenuine }, reply) {
-  const code = reply.ok ? undefined : parseObject(reply.text)?.code
-  if (typeof code === "string") reply.problem = code
-  if (isGenuine?.(reply) === false) {
-    return new AnswerError(
-      "unavailable",
-      `${method} ${stream.url}: the response (${reply.status}) is not from a stream server`,
-    )
+async function judge(stream, init, reply) {
+  const { method, accept } = init
+  const { ok, status } = reply
+  if (!isFromServer(init, reply)) {
+    // The response to a HEAD has no body that could show who has sent it.
+    const isDoubtful = method === "HEAD" && MISSING.includes(status)
+    const read =
+      isDoubtful && (await attempt(stream, { ...init, method: "GET", query: { offset: "now" } }))
+    return read && (read instanceof Error || !read.ok)
+      ? read
+      : new ForeignResponse(stream, method, status)
   }
-  return reply.ok || accept?.includes(reply.status) ? reply : refusal(stream, method, reply)
-}
-
-/**
- * Whether a reply about a stream is the server's own. A proxy may send a page with 200, or 404
- * while the server restarts.
- *
- * @param {Reply} reply
- * @param {boolean} [isKnown] whether the server is known to be Streamkeeper, whose errors have a
- *   code
- */
-function isFromServer({ ok, status, headers, problem }, isKnown) {
-  if (ok) return headers.has("stream-next-offset") || headers.has("producer-seq")
-  return !isKnown || Boolean(problem) || ![404, 409, 410, 412].includes(status)
+  if (ok) return reply
+  const code = reply.json()?.code
+  if (typeof code === "string") reply.problem = code
+  // With this code, the server has no such route, and says nothing about the stream.
+  const isAccepted = accept?.includes(status) && code !== "not_found"
+  return isAccepted ? reply : refusal(stream, method, reply)
 }
 
 /**
@@ -214,11 +218,11 @@ function isFromServer({ ok, status, headers, problem }, isKnown) {
  * @param {string} method
  * @param {Reply} reply
  */
-function refusal(stream, method, { status, headers, text, problem }) {
+function refusal(stream, method, { status, headers, text, json, problem }) {
   const redirect =
     status < 400 &&
     `a redirect to ${headers.get("location")}. Set \`url\` or STREAM_URL to the final address`
-  const detail = redirect || String((problem && parseObject(text)?.detail) || text)
+  const detail = redirect || String((problem && json()?.detail) || text)
   return describe(stream, method, {
     status,
     code: problem,
@@ -246,4 +250,4 @@ function describe({ url }, method, { status, code, detail = "", retryAfter }) {
   return new AnswerError(isTemporary(status) ? "unavailable" : "refused", message, details)
 }
 
-module.exports = { attempt, describe, isFromServer, pauseAfter, refusal, request, sleep }
+module.exports = { ForeignResponse, attempt, describe, pauseAfter, refusal, request, sleep }

@@ -209,7 +209,7 @@ def test_a_listing_that_fails_slowly_is_repeated(server, chats, name, job):
     failures = [503]
 
     def fail_once(request):
-        if "prefix=" not in request.path or not failures:
+        if "list=true" not in request.path or not failures:
             return None
         time.sleep(0.2)
         return failures.pop()

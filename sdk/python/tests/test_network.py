@@ -78,8 +78,8 @@ def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(serve
     ("fault", "cause"),
     [
         ((301, {"location": "/moved"}), "redirect to '/moved'"),
-        (200, "not one of"),
-        (204, "not one of"),
+        (200, "not from a stream server"),
+        (204, "not from a stream server"),
         (404, "404"),
     ],
 )

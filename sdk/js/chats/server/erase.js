@@ -4,22 +4,17 @@
 
 const { locate } = require("../../answers/names.js")
 const { AnswerError } = require("../../client/error.js")
-const { create, uniqueId } = require("../../client/lives.js")
-const { allOf, eraseAll, eraseDeleted, erasePrefix, untilDecided } = require("./log.js")
+const { allOf, eraseAll, eraseDeleted, eraseFolder, untilDecided } = require("./log.js")
 const { addressOf, partsOf } = require("./options.js")
 const { isListed, isRunName, judgeChat, judgeList } = require("./ownership.js")
 const { reportUnsettled } = require("./settle.js")
-const { namesBelow, prefixOf } = require("./streams.js")
+const { namesBelow } = require("./streams.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("./ownership.js").Judged} Judged */
-/** @typedef {import("./streams.js").Prefix} Prefix */
 
 /** Chats that are deleted at the same time. */
 const AT_ONCE = 16
-
-/** Seconds after which a probe disappears if its worker has died. */
-const PROBE_TTL = 600
 
 /**
  * The chats that these names may belong to, each with the ids of its possible runs.
@@ -43,10 +38,9 @@ class Eraser {
   #settings
   #owner
   #parent
-  #canErasePrefix = true
+  /** @type {boolean | undefined} */
+  #canEraseFolder
   #hasDeleted = false
-  /** Whether the listing has shown a stream of the owner. */
-  #hasSeenStream = false
   /** The URLs of the deleted logs. */
   #chats = new Set()
   /** The names that the newest pass has left in doubt. */
@@ -65,27 +59,20 @@ class Eraser {
 
   /** @returns {Promise<import("../index").Erasure>} */
   async erase() {
-    const prefix = await prefixOf(this.#settings.answers.url, this.#parent, this.#parent.url)
-    // A cluster answers 501, and a server before 0.1.4 answers 404.
-    this.#canErasePrefix = ![404, 501].includes(await erasePrefix(prefix, [404, 409, 501]))
     // A turn in progress may create a stream again, so this repeats until none is left.
-    await untilDecided(this.#parent, () => this.#pass(prefix))
-    if (!this.#hasSeenStream && !prefix.isSameServer) await this.#checkListing(prefix)
+    await untilDecided(this.#parent, () => this.#pass())
 
     const notErased = []
-    if (!this.#canErasePrefix) notErased.push("deleted_earlier")
-    else if ((await erasePrefix(prefix, [409])) === 409) notErased.push("kept_for_forks")
+    if (!this.#canEraseFolder) notErased.push("deleted_earlier")
+    else if ((await eraseFolder(this.#parent)) === 409) notErased.push("kept_for_forks")
     if (this.#hasLeftListedChat) notErased.push("unrecognized")
     const doubtful = [...this.#doubtful].sort()
     return { chats: this.#chats.size, notErased, ...(doubtful.length > 0 && { doubtful }) }
   }
 
-  /**
-   * The names below the owner.
-   * @param {Prefix} prefix
-   */
-  async #names(prefix) {
-    const names = await namesBelow(prefix)
+  /** The names below the owner. */
+  async #names() {
+    const names = await namesBelow(this.#parent)
     if (names) return names
     throw new AnswerError(
       "forbidden",
@@ -94,40 +81,11 @@ class Eraser {
     )
   }
 
-  /**
-   * Rejects if the listing misses a new stream of the owner. A proxy then sends the listing to
-   * another server, and an empty result proves nothing.
-   * @param {Prefix} prefix
-   */
-  async #checkListing(prefix) {
-    const { url } = this.#parent
-    const name = `.chats/probe-${uniqueId()}`
-    const stream = { ...this.#parent, url: `${url}/${name}` }
-    const probe = await create(stream, { contentType: "text/plain", ttl: PROBE_TTL }).catch(
-      (error) => {
-        // An erasure must also work without the grant `create`, and on a full disk.
-        if (!(error instanceof AnswerError) || error.code === "unavailable") throw error
-      },
-    )
-    if (!probe) return
-    const names = await this.#names(prefix)
-    await probe.delete()
-    if (names.includes(name)) return
-    throw new AnswerError(
-      "refused",
-      `${url}/ is not erased: the listing at ${prefix.root.url} omits its streams. ` +
-        "Set `url` to the base URL of the server that stores them",
-    )
-  }
-
-  /**
-   * Resolves to true if it has found nothing to delete.
-   * @param {Prefix} prefix
-   */
-  async #pass(prefix) {
+  /** Resolves to true if it has found nothing to delete. */
+  async #pass() {
     const parent = this.#parent
-    const names = await this.#names(prefix)
-    this.#hasSeenStream ||= names.length > 0
+    const names = await this.#names()
+    this.#canEraseFolder ??= (await eraseFolder(parent)) !== 501
     this.#hasDeleted = false
     this.#doubtful.clear()
     const chats = candidatesOf(names)
@@ -181,7 +139,7 @@ class Eraser {
       this.#doubtful.add(decodeURIComponent(path))
       return
     }
-    if (!this.#canErasePrefix) {
+    if (!this.#canEraseFolder) {
       // A writer must not append after the erasure.
       const close = {
         method: "POST",
@@ -192,7 +150,7 @@ class Eraser {
       await eraseAll(incarnation.stream)
     }
     await incarnation.delete()
-    if (!this.#canErasePrefix) await eraseDeleted(incarnation.stream)
+    if (!this.#canEraseFolder) await eraseDeleted(incarnation.stream)
     this.#hasDeleted = true
   }
 }

@@ -5,9 +5,10 @@
 
 const { spareOf } = require("../../answers/names.js")
 const { hasStatus } = require("../../client/error.js")
+const { find } = require("../../client/lives.js")
 const { filterValueOf, pageOf } = require("../order.js")
 const { titleOf } = require("../rules.js")
-const { eraseBefore, eraseDeleted, find } = require("./log.js")
+const { eraseBefore, eraseDeleted } = require("./log.js")
 const { invalidOption } = require("./options.js")
 const { keepSorted, readRowsOfChat, readRowsOfPage } = require("./sorted.js")
 const {

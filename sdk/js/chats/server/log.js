@@ -4,7 +4,7 @@
 
 const { isMissing } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
-const { GONE, Incarnation, create, find: findAny } = require("../../client/lives.js")
+const { GONE, Incarnation, create } = require("../../client/lives.js")
 const { readPage, storedPages } = require("../../client/pages.js")
 const { request } = require("../../client/request.js")
 const { byteLength, toJson } = require("../../client/text.js")
@@ -37,25 +37,13 @@ class ForeignLog extends AnswerError {
   }
 }
 
-/**
- * The current incarnation of a stream, if it exists. Chats need Streamkeeper, so any other 404 is
- * a proxy's.
- * @param {Stream} stream
- */
-const find = (stream) => findAny(stream, { isKnown: true })
-
 /** @param {string} range */
 const erasure = (range) => ({
   method: "PATCH",
   headers: { "Stream-Erase": range },
+  result: "messages",
   waitMs: ERASE_MS,
 })
-
-/**
- * The response to an erasure has no offset.
- * @param {import("../../client/request.js").Reply} reply
- */
-const isGenuine = ({ ok, text }) => !ok || text.includes('"messages"')
 
 /**
  * Erases the messages before a tail.
@@ -64,8 +52,10 @@ const isGenuine = ({ ok, text }) => !ok || text.includes('"messages"')
  */
 function eraseBefore({ incarnation, offset }, { where, count } = {}) {
   const start = count === undefined ? "-1" : `${offset}-${count}`
-  const init = incarnation.bound(erasure(`${start}..${offset}`))
-  return request(incarnation.stream, { ...init, ...(where && { query: { where } }), isGenuine })
+  const range = `${start}..${offset}`
+  return incarnation.write(
+    where ? { ...erasure(`${range}; filtered`), query: { where } } : erasure(range),
+  )
 }
 
 /**
@@ -84,24 +74,23 @@ const trim = (incarnation, position) =>
  * Erases all messages of a stream, if it exists. A cluster cannot erase them after a deletion.
  * @param {Stream} stream
  */
-const eraseAll = (stream) => request(stream, { ...erasure("-1..now"), accept: GONE, isGenuine })
+const eraseAll = (stream) => request(stream, { ...erasure("-1..now"), accept: GONE })
 
 /**
- * Erases the deleted streams below a prefix. Returns the server's status.
- * @param {{ root: Stream, prefix: string }} names
- * @param {number[]} accept
+ * Erases the deleted streams below a name. Returns the server's status: 409 if forks keep some of
+ * them, and 501 in a cluster.
+ * @param {Stream} parent
  */
-async function erasePrefix({ root, prefix }, accept) {
-  const init = { ...erasure("deleted"), query: { prefix }, accept, isGenuine }
-  return (await request(root, init)).status
+async function eraseFolder(parent) {
+  const init = { ...erasure("deleted-below"), accept: [409, 501] }
+  return (await request({ ...parent, url: `${parent.url}/` }, init)).status
 }
 
 /**
  * Erases the deleted streams of a name. JetStream cannot, and answers 501.
  * @param {Stream} stream
  */
-const eraseDeleted = (stream) =>
-  request(stream, { ...erasure("deleted"), accept: [501], isGenuine })
+const eraseDeleted = (stream) => request(stream, { ...erasure("deleted"), accept: [501] })
 
 /**
  * All pages after an offset, unless the stream or that offset is gone.
@@ -114,7 +103,7 @@ async function readAll(stream, offset = "-1", wait) {
     /** @type {string[]} */
     const texts = []
     try {
-      let page = await readPage(stream, offset, wait && { ...wait, isKnown: true })
+      let page = await readPage(stream, offset, wait)
       const incarnation = new Incarnation(stream, page.headers)
       for await (page of storedPages(stream, page)) texts.push(page.text)
       return { incarnation, texts, offset: page.offset, isClosed: page.isClosed }
@@ -257,8 +246,7 @@ module.exports = {
   eraseAll,
   eraseBefore,
   eraseDeleted,
-  erasePrefix,
-  find,
+  eraseFolder,
   isJson,
   readAll,
   readLast,

@@ -3,6 +3,7 @@
 "use strict"
 
 const { AnswerError, hasStatus } = require("../../client/error.js")
+const { find } = require("../../client/lives.js")
 const { withOverlap } = require("../deltas.js")
 const { withAnswers } = require("../pending.js")
 const { draftOf, isTurn, replay, runOf } = require("../records.js")
@@ -17,7 +18,6 @@ const {
   eraseAll,
   eraseBefore,
   eraseDeleted,
-  find,
   readLog,
   trim,
   untilDecided,
@@ -26,7 +26,7 @@ const { announce } = require("./new-chats.js")
 const { isRunName, judgeChat, judgeKept, judgeLog } = require("./ownership.js")
 const { deleteRun } = require("./runs.js")
 const { readSettled, reportUnsettled } = require("./settle.js")
-const { namesBelow, prefixOf } = require("./streams.js")
+const { namesBelow } = require("./streams.js")
 
 /** @typedef {import("./options.js").Address} Address */
 
@@ -104,9 +104,9 @@ async function add(chat, messages, { title, at }) {
  * The runs that exist. A worker that dies during a claim leaves one that no record names.
  * @param {Address} chat
  */
-async function listedRuns({ answers, kept }) {
+async function listedRuns({ kept }) {
   const runs = { ...kept, url: `${kept.url}/runs` }
-  const names = await namesBelow(await prefixOf(answers.url, runs, answers.url))
+  const names = await namesBelow(runs)
   return (names ?? []).filter(isRunName)
 }
 

@@ -5,11 +5,11 @@
 
 const { isEventStream } = require("../../answers/events.js")
 const { isMissing } = require("../../answers/stored.js")
-const { GONE } = require("../../client/lives.js")
+const { GONE, find } = require("../../client/lives.js")
 const { readPage } = require("../../client/pages.js")
 const { request } = require("../../client/request.js")
 const { EMPTY, namesRun, replay, runOf } = require("../records.js")
-const { ForeignLog, find, isJson, readAll, readLast, readLog } = require("./log.js")
+const { ForeignLog, isJson, readAll, readLast, readLog } = require("./log.js")
 const { changesOf, fold } = require("./table.js")
 
 /** @typedef {import("./options.js").Address} Address */

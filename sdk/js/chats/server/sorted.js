@@ -7,7 +7,7 @@
 "use strict"
 
 const { GONE } = require("../../client/lives.js")
-const { isFromServer, request } = require("../../client/request.js")
+const { request } = require("../../client/request.js")
 const { byteLength } = require("../../client/text.js")
 const { canShare } = require("../../client/transport.js")
 const { STRIDE, chatsAfter, cursorOf, filterValueOf, startOf } = require("../order.js")
@@ -65,7 +65,7 @@ async function readChanges(table, offset, bytes, where) {
     "message-offsets": "false",
     ...(where && { where }),
   }
-  const init = { method: "GET", query, accept: GONE, isGenuine: isFromServer }
+  const init = { method: "GET", query, accept: GONE }
   const { ok, text, headers } = await request(table, init)
   if (!ok) return undefined
   /** @type {Row[]} */

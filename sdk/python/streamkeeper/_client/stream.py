@@ -13,9 +13,8 @@ from urllib.parse import unquote, urlencode
 from .connections import NETWORK_ERRORS, Reply, StaleConnection, pool, send
 from .errors import AnswerError, ErrorCode
 from .options import Options
-
-MISSING = (404, 410)
-"""Statuses for a stream that is deleted, or whose name belongs to a newer one."""
+from .responses import MISSING as MISSING
+from .responses import is_from_server
 
 START = "-1"
 
@@ -66,14 +65,16 @@ class Stream:
         query: Mapping[str, object] | None = None,
         body: bytes = b"",
         accept: Collection[int] = (),
+        result: str | None = None,
         wait: float = 0,
         is_bulk: bool = False,
     ) -> Reply:
         """Sends a request that is safe to repeat. Returns the server's own success, or its status
         of `accept`.
 
-        `wait` is the time of a long-poll. With `is_bulk`, the request counts for the limit of
-        concurrent appends.
+        `result` is a member of the JSON that a success contains in place of an offset. `wait` is
+        the time of a long-poll. With `is_bulk`, the request counts for the limit of concurrent
+        appends.
         """
         url = f"{self.url}?{urlencode(query)}" if query else self.url
         headers = {
@@ -97,15 +98,12 @@ class Stream:
                     self.retries += 1
                     continue
             else:
-                is_expected = reply.is_success or reply.status in accept
-                if is_expected and _is_from_server(method, reply):
-                    return reply
-                error = self.refusal(method, reply)
+                verdict = await self._judge(method, reply, accept, result)
+                if isinstance(verdict, Reply):
+                    return verdict
+                error = verdict
                 wanted_pause = reply.retry_after
-                if not is_expected and not _is_temporary(reply.status):
-                    raise error
-                if reply.member("code") == "not_found":
-                    # The URL is wrong, and will stay so.
+                if error.code != "unavailable":
                     raise error
             deadline = deadline or time.monotonic() + retry_for
             if time.monotonic() >= deadline:
@@ -114,14 +112,31 @@ class Stream:
             await asyncio.sleep(min(max(pause, wanted_pause), deadline - time.monotonic()))
             pause = min(2 * pause, 1.0)
 
+    async def _judge(
+        self, method: str, reply: Reply, accept: Collection[int], result: str | None
+    ) -> Reply | AnswerError:
+        """Every response passes this method."""
+        if is_from_server(method, reply, result):
+            # With this code, the server has no such route, and says nothing about the stream.
+            is_accepted = reply.status in accept and reply.member("code") != "not_found"
+            return reply if reply.is_success or is_accepted else self.refusal(method, reply)
+        if method == "HEAD" and reply.status in MISSING:
+            # The response to a HEAD has no body that could show who has sent it.
+            try:
+                read = await self.request("GET", 0, query={"offset": "now"}, accept=accept)
+            except AnswerError as error:
+                return error
+            if not read.is_success:
+                return read
+        detail = f"the response ({reply.status}) is not from a stream server. Check STREAM_URL"
+        return AnswerError("unavailable", f"{method} {self.url}: {detail}")
+
     def refusal(self, method: str, reply: Reply) -> AnswerError:
         """The error for a response that the caller cannot use."""
         status = reply.status
         detail = str(reply.member("detail") or http.client.responses.get(status, ""))
         code: ErrorCode = "unavailable" if _is_temporary(status) else "refused"
-        if reply.is_success:
-            detail = "the response is not one of Streamkeeper. Check STREAM_URL"
-        elif status < 400:
+        if 300 <= status < 400:
             detail = (
                 f"a redirect to {reply.headers.get('location')!r:.200}. "
                 "Set STREAM_URL to the final address"
@@ -148,21 +163,11 @@ class Stream:
         # A server that ignores the condition answers 200.
         return self._incarnation(reply, content_type) if reply.status == 201 else None
 
-    async def find(self, retry_for: float, *, confirms: bool = False) -> Incarnation | None:
-        """The stream that has the name now. Unlike a read, this does not delay its expiry.
-
-        With `confirms`, a 404 that may be a proxy's is checked by a read, whose error has a body.
-        """
+    async def find(self, retry_for: float) -> Incarnation | None:
+        """The stream that has the name now. Unlike a read, this does not delay its expiry."""
         reply = await self.request(
             "HEAD", retry_for, headers={"stream-batch": "true"}, accept=MISSING
         )
-        is_problem = "problem+json" in reply.headers.get("content-type", "")
-        if confirms and not reply.is_success and not is_problem:
-            if not await self.read("now", retry_for):
-                return None
-            if found := await self.find(retry_for):
-                return found
-            raise self.refusal("HEAD", reply)
         return (
             self._incarnation(reply, reply.headers.get("content-type", ""))
             if reply.is_success
@@ -183,8 +188,6 @@ class Stream:
             )
         reply = await self.request("GET", retry_for, query=query, accept=MISSING, wait=wait)
         if reply.status in MISSING:
-            if reply.status == 404 and reply.member("code") not in (None, "stream_not_found"):
-                raise self.refusal("GET", reply)
             return None
         headers = reply.headers
         return Page(
@@ -271,11 +274,11 @@ class Incarnation:
 
     async def exists(self, retry_for: float) -> bool:
         """Whether the name still belongs to this incarnation."""
-        if self.id and (now := await self.stream.find(retry_for)) and now.id:
-            return now.id == self.id
-        # Servers before 0.1.2 give no id, and the 404 of a HEAD may be a gateway's. An offset names
-        # its stream, too.
-        return await self.stream.read(self.offset, retry_for) is not None
+        if not self.id:
+            # Other servers do not name their incarnations, but an offset names its stream.
+            return await self.stream.read(self.offset, retry_for) is not None
+        now = await self.stream.find(retry_for)
+        return bool(now and now.id == self.id)
 
 
 def _route(url: str, name: str | None) -> Route | None:
@@ -291,24 +294,6 @@ def _incarnation_of(reply: Reply) -> str | None:
     tag = reply.headers.get("etag", "")
     return reply.headers.get("stream-incarnation") or (
         tag.partition('"')[2].partition(":")[0] if ":" in tag else None
-    )
-
-
-def _is_from_server(method: str, reply: Reply) -> bool:
-    """Whether a response comes from a server of streams. A gateway's page must not count as stored,
-    or as deleted.
-    """
-    if any(name in reply.headers for name in ("stream-next-offset", "producer-epoch")):
-        return True
-    if reply.is_success:
-        is_erasure = method == "PATCH" and reply.member("messages") is not None
-        return is_erasure or (method == "DELETE" and not reply.body)
-    # Other servers of the protocol send no code, but a sentence such as "Stream not found".
-    is_sentence = reply.body.lower().startswith(b"stream ")
-    return (
-        method == "HEAD"
-        or is_sentence
-        or (isinstance(code := reply.member("code"), str) and code != "not_found")
     )
 
 

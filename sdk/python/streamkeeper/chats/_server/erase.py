@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import secrets
 from urllib.parse import quote, unquote
 
 from ..._answers.names import Name, locate
@@ -11,15 +10,13 @@ from ..._client.errors import AnswerError
 from ..._client.stream import Stream
 from .._types import Erasure
 from .address import Address, Settings, parts_of
-from .log import all_of, erase_all, erase_deleted, erase_prefix, until_decided
+from .log import all_of, erase_all, erase_deleted, erase_folder, until_decided
 from .ownership import Judged, is_listed, is_run_name, judge_chat, judge_list
 from .settle import report_unsettled
-from .streams import names_below, prefix_of
+from .streams import names_below
 
 _AT_ONCE = 16
 """Chats that are deleted at the same time."""
-_PROBE_TTL = 600
-"""Seconds after which a probe disappears if its worker has died."""
 
 
 async def erase_owner(settings: Settings, owner: Name) -> Erasure:
@@ -34,10 +31,8 @@ class _Eraser:
         self._settings = settings
         self._parent = Stream(settings.options, locate(settings.options, owner))
         self._owner = [str(part) for part in parts_of(owner)]
-        self._can_erase_prefix = True
+        self._can_erase_folder: bool | None = None
         self._has_deleted = False
-        self._has_seen_stream = False
-        """Whether the listing has shown a stream of the owner."""
         self._chats: set[str] = set()
         """The URLs of the deleted logs."""
         self._doubtful: set[str] = set()
@@ -45,26 +40,21 @@ class _Eraser:
         self._has_left_listed_chat = False
 
     async def erase(self) -> Erasure:
-        root, prefix, is_same_server = await prefix_of(self._parent, self._parent.url)
-        # A cluster answers 501, and a server before 0.1.4 answers 404.
-        self._can_erase_prefix = await erase_prefix(root, prefix) not in (404, 501)
         # A turn in progress may create a stream again, so this repeats until none is left.
-        await until_decided(self._parent, lambda: self._pass(root, prefix))
-        if not self._has_seen_stream and not is_same_server:
-            await self._check_listing(root, prefix)
+        await until_decided(self._parent, self._pass)
 
         not_erased = []
-        if not self._can_erase_prefix:
+        if not self._can_erase_folder:
             not_erased.append("deleted_earlier")
-        elif await erase_prefix(root, prefix) == 409:
+        elif await erase_folder(self._parent) == 409:
             not_erased.append("kept_for_forks")
         if self._has_left_listed_chat:
             not_erased.append("unrecognized")
         return Erasure(len(self._chats), not_erased, sorted(self._doubtful))
 
-    async def _names(self, root: Stream, prefix: str) -> list[str]:
+    async def _names(self) -> list[str]:
         """The names below the owner."""
-        if (names := await names_below(root, prefix)) is None:
+        if (names := await names_below(self._parent)) is None:
             message = (
                 f"{self._parent.url}/ cannot be listed. erase needs the grant list, "
                 "the right url, and a server without --no-listing"
@@ -72,33 +62,11 @@ class _Eraser:
             raise AnswerError("forbidden", message)
         return names
 
-    async def _check_listing(self, root: Stream, prefix: str) -> None:
-        """Raises if the listing misses a new stream of the owner. A proxy then sends the listing
-        to another server, and an empty result proves nothing.
-        """
-        name = f".chats/probe-{secrets.token_hex(12)}"
-        try:
-            probe = await self._parent.below(name).create("text/plain", _PROBE_TTL)
-        except AnswerError as error:
-            if error.code == "unavailable":
-                raise
-            # An erasure must also work without the grant `create`, and on a full disk.
-            return
-        if not probe:
-            return
-        names = await self._names(root, prefix)
-        await probe.delete()
-        if name not in names:
-            message = (
-                f"{self._parent.url}/ is not erased: the listing at {root.url} omits its streams. "
-                "Set url to the base URL of the server that stores them"
-            )
-            raise AnswerError("refused", message)
-
-    async def _pass(self, root: Stream, prefix: str) -> bool | None:
+    async def _pass(self) -> bool | None:
         """Returns true if it has found nothing to delete."""
-        names = await self._names(root, prefix)
-        self._has_seen_stream |= bool(names)
+        names = await self._names()
+        if self._can_erase_folder is None:
+            self._can_erase_folder = await erase_folder(self._parent) != 501
         self._has_deleted = False
         self._doubtful.clear()
         chats = _candidates_of(names)
@@ -136,13 +104,13 @@ class _Eraser:
                 unquote(incarnation.stream.url[len(self._settings.options.url) + 1 :])
             )
             return
-        if not self._can_erase_prefix:
+        if not self._can_erase_folder:
             if has_writer:
                 # A writer must not append after the erasure.
                 await incarnation.close(b"")
             await erase_all(incarnation.stream)
         await incarnation.delete()
-        if not self._can_erase_prefix:
+        if not self._can_erase_folder:
             await erase_deleted(incarnation.stream)
         self._has_deleted = True
 

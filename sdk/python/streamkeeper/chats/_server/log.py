@@ -58,7 +58,7 @@ async def request(stream: Stream, method: str, **arguments: Any) -> Reply:
 
 async def find(stream: Stream) -> Incarnation | None:
     """The end of a stream, if it exists."""
-    return await stream.find(stream.options.start_timeout, confirms=True)
+    return await stream.find(stream.options.start_timeout)
 
 
 async def read_all(stream: Stream, offset: str = START, wait: float = 0) -> list[Page]:
@@ -152,44 +152,38 @@ async def trim(tail: Incarnation, position: str) -> None:
     )
 
 
-async def erase_before(tail: Incarnation, count: int | None = None, **query: str) -> None:
-    """Erases the messages before an end, or only the newest `count` of them."""
-    start = START if count is None else f"{tail.offset}-{count}"
-    headers = {"stream-erase": f"{start}..{tail.offset}"}
-    await request(
-        tail.stream,
-        "PATCH",
-        headers=headers,
-        incarnation=tail.id,
-        query=query,
-        wait=_ERASE_SECONDS,
+async def _erase(stream: Stream, what: str, **arguments: Any) -> Reply:
+    headers = {"stream-erase": what}
+    return await request(
+        stream, "PATCH", headers=headers, result="messages", wait=_ERASE_SECONDS, **arguments
     )
+
+
+async def erase_before(tail: Incarnation, count: int | None = None, where: str = "") -> None:
+    """Erases the messages before an end: the newest `count` of them, those of a filter, or all."""
+    start = START if count is None else f"{tail.offset}-{count}"
+    what = f"{start}..{tail.offset}"
+    if where:
+        await _erase(tail.stream, f"{what}; filtered", incarnation=tail.id, query={"where": where})
+    else:
+        await _erase(tail.stream, what, incarnation=tail.id)
 
 
 async def erase_all(stream: Stream) -> None:
     """Erases all messages of a stream, if it exists. A cluster cannot after a deletion."""
-    headers = {"stream-erase": f"{START}..now"}
-    await request(stream, "PATCH", headers=headers, accept=MISSING, wait=_ERASE_SECONDS)
+    await _erase(stream, f"{START}..now", accept=MISSING)
 
 
-async def erase_prefix(root: Stream, prefix: str) -> int:
-    """Erases the deleted streams below a prefix. Returns the server's status."""
-    reply = await request(
-        root,
-        "PATCH",
-        headers={"stream-erase": "deleted"},
-        query={"prefix": prefix},
-        accept=(404, 409, 501),
-        wait=_ERASE_SECONDS,
-    )
-    return reply.status
+async def erase_folder(parent: Stream) -> int:
+    """Erases the deleted streams below a name. Returns the server's status: 409 if forks keep some
+    of them, and 501 in a cluster.
+    """
+    return (await _erase(parent.below(""), "deleted-below", accept=(409, 501))).status
 
 
 async def erase_deleted(stream: Stream) -> None:
     """Erases the deleted streams of a name. JetStream cannot, and answers 501."""
-    await request(
-        stream, "PATCH", headers={"stream-erase": "deleted"}, accept=(501,), wait=_ERASE_SECONDS
-    )
+    await _erase(stream, "deleted", accept=(501,))
 
 
 async def until_decided(stream: Stream, step: Callable[[], Awaitable[T | None]]) -> T:

@@ -1,0 +1,45 @@
+// Which responses count as the server's own, and where the configured headers go.
+
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { after, test } from "node:test"
+import { find } from "../client/lives.js"
+import { isFromServer } from "../client/responses.js"
+import { parseObject } from "../client/text.js"
+import { data, typed, worker } from "./answers-kit.mjs"
+import { Program, proxy } from "./kit/index.mjs"
+
+const server = await Program.server().start()
+after(() => Program.endAll())
+
+test("the shared cases of responses hold", () => {
+  for (const row of JSON.parse(
+    readFileSync(new URL("../../cases/responses.json", import.meta.url)),
+  )) {
+    const { status, headers, body: text } = row
+    const reply = { status, headers: new Headers(headers), text, json: () => parseObject(text) }
+    assert.equal(isFromServer(row, reply), row.isFromServer, JSON.stringify(row))
+  }
+})
+
+test("a read confirms a bare 404 to a HEAD", async (context) => {
+  const front = await proxy(context, server, ({ method }, response) => {
+    return method === "HEAD" && response.writeHead(404).end()
+  })
+  const stream = { url: `${front.url}/v1/stream/found`, headers: {}, retryMs: 0 }
+  assert.equal(await find(stream), undefined)
+  await data(worker(server).keep("found", typed("data: 1\n\n")))
+  await assert.rejects(find(stream), { code: "unavailable" })
+})
+
+test("a 302 is an outage, and a 307 passes no configured header to another origin", async (context) => {
+  const other = await proxy(context, server)
+  const front = await proxy(context, server, ({ url }, response) => {
+    const status = front.requests.length === 1 ? 302 : 307
+    return response.writeHead(status, { location: other.url + url }).end()
+  })
+  const { load } = worker(front, { headers: { "X-Api-Key": "secret" } })
+  assert.deepEqual(await load("redirected"), [])
+  const keysAt = ({ requests }) => requests.map(({ headers }) => headers["x-api-key"])
+  assert.deepEqual([keysAt(front), keysAt(other)], [["secret", "secret"], [undefined]])
+})
