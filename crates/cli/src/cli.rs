@@ -3,7 +3,7 @@
 use clap::{Parser, Subcommand};
 use streamkeeper_server::ServerConfig;
 
-use crate::log::{Check, Export, Import, Log};
+use crate::log::Log;
 use crate::shell::{Completions, Manual};
 use crate::verbs::Verb;
 
@@ -53,15 +53,6 @@ pub(crate) enum Command {
     Completions(Completions),
     #[command(name = "man")]
     Manual(Manual),
-    /// Short for `log check`
-    #[command(hide = true)]
-    Check(Check),
-    /// Short for `log export`
-    #[command(hide = true)]
-    Export(Export),
-    /// Short for `log import`
-    #[command(hide = true)]
-    Import(Import),
 }
 
 #[cfg(test)]

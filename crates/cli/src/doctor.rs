@@ -244,7 +244,7 @@ async fn ask(transport: &dyn Transport, url: &str) -> Result<(u16, String), Fail
     let failed = |error: TransportError| {
         let cause = cause(&error);
         let next = match error.is_misunderstanding() {
-            true if cause.contains("certificate") => CERTIFICATE_HINT,
+            true if error.is_about_certificate() => CERTIFICATE_HINT,
             false if cause.contains("refused") => NO_SERVER,
             _ => "",
         };

@@ -29,6 +29,9 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["status", "health"], "streamkeeper doctor http://localhost:4437"),
     (&["tree", "top", "actors", "processes"], "streamkeeper ps --tree"),
     (&["observer"], "streamkeeper --admin-listen 127.0.0.1:4438"),
+    (&["check", "repair"], "streamkeeper log check DIR"),
+    (&["export"], "streamkeeper log export DIR|URL"),
+    (&["import"], "streamkeeper log import FILE DIR|URL"),
     (&["keys", "auth", "login", "token"], "streamkeeper key"),
 ];
 
@@ -254,6 +257,7 @@ mod tests {
             ("sign http://a/v1/stream/b", "key create --sign"),
             ("sub create mail", "--wake-stream wakes"),
             ("publish a b", "streamkeeper append STREAM TEXT"),
+            ("export data", "streamkeeper log export"),
             (":80", "--listen 127.0.0.1:80"),
             ("serve ./data", "--data-dir ./data"),
             ("--port 80", "--listen"),

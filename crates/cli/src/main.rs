@@ -67,9 +67,6 @@ fn run(command: Command, logging: &LoggingConfig) -> ExitCode {
     }
     match command {
         Command::Log(log) => log.run(),
-        Command::Check(check) => check.run(),
-        Command::Export(export) => export.run(),
-        Command::Import(import) => import.run(),
         // These commands were already handled above.
         Command::Serve(_) | Command::Config(_) | Command::Demo(_) => ExitCode::SUCCESS,
         Command::Backup(backup) => backup.run(),

@@ -25,8 +25,8 @@ use crate::terminal::notes::{counted, note};
 /// Fills the data directory DIR from the newest restore point at URL, and verifies it as `log
 /// check` does. You can then start a server with --data-dir DIR. DIR must be new, or empty except
 /// for lost+found. The files belong to the user who runs this command. A backup on the same file
-/// system shares its immutable files with DIR, by hard links. A backup from 0.1.9 or later is
-/// refused if a file is missing or shortened.
+/// system shares its immutable files with DIR, by hard links. A backup is refused if a file of
+/// its inventory is missing or shortened.
 ///
 /// If the restore is interrupted, run it again. It continues with the files in DIR.partial, or in
 /// DIR/restoring if DIR exists. While that folder exists, servers refuse DIR.

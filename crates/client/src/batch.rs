@@ -175,6 +175,7 @@ impl DataBatch {
 /// ```
 #[cfg(feature = "json")]
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct JsonBatch<T> {
     /// The items. May be empty.
     pub items: Vec<T>,

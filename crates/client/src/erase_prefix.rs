@@ -28,7 +28,7 @@ pub struct EraseProgress {
 #[non_exhaustive]
 pub struct ErasePrefixReport {
     /// The reason why the erasure may have missed the streams that you meant: the prefix looks like
-    /// a pattern, such as `users/ada/*`. Servers before 0.1.5 send no warning.
+    /// a pattern, such as `users/ada/*`.
     pub warning: Option<String>,
 }
 
@@ -101,25 +101,6 @@ impl Client {
             return Err(RequestError::Protocol { context: call.context(), reason });
         };
         Ok(ErasePrefixReport { warning })
-    }
-
-    /// Does [`erase_deleted_by_prefix`](Self::erase_deleted_by_prefix), and logs its warning.
-    #[deprecated(
-        since = "0.1.5",
-        note = "it cannot report that `users/ada/*` misses the account; use `erase_deleted_by_prefix`"
-    )]
-    pub async fn erase_deleted_below(
-        &self,
-        prefix: Option<&str>,
-        on_progress: impl FnMut(EraseProgress),
-    ) -> Result<(), RequestError> {
-        if let Some(warning) = self.erase_deleted_by_prefix(prefix, on_progress).await?.warning {
-            tracing::warn!(
-                ?warning,
-                "the prefix looks like a pattern, so the streams that you meant may not be erased"
-            );
-        }
-        Ok(())
     }
 
     /// Reads the lines of a response up to the outcome, and returns that as a response of its own.

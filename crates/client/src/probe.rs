@@ -2,8 +2,7 @@
 
 use http::{Method, StatusCode};
 
-use crate::transport::RESOURCE_POLICY;
-use crate::{Client, RequestError, Stream, StreamError};
+use crate::{Client, RequestError};
 
 /// The result of [`Client::probe`].
 #[doc(hidden)]
@@ -52,33 +51,5 @@ impl Client {
             Err(error) if error.is_retryable() => Err(error),
             _ => Ok(UrlKind::Other),
         }
-    }
-}
-
-impl Stream {
-    /// Succeeds if a server of the protocol responds, whether or not the stream exists.
-    #[doc(hidden)]
-    pub async fn ping(&self) -> Result<(), StreamError> {
-        let call = self.call(Method::HEAD);
-        let response = self.client.execute(&call).await?;
-        if response.status.is_success() {
-            return Ok(response.required_offset(call.context()).map(drop)?);
-        }
-        let error = StreamError::from_response(call.context(), &response);
-        if !matches!(error, StreamError::NotFound { .. } | StreamError::Deleted { .. }) {
-            return Err(error);
-        }
-        if response.header(RESOURCE_POLICY).is_some() || self.has_error_about_streams().await? {
-            return Ok(());
-        }
-        let reason = format!("the {} is not from a server of streams", response.status.as_u16());
-        Err(RequestError::Protocol { context: call.context(), reason }.into())
-    }
-
-    /// Whether a read fails with words such as "Stream not found". A proxy may quote the URL.
-    async fn has_error_about_streams(&self) -> Result<bool, RequestError> {
-        let response = self.client.execute(&self.call(Method::GET)).await?;
-        let body = String::from_utf8_lossy(&response.body).replace(self.url_path(), "");
-        Ok(body.to_lowercase().contains("stream"))
     }
 }

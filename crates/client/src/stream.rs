@@ -6,6 +6,7 @@ mod binding;
 mod create;
 mod erase;
 mod metadata;
+mod ping;
 mod read;
 mod trim;
 

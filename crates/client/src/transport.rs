@@ -21,7 +21,7 @@ use futures::stream::BoxStream;
 
 pub(crate) use http_transport::{HttpOptions, HttpTransport};
 pub use proxy::{environment_proxy, is_local};
-pub(crate) use recognition::{RESOURCE_POLICY, Recognition};
+pub(crate) use recognition::Recognition;
 #[cfg(feature = "tower")]
 pub use service::ServiceTransport;
 
@@ -73,8 +73,7 @@ pub trait Transport: Send + Sync + 'static {
         drop(request);
         let reason = "this transport sends whole bodies only, so it has no live appends".to_owned();
         // No retry helps.
-        let error =
-            TransportError { is_misunderstanding: true, ..TransportError::new(reason, false) };
+        let error = TransportError { kind: Kind::Protocol, ..TransportError::new(reason, false) };
         Box::pin(async { Err(error) })
     }
 }
@@ -92,7 +91,17 @@ pub trait Transport: Send + Sync + 'static {
 pub struct TransportError {
     reason: Arc<str>,
     may_have_been_executed: bool,
-    is_misunderstanding: bool,
+    kind: Kind,
+}
+
+/// What has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Connection,
+    /// The peer speaks another protocol, or refuses the handshake.
+    Protocol,
+    /// The peer's certificate is not accepted.
+    Certificate,
 }
 
 impl TransportError {
@@ -107,7 +116,7 @@ impl TransportError {
     }
 
     fn new(reason: String, may_have_been_executed: bool) -> Self {
-        Self { reason: reason.into(), may_have_been_executed, is_misunderstanding: false }
+        Self { reason: reason.into(), may_have_been_executed, kind: Kind::Connection }
     }
 
     /// Whether the server may have executed the request.
@@ -118,7 +127,12 @@ impl TransportError {
     /// Whether the peer speaks another protocol, or its certificate is not accepted. The reason
     /// says what to change.
     pub fn is_misunderstanding(&self) -> bool {
-        self.is_misunderstanding
+        self.kind != Kind::Connection
+    }
+
+    /// Whether the peer's certificate is not accepted.
+    pub fn is_about_certificate(&self) -> bool {
+        self.kind == Kind::Certificate
     }
 }
 

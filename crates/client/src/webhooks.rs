@@ -25,6 +25,7 @@ const REPLAY_WINDOW: u64 = 5 * 60;
 /// # let _ = paths;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct WebhookDelivery {
     /// The id of the subscription.
     pub subscription_id: String,

@@ -46,6 +46,7 @@ use crate::{InvalidOption, Stream, StreamError, StreamOffset};
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Receipt {
     /// The end of the stream after the item's batch, if the server reported it.
     pub next_offset: Option<StreamOffset>,
@@ -73,6 +74,7 @@ pub struct Receipt {
 /// # }
 /// ```
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct WriterStats {
     /// Items that were accepted by [`Writer::append`].
     pub appended: u64,

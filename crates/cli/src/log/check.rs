@@ -21,7 +21,7 @@ const COULD_NOT_LOOK: u8 = 2;
 ///
 /// Reads every byte of the journal and of the compacted segments. Checks that no stream has lost
 /// messages, that forks and their sources match, and that the webhook signing keys are readable.
-/// In a backup from 0.1.9 or later, it also checks that no file is missing or shortened. Changes
+/// In a backup with an inventory, it also checks that no file is missing or shortened. Changes
 /// nothing without --repair.
 ///
 /// Exit status: 0 without findings, 1 with findings (repaired or not), 2 if the check failed.

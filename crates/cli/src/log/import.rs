@@ -41,9 +41,9 @@ use crate::terminal::notes::{counted, note};
 /// With --replace, existing streams are deleted only after the server has accepted a trial copy of
 /// each replacement. Streams with forks are not replaced.
 ///
-/// The check for forks needs read permission, and a Streamkeeper server of 0.1.2 or later. The
-/// trial copy of NAME is NAME/streamkeeper-import.tmp. It needs disk space, and subscriptions and
-/// readers of a prefix may see it.
+/// The check for forks needs read permission, and a Streamkeeper server. The trial copy of NAME is
+/// NAME/streamkeeper-import.tmp. It needs disk space, and subscriptions and readers of a prefix may
+/// see it.
 ///
 /// The import refuses a file that is truncated, damaged, or in a newer format.
 #[derive(Debug, Args)]

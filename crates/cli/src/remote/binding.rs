@@ -3,7 +3,7 @@
 use clap::Args;
 use streamkeeper_client::{Metadata, RequestError, Stream, StreamError};
 
-use crate::terminal::exit::Failure;
+use crate::terminal::exit::{Failure, Outcome};
 
 /// The condition that the stream was not replaced.
 #[derive(Debug, Args)]
@@ -37,6 +37,8 @@ impl Binding {
 
 /// The incarnation of a stream, which other servers do not report.
 pub(crate) fn reported(stream: &Stream, found: Metadata) -> Result<String, Failure> {
-    let what = "this server does not support --incarnation. Nothing was changed.";
-    found.incarnation.ok_or_else(|| Failure::general(format!("{}: {what}", stream.url())))
+    found.incarnation.ok_or_else(|| {
+        Failure::general(format!("{}: this server does not support --incarnation", stream.url()))
+            .with_outcome(Some(Outcome::Unchanged))
+    })
 }

@@ -9,7 +9,7 @@ use streamkeeper_client::{
     StreamError, SubscriptionError, WriterError,
 };
 
-use crate::terminal::exit::{Code, Failure, MOUNT, sentences};
+use crate::terminal::exit::{Code, Failure, Outcome, sentences};
 
 /// The accepted forms of a position.
 pub(crate) const POSITIONS: &str = "expected an offset as `read` and `head` show it, \
@@ -46,39 +46,33 @@ impl From<InvalidOption> for Failure {
 }
 
 /// Whether a request that should change something has done so.
-fn outcome(context: &RequestContext, is_unknown: bool) -> &'static str {
-    match [Method::GET, Method::HEAD].contains(&context.method) {
-        true => "",
-        false if is_unknown => "It is not known whether the server executed it",
-        false => "Nothing was changed",
-    }
+fn outcome(context: &RequestContext, is_unknown: bool) -> Option<Outcome> {
+    let is_read = [Method::GET, Method::HEAD].contains(&context.method);
+    (!is_read).then_some(if is_unknown { Outcome::Unknown } else { Outcome::Unchanged })
 }
 
-/// The grant that a request needs, as far as its method, its URL and the server's reason show.
-fn grant(context: &RequestContext, detail: &str) -> &'static str {
+/// The grant that a request needs, as far as its method and its URL show.
+fn grant(context: &RequestContext) -> &'static str {
     match context.method {
         _ if context.url.contains("/__ds/") => "the grants `subscribe` and `read`",
         Method::PUT => "the grant `create`",
         Method::POST => "the grant `append`, or `close` to close the stream",
         Method::DELETE | Method::PATCH => "the grant `delete`",
-        _ if context.url.ends_with(MOUNT) || detail.contains("list:") => {
-            "the grants `list` and `read`"
-        }
-        _ => "the grant `read`",
+        _ => "the grant `read`, and `list` for a prefix",
     }
 }
 
 /// The reason for a 403, with the missing grant.
-fn forbidden(context: &RequestContext, detail: &str) -> String {
+fn forbidden(context: &RequestContext, code: Option<&str>, detail: &str) -> String {
     // The response to HEAD has no explanation.
     if context.method == Method::HEAD {
         return "forbidden (403): the token may not read the stream".to_owned();
     }
     // Other servers and proxies have no grants.
-    if !detail.starts_with("the credential") {
+    if code != Some("insufficient_scope") {
         return format!("forbidden (403): {detail}");
     }
-    format!("forbidden (403): {detail}. The request needs {}", grant(context, detail))
+    format!("forbidden (403): {detail}. The request needs {}", grant(context))
 }
 
 /// Whether a request has failed without a response from the server, whose errors have a code.
@@ -102,7 +96,7 @@ pub(crate) const CERTIFICATE_HINT: &str =
 
 /// The hint for a request that failed in the network.
 fn network_hint(source: &TransportError) -> &'static str {
-    match (source.is_misunderstanding(), source.to_string().contains("certificate")) {
+    match (source.is_misunderstanding(), source.is_about_certificate()) {
         (false, _) => NO_SERVER_HINT,
         (true, true) => CERTIFICATE_HINT,
         (true, false) => "Check --url or STREAM_URL",
@@ -128,8 +122,8 @@ impl From<RequestError> for Failure {
                 format!("unauthorized (401): {detail}"),
                 "Set STREAM_AUTH or --token-file to a valid token",
             ),
-            RequestError::Forbidden { context, detail } => {
-                let what = forbidden(&context, &detail);
+            RequestError::Forbidden { context, code, detail } => {
+                let what = forbidden(&context, code.as_deref(), &detail);
                 (Code::Unauthorized, context, what, FORBIDDEN_HINT)
             }
             RequestError::Network { context, source, .. } => {
@@ -188,9 +182,10 @@ impl From<RequestError> for Failure {
             }
             error => return Self::general(error),
         };
-        let outcome = outcome(&context, is_unknown);
-        let what = format!("{}: {what}", context.url);
-        Self::new(code, sentences(&[&what, outcome, next, &proxy_hint(&context)]))
+        Self::new(code, format!("{}: {what}", context.url))
+            .with_outcome(outcome(&context, is_unknown))
+            .then(next)
+            .then(proxy_hint(&context))
     }
 }
 
@@ -237,8 +232,8 @@ impl From<CreateError> for Failure {
     fn from(error: CreateError) -> Self {
         let (code, context, what, next) = match error {
             CreateError::Request(error) => return error.into(),
-            CreateError::Conflict { context, detail, .. } => {
-                let next = if detail.contains("forks") {
+            CreateError::Conflict { context, code, detail } => {
+                let next = if code.as_deref() == Some("stream_soft_deleted") {
                     "Delete the forks, or choose another name"
                 } else {
                     "`streamkeeper head` shows the stream that exists"
@@ -268,9 +263,9 @@ impl From<AppendError> for Failure {
         let (code, context, what, next) = match error {
             AppendError::Request(error) => return error.into(),
             AppendError::NotFound { context } => {
-                let what = "nothing was written, because the stream does not exist";
-                let hint = "Create it with `streamkeeper create`";
-                return Self::missing_with(sentences(&[&format!("{}: {what}", context.url)]), hint);
+                let what = format!("{}: the stream does not exist", context.url);
+                return Self::missing_with(what, "Create it with `streamkeeper create`")
+                    .with_outcome(Some(Outcome::Unchanged));
             }
             AppendError::Deleted { context } => return deleted(&context),
             AppendError::Replaced { context } => return replaced(&context),

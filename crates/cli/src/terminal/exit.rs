@@ -25,11 +25,33 @@ pub(crate) enum Code {
     Interrupted = 130,
 }
 
+/// What a failed command has done to the server's data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Unchanged,
+    /// Only earlier requests of the command have changed something.
+    PartlyDone,
+    Unknown,
+}
+
+impl Outcome {
+    fn sentence(self) -> &'static str {
+        match self {
+            Self::Unchanged => "Nothing was changed",
+            Self::PartlyDone => "Nothing more was changed",
+            Self::Unknown => "It is not known whether the server executed it",
+        }
+    }
+}
+
 /// The failure of a verb.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) code: Code,
     message: String,
+    outcome: Option<Outcome>,
+    /// The sentences after the outcome.
+    advice: String,
     /// The next step if a stream does not exist, unless a similar name exists.
     missing: Option<&'static str>,
     /// Prints no message, because the reader of standard output has closed it.
@@ -38,7 +60,8 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn new(code: Code, message: impl fmt::Display) -> Self {
-        Self { code, message: message.to_string(), missing: None, quiet: false }
+        let message = message.to_string();
+        Self { code, message, outcome: None, advice: String::new(), missing: None, quiet: false }
     }
 
     pub(crate) fn general(message: impl fmt::Display) -> Self {
@@ -73,12 +96,11 @@ impl Failure {
     }
 
     /// Adds the name of a similar stream.
-    pub(crate) fn suggest(mut self, name: Option<String>) -> Self {
-        if let Some(name) = name {
-            self.message = format!("{} Did you mean {name}?", self.message);
-            self.missing = None;
+    pub(crate) fn suggest(self, name: Option<String>) -> Self {
+        match name {
+            Some(name) => self.instead(format!("Did you mean {name}?")),
+            None => self,
         }
-        self
     }
 
     /// Replaces the next step for a stream that does not exist.
@@ -96,12 +118,9 @@ impl Failure {
             }
             return self;
         }
-        self.message = format!(
-            "{} Or --url is wrong: the server lists no streams at {url}. The default path is /v1/stream.",
-            self.message
-        );
-        self.missing = None;
-        self
+        self.instead(format!(
+            "Or --url is wrong: the server lists no streams at {url}. The default path is /v1/stream."
+        ))
     }
 
     /// The same failure with a sentence in front.
@@ -112,14 +131,19 @@ impl Failure {
 
     /// The same failure with a further sentence.
     pub(crate) fn then(mut self, said: impl fmt::Display) -> Self {
-        self.message = sentences(&[&self.message, &said.to_string()]);
+        self.advice = sentences(&[&self.advice, &said.to_string()]);
         self
+    }
+
+    /// The same failure with its effect on the server's data.
+    pub(crate) fn with_outcome(self, outcome: Option<Outcome>) -> Self {
+        Self { outcome, ..self }
     }
 
     /// The same failure of one request, after others of the command have changed something.
     pub(crate) fn after_changes(mut self) -> Self {
-        for words in ["Nothing was changed", "nothing was written"] {
-            self.message = self.message.replace(words, &words.replace(" was", " more was"));
+        if self.outcome == Some(Outcome::Unchanged) {
+            self.outcome = Some(Outcome::PartlyDone);
         }
         self
     }
@@ -141,7 +165,11 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&without_numbers(&self.message))?;
+        let text = match self.outcome.map_or("", Outcome::sentence) {
+            "" if self.advice.is_empty() => self.message.clone(),
+            outcome => sentences(&[&self.message, outcome, &self.advice]),
+        };
+        f.write_str(&without_numbers(&text))?;
         self.missing.map_or(Ok(()), |next| write!(f, " {next}."))
     }
 }
@@ -188,6 +216,14 @@ mod tests {
             "cannot read x: No such file or directory. Is it there?"
         );
         assert_eq!(without_numbers("plain (text)"), "plain (text)");
+    }
+
+    #[test]
+    fn only_the_outcome_is_reworded_after_changes() {
+        let failure = Failure::general("proxy: Nothing was changed here").then("Try again");
+        let failure = failure.with_outcome(Some(Outcome::Unchanged)).after_changes();
+        let said = "proxy: Nothing was changed here. Nothing more was changed. Try again.";
+        assert_eq!(failure.to_string(), said);
     }
 
     #[test]

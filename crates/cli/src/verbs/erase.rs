@@ -85,7 +85,7 @@ const DELETED: &str = "deleted";
 /// Codes of errors whose details say what happened and what to do: those of the server's state, and
 /// those of the command line.
 const FAILURES: [&str; 2] = ["erase_unsupported", "kept_for_forks"];
-const REFUSALS: [&str; 4] = ["invalid_offset", "json_required", "message_inherited", "no_message"];
+const REFUSALS: [&str; 3] = ["json_required", "message_inherited", "no_message"];
 
 impl Erase {
     pub(super) async fn run(self) -> Result<(), Failure> {
@@ -189,11 +189,10 @@ async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Fail
 fn explained(error: StreamError) -> Failure {
     match error {
         StreamError::Request(RequestError::Server { code: Some(code), detail, .. })
-            if code == "invalid_offset" && !detail.contains("erased") =>
+            if code == "invalid_offset" =>
         {
-            Failure::usage(
-                "name messages as OFFSET-1, now-1, message:7 or message:7..message:9. Nothing was erased.",
-            )
+            Failure::usage(detail)
+                .then("Name messages as OFFSET-1, now-1, message:7 or message:7..message:9")
         }
         StreamError::Request(RequestError::Server {
             context, code: Some(code), detail, ..

@@ -21,8 +21,8 @@ fn with_streams(names: &[&str]) -> Server {
 #[test]
 fn a_prefix_that_removes_data_ends_at_a_boundary() {
     let server = with_streams(&["users/1/a", "users/12/a", "users/2/a"]);
-    let url = format!("{}/users/1", server.url);
-    let all = format!("{}/", server.url);
+    let url = format!("{}/v1/stream/users/1", server.url);
+    let all = format!("{}/v1/stream/", server.url);
     for (prefix, cause) in
         [("users/1", "`/` or `*`"), (&url, "`/` or `*`"), ("*", "all names"), (&all, "all names")]
     {
@@ -84,7 +84,7 @@ fn only_the_owner_can_read_a_file_with_messages() {
 fn tail_from_a_position_fails_if_messages_after_it_were_trimmed() {
     let server = with_streams(&["a", "b"]);
     let (of_one, of_many) = tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = Client::new(&server.url).unwrap();
+        let client = Client::new(format!("{}/v1/stream", server.url)).unwrap();
         let mut both = client.follow_many("now").stream("a").stream("b");
         let of_many = both.next().await.unwrap().unwrap().next_offset;
         (client.stream("a").head().await.unwrap().next_offset.to_string(), of_many.to_string())

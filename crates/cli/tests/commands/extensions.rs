@@ -241,7 +241,7 @@ fn messages_are_erased_by_position_and_by_conditions() {
     refused(&server, &["erase", "chat"], 2, "--where");
     refused(&server, &["erase", "chat", &before[1]], 2, "OFFSET-1 erases the one before it");
     refused(&server, &["trim", "chat", "--before", "message:9"], 2, "Nothing was deleted");
-    refused(&server, &["erase", "chat", "1"], 2, "name messages as OFFSET-1");
+    refused(&server, &["erase", "chat", "1"], 2, "Name messages as OFFSET-1");
     refused(&server, &["erase", "chat", "message:4"], 2, "there is no message at this position");
 }
 

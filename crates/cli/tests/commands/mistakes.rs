@@ -121,7 +121,7 @@ fn a_refused_request_names_the_grant_that_it_needs() {
         (&["create", "logs/1"][..], "the grant `create`"),
         (&["delete", "logs/1"], "the grant `delete`"),
         (&["read", "other", "--from", "-1"], "may not read"),
-        (&["list", "logs/"], "the grants `list` and `read`"),
+        (&["list", "logs/"], "`list` for a prefix"),
     ] {
         let output = server.command(arguments).env("STREAM_AUTH", key.trim()).output();
         let (code, said) = code_and_message(&output.expect("it runs"));

@@ -132,8 +132,8 @@ fn errors_name_the_cause_and_the_next_step() {
         (&["read", "order"][..], 3, &["does not exist", "Did you mean orders?"][..]),
         (&["fork", "order", "copy"], 3, &["/order: the stream does not exist", "orders?"]),
         (&["create", "a", "--expires-at", "2020-01-01T00:00:00Z"], 2, &["the time has passed"]),
-        (&["append", "oders", "x"], 3, &["nothing was written", "Did you mean orders?"]),
-        (&["append", "invoices", "x"], 3, &["nothing was written", "streamkeeper create"]),
+        (&["append", "oders", "x"], 3, &["Nothing was changed", "Did you mean orders?"]),
+        (&["append", "invoices", "x"], 3, &["Nothing was changed", "streamkeeper create"]),
         (
             &["append", "full", "much too long"],
             6,

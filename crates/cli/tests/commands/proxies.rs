@@ -344,3 +344,12 @@ fn another_server_of_the_protocol_answers_a_ping() {
     let output = command(&server.url, &["ping"]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
 }
+
+#[test]
+fn a_web_page_that_mentions_streams_answers_no_ping() {
+    for page in ["<address>Web server at streams.example</address>", "no upstream"] {
+        let server = Recorder::start("404 Not Found", page);
+        let output = command(&server.url, &["ping"]).output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+    }
+}

@@ -95,23 +95,23 @@ fn data_survives_an_export_and_an_import() {
     write_streams(&server);
     let before = NAMES.map(|name| server.read(name));
     assert!(before[3].contains("first other"), "{}", before[3]);
-    let in_use = tool(&["check", "data"], home);
+    let in_use = tool(&["log", "check", "data"], home);
     assert_eq!(in_use.status.code(), Some(2));
     assert!(said(&in_use).contains("data is in use"), "{}", said(&in_use));
-    assert!(!tool(&["export", "data"], home).status.success());
+    assert!(!tool(&["log", "export", "data"], home).status.success());
     server.stop();
 
-    let clean = succeeds(&["check", "data"], home);
+    let clean = succeeds(&["log", "check", "data"], home);
     assert!(said(&clean).contains("4 streams, 6 messages"), "{}", said(&clean));
-    let export = succeeds(&["export", "data"], home).stdout;
-    succeeds(&["export", "data", "--output", "data.jsonl"], home);
+    let export = succeeds(&["log", "export", "data"], home).stdout;
+    succeeds(&["log", "export", "data", "--output", "data.jsonl"], home);
     assert_eq!(fs::read(home.join("data.jsonl")).expect("the export"), export);
     assert_eq!(fs::read_dir(home).expect("a directory").count(), 2);
-    let forks = succeeds(&["export", "data", "--prefix", "forks/"], home);
+    let forks = succeeds(&["log", "export", "data", "--prefix", "forks/"], home);
     assert!(String::from_utf8_lossy(&forks.stderr).contains("inherit from it: `a`"));
 
-    succeeds(&["import", "data.jsonl", "copy"], home);
-    assert_eq!(succeeds(&["export", "copy"], home).stdout, export);
+    succeeds(&["log", "import", "data.jsonl", "copy"], home);
+    assert_eq!(succeeds(&["log", "export", "copy"], home).stdout, export);
     let server = serve(&home.join("copy"));
     assert_eq!(NAMES.map(|name| server.read(name)), before);
     let text = ("Content-Type", "text/plain");
@@ -121,12 +121,12 @@ fn data_survives_an_export_and_an_import() {
     server.expect(409, "POST", "closed", &[text], "more");
     server.stop();
 
-    let refused = tool(&["import", "data.jsonl", "copy"], home);
+    let refused = tool(&["log", "import", "data.jsonl", "copy"], home);
     assert!(said(&refused).contains("--replace"), "{}", said(&refused));
-    let replaced = succeeds(&["import", "data.jsonl", "copy", "--replace"], home);
+    let replaced = succeeds(&["log", "import", "data.jsonl", "copy", "--replace"], home);
     assert!(said(&replaced).contains("copy.replaced-1"), "{}", said(&replaced));
     fs::write(home.join("cut.jsonl"), &export[..export.len() / 2]).expect("a cut export");
-    let cut = tool(&["import", "cut.jsonl", "other"], home);
+    let cut = tool(&["log", "import", "cut.jsonl", "other"], home);
     assert!(!cut.status.success() && said(&cut).contains("line "), "{}", said(&cut));
     assert!(!home.join("other").exists() && !home.join("other.importing").exists());
 }
@@ -241,7 +241,7 @@ fn damaged_keys_are_found_kept_aside_and_made_anew() {
     write_streams(&server);
     let before = NAMES.map(|name| server.read(name));
     server.stop();
-    succeeds(&["check", "data"], home);
+    succeeds(&["log", "check", "data"], home);
     let keys = home.join("data/keys/webhook-keys.json");
     let whole = fs::read(&keys).expect("the keys");
     let cut = &whole[..whole.len() / 2];
@@ -251,16 +251,16 @@ fn damaged_keys_are_found_kept_aside_and_made_anew() {
     let what_to_do = said(&refused);
     assert!(!refused.status.success(), "{what_to_do}");
     assert!(what_to_do.contains("streamkeeper log check --repair data"), "{what_to_do}");
-    let found = tool(&["check", "data"], home);
+    let found = tool(&["log", "check", "data"], home);
     assert_eq!(found.status.code(), Some(1));
     assert!(said(&found).contains("keys of webhooks are damaged"), "{}", said(&found));
     assert!(said(&found).contains("1 finding"), "{}", said(&found));
     assert_eq!(fs::read(&keys).expect("the keys"), cut, "a check changes nothing");
 
-    let repaired = tool(&["check", "--repair", "data"], home);
+    let repaired = tool(&["log", "check", "--repair", "data"], home);
     assert!(said(&repaired).contains("data/quarantine/webhook-keys.json"), "{}", said(&repaired));
     assert_eq!(fs::read(home.join("data/quarantine/webhook-keys.json")).expect("a copy"), cut);
-    succeeds(&["check", "data"], home);
+    succeeds(&["log", "check", "data"], home);
     let server = serve(&home.join("data"));
     assert_eq!(NAMES.map(|name| server.read(name)), before);
     server.stop();
@@ -282,13 +282,13 @@ fn damaged_streams_are_served_as_corrupt_until_they_are_repaired() {
     bytes[at + 5] ^= 1;
     fs::write(&journal, bytes).expect("damage");
 
-    let found = tool(&["check", "data"], home);
+    let found = tool(&["log", "check", "data"], home);
     assert_eq!(found.status.code(), Some(1));
     let finding = "journal/0000000000000000.journal, byte ";
     assert!(said(&found).contains(finding), "{}", said(&found));
     assert!(said(&found).contains("stream `json`: a record is damaged"), "{}", said(&found));
-    assert!(!tool(&["export", "data"], home).status.success());
-    let repaired = tool(&["check", "data", "--repair"], home);
+    assert!(!tool(&["log", "export", "data"], home).status.success());
+    let repaired = tool(&["log", "check", "data", "--repair"], home);
     assert!(said(&repaired).contains("kept as it was: quarantine/"), "{}", said(&repaired));
     let server = serve(&home.join("data"));
     for at in [0, 2, 3] {
@@ -301,11 +301,11 @@ fn damaged_streams_are_served_as_corrupt_until_they_are_repaired() {
     );
     server.stop();
 
-    let marked = succeeds(&["check", "data"], home);
+    let marked = succeeds(&["log", "check", "data"], home);
     assert!(said(&marked).contains("not served: stream `json`"), "{}", said(&marked));
-    let truncated = tool(&["check", "data", "--repair", "--truncate-damaged"], home);
+    let truncated = tool(&["log", "check", "data", "--repair", "--truncate-damaged"], home);
     assert!(said(&truncated).contains("truncated: stream `json`"), "{}", said(&truncated));
-    succeeds(&["check", "data"], home);
+    succeeds(&["log", "check", "data"], home);
     let server = serve(&home.join("data"));
     let kept = server.read("json");
     assert!(kept.starts_with("HTTP/1.1 200") && kept.ends_with("[]"), "{kept}");
@@ -324,32 +324,32 @@ fn an_export_replaces_nothing_that_it_was_not_told_to_replace() {
     let home = tempfile::tempdir().expect("a directory");
     let home = home.path();
     written(home);
-    let export = succeeds(&["export", "data"], home).stdout;
-    succeeds(&["export", "data", "-o", "/dev/null"], home);
-    succeeds(&["export", "data", "-o", "file"], home);
-    let refused = tool(&["export", "data", "-o", "file"], home);
+    let export = succeeds(&["log", "export", "data"], home).stdout;
+    succeeds(&["log", "export", "data", "-o", "/dev/null"], home);
+    succeeds(&["log", "export", "data", "-o", "file"], home);
+    let refused = tool(&["log", "export", "data", "-o", "file"], home);
     assert!(!refused.status.success() && said(&refused).contains("--force"), "{}", said(&refused));
     fs::write(home.join("file"), "mine").expect("a file");
     std::os::unix::fs::symlink("file", home.join("link")).expect("a link");
-    assert!(!tool(&["export", "data", "-o", "link"], home).status.success());
+    assert!(!tool(&["log", "export", "data", "-o", "link"], home).status.success());
     assert_eq!(fs::read(home.join("file")).expect("the file"), b"mine");
-    succeeds(&["export", "data", "-o", "link", "--force"], home);
+    succeeds(&["log", "export", "data", "-o", "link", "--force"], home);
     assert_eq!(fs::read(home.join("file")).expect("the file"), export);
     assert!(fs::symlink_metadata(home.join("link")).expect("it is there").is_symlink());
     for (target, link) in [("far", "chain"), ("chain", "long chain")] {
         std::os::unix::fs::symlink(target, home.join(link)).expect("a link");
     }
-    succeeds(&["export", "data", "-o", "long chain"], home);
+    succeeds(&["log", "export", "data", "-o", "long chain"], home);
     assert_eq!(fs::read(home.join("far")).expect("the end of the chain"), export);
     for link in ["chain", "long chain"] {
         assert!(fs::symlink_metadata(home.join(link)).expect("it is there").is_symlink(), "{link}");
     }
     for own in ["data/FORMAT", "data/journal/new"] {
-        let refused = tool(&["export", "data", "-o", own, "--force"], home);
+        let refused = tool(&["log", "export", "data", "-o", own, "--force"], home);
         assert!(!refused.status.success() && said(&refused).contains(own), "{}", said(&refused));
     }
-    succeeds(&["check", "data"], home);
-    let to_stdout = succeeds(&["export", "data", "-o", "/dev/stdout"], home).stdout;
+    succeeds(&["log", "check", "data"], home);
+    let to_stdout = succeeds(&["log", "export", "data", "-o", "/dev/stdout"], home).stdout;
     assert_eq!(to_stdout, export);
     let fifo = home.join("fifo");
     assert!(Command::new("mkfifo").arg(&fifo).status().expect("mkfifo runs").success());
@@ -357,7 +357,7 @@ fn an_export_replaces_nothing_that_it_was_not_told_to_replace() {
         let fifo = fifo.clone();
         move || fs::read(fifo).expect("the lines")
     });
-    succeeds(&["export", "data", "-o", "fifo"], home);
+    succeeds(&["log", "export", "data", "-o", "fifo"], home);
     assert_eq!(reader.join().expect("it reads"), export);
     use std::os::unix::fs::FileTypeExt;
     assert!(fs::metadata(&fifo).expect("it is there").file_type().is_fifo());
@@ -371,7 +371,7 @@ fn an_export_to_a_full_disk_names_its_output() {
     }
     let home = tempfile::tempdir().expect("a directory");
     written(home.path());
-    let full = tool(&["export", "data", "-o", rig::FULL_DEVICE], home.path());
+    let full = tool(&["log", "export", "data", "-o", rig::FULL_DEVICE], home.path());
     assert!(!full.status.success() && said(&full).contains(rig::FULL_DEVICE), "{}", said(&full));
 }
 
@@ -379,7 +379,7 @@ fn an_export_to_a_full_disk_names_its_output() {
 fn a_broken_pipe_ends_a_tool_without_a_word() {
     let home = tempfile::tempdir().expect("a directory");
     written(home.path());
-    for arguments in [["export", "data"], ["check", "data"]] {
+    for arguments in [["log", "export", "data"], ["log", "check", "data"]] {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);
         let mut tool = Command::new(BINARY);
@@ -409,15 +409,15 @@ fn tools_work_on_mounts() {
     for script in [
         // Looking needs nothing to be writable.
         "mount --bind data data; mount -o remount,bind,ro data
-         \"$0\" check data; \"$0\" export data > read-only.jsonl
-         ! \"$0\" check data --repair --drop-damaged > /dev/null 2>&1 || true",
-        "\"$0\" export data -o data.jsonl; cmp data.jsonl read-only.jsonl",
+         \"$0\" log check data; \"$0\" log export data > read-only.jsonl
+         ! \"$0\" log check data --repair --drop-damaged > /dev/null 2>&1 || true",
+        "\"$0\" log export data -o data.jsonl; cmp data.jsonl read-only.jsonl",
         "mount -t tmpfs none mount; mkdir mount/lost+found
-         \"$0\" import data.jsonl mount; \"$0\" check mount; test -d mount/lost+found
-         \"$0\" import data.jsonl mount --replace; \"$0\" check mount; \"$0\" check mount/replaced-1
-         \"$0\" export mount > again.jsonl; cmp data.jsonl again.jsonl",
-        "mount --bind mount mount; \"$0\" import data.jsonl mount
-         \"$0\" export mount > again.jsonl; cmp data.jsonl again.jsonl",
+         \"$0\" log import data.jsonl mount; \"$0\" log check mount; test -d mount/lost+found
+         \"$0\" log import data.jsonl mount --replace; \"$0\" log check mount; \"$0\" log check mount/replaced-1
+         \"$0\" log export mount > again.jsonl; cmp data.jsonl again.jsonl",
+        "mount --bind mount mount; \"$0\" log import data.jsonl mount
+         \"$0\" log export mount > again.jsonl; cmp data.jsonl again.jsonl",
     ] {
         let output = in_namespace(script).expect("it runs");
         assert!(output.status.success(), "{script}: {}", said(&output));
@@ -430,9 +430,9 @@ fn the_help_is_readable_and_variables_of_the_server_do_no_harm() {
     let help = said(&succeeds(&["--help"], home.path()));
     assert!(help.contains("Usage:") && help.contains("append"), "{help}");
     let mut check = Command::new(BINARY);
-    check.args(["check", "nowhere"]).env("STREAMKEEPER_LISTEN", "127.0.0.1:1");
+    check.args(["log", "check", "nowhere"]).env("STREAMKEEPER_LISTEN", "127.0.0.1:1");
     let checked = check.current_dir(home.path()).output().expect("the tool runs");
     assert_eq!(checked.status.code(), Some(2), "{}", said(&checked));
     assert!(said(&checked).contains("nowhere"), "{}", said(&checked));
-    assert!(!tool(&["check", "x", "--truncate-damaged"], home.path()).status.success());
+    assert!(!tool(&["log", "check", "x", "--truncate-damaged"], home.path()).status.success());
 }

@@ -102,9 +102,12 @@ fn streams_are_exported_from_one_server_and_imported_into_another() {
     assert_eq!(refused.status.code(), Some(4), "{}", text(&refused.stderr));
     assert!(text(&refused.stderr).contains("--replace"), "{}", text(&refused.stderr));
     assert_eq!(other.does(&["read", "kept"]), "mine\n");
-    other.does(&["import", file, &other.url, "--replace"]);
+    other.does(&["log", "import", file, &other.url, "--replace"]);
     assert_eq!(other.does(&["read", "kept"]), "");
-    assert_eq!(server.does(&["export", &other.url]), fs::read_to_string(file).expect("the file"));
+    assert_eq!(
+        server.does(&["log", "export", &other.url]),
+        fs::read_to_string(file).expect("the file")
+    );
     let prefixed = server.does(&["log", "export", &server.url, "--prefix", "forks/"]);
     assert_eq!(prefixed.lines().filter(|line| line.contains("\"stream\"")).count(), 1);
 

@@ -159,14 +159,8 @@ impl AppendError {
             return Self::SequenceGap { context, expected, received };
         }
         let detail = response.detail();
-        let about_type = match response.code().as_deref() {
-            Some("content_type_mismatch") => true,
-            Some("seq_regression") => false,
-            // Servers without error codes: a request without `Stream-Seq` cannot be a sequence
-            // error.
-            _ => !has_seq || detail.to_ascii_lowercase().contains("content"),
-        };
-        if about_type {
+        // A request without `Stream-Seq` cannot be a sequence error.
+        if !has_seq || response.is_problem("content_type_mismatch", "content") {
             Self::ContentTypeMismatch { context, sent: sent.to_owned(), detail }
         } else {
             Self::SeqRegression { context, detail }

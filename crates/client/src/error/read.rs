@@ -88,9 +88,7 @@ impl ReadError {
                 Some(earliest) => Self::Gone { context, offset: offset.clone(), earliest },
                 None => Self::Deleted { context },
             },
-            StatusCode::BAD_REQUEST
-                if response.detail().to_ascii_lowercase().contains("offset") =>
-            {
+            StatusCode::BAD_REQUEST if response.is_problem("invalid_offset", "offset") => {
                 Self::InvalidOffset { context, offset: offset.clone(), detail: response.detail() }
             }
             _ => RequestError::from_response(context, response).into(),

@@ -28,6 +28,7 @@ use super::BufferedResponse;
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct RequestContext {
     /// The method.
     pub method: Method,
@@ -79,6 +80,8 @@ pub enum RequestError {
     Forbidden {
         /// The failed request.
         context: RequestContext,
+        /// The machine-readable code of the problem, if the server sends one.
+        code: Option<String>,
         /// The explanation from the server.
         detail: String,
     },
@@ -184,7 +187,7 @@ impl RequestError {
         let detail = response.detail();
         match response.status {
             StatusCode::UNAUTHORIZED => Self::Unauthorized { context, detail },
-            StatusCode::FORBIDDEN => Self::Forbidden { context, detail },
+            StatusCode::FORBIDDEN => Self::Forbidden { context, code: response.code(), detail },
             StatusCode::TOO_MANY_REQUESTS => {
                 Self::RateLimited { context, retry_after: response.retry_after() }
             }

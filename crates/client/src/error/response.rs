@@ -119,6 +119,16 @@ impl BufferedResponse {
         self.member("code")
     }
 
+    /// Whether this is the problem with `code`. Other servers of the protocol send no problem
+    /// details, so this is the one place in which the words of their explanation decide.
+    pub(crate) fn is_problem(&self, code: &str, words: &str) -> bool {
+        let content_type = self.header(CONTENT_TYPE.as_str()).unwrap_or_default();
+        match self.code().filter(|_| content_type.starts_with("application/problem+json")) {
+            Some(sent) => sent == code,
+            None => self.detail().to_ascii_lowercase().contains(words),
+        }
+    }
+
     /// The server's explanation in one line.
     pub(crate) fn detail(&self) -> String {
         let said = ["detail", "message", "title"].iter().find_map(|name| self.member(name));

@@ -64,6 +64,7 @@ pub struct Append {
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Appended {
     /// The end of the stream after the append, if the server reports it.
     pub next_offset: Option<StreamOffset>,

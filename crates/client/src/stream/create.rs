@@ -91,6 +91,7 @@ pub struct Create {
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Created {
     /// Whether the stream is new (status 201). After a retry this may be `false` for a new stream.
     pub created: bool,
@@ -116,8 +117,6 @@ impl Create {
 
     /// The content type. Default: that of [the handle](Stream::with_content_type), or else
     /// `application/octet-stream`. A fork has the type of its source.
-    ///
-    /// Without this call, an existing stream of `application/octet-stream` is confirmed too.
     pub fn content_type(self, content_type: impl Into<String>) -> Self {
         self.with(CONTENT_TYPE, Some(content_type.into()))
     }
@@ -187,10 +186,9 @@ impl Create {
     /// A stream of another content type exists, or the request failed.
     pub async fn ensure(self) -> Result<Created, CreateError> {
         let stream = self.stream.clone();
-        let wanted = self.headers.get(CONTENT_TYPE).map_or(BYTES, String::as_str);
-        let accepted = [Some(essence(wanted)), self.type_of_handle().map(essence)];
-        let accepts_any = !self.has_type() && stream.given_type.is_none();
-        let is_accepted = |found: &str| accepts_any || accepted.contains(&Some(essence(found)));
+        let wanted = essence(self.wanted_type().unwrap_or(BYTES));
+        let accepts_any = self.wanted_type().is_none() && !self.is_fork();
+        let is_accepted = |found: &str| accepts_any || essence(found) == wanted;
         let conflict = match self.await {
             Err(error @ CreateError::Conflict { .. }) => error,
             done => return done,
@@ -210,44 +208,33 @@ impl Create {
         let mut call = self.stream.call(Method::PUT);
         call.body = self.data.clone();
         self.headers.iter().try_for_each(|(name, value)| call.header(name, value))?;
+        if let Some(content_type) = self.wanted_type() {
+            call.header(CONTENT_TYPE, content_type)?;
+        }
         Ok(call)
     }
 
-    /// Whether the request has a content type, or inherits one as a fork.
-    fn has_type(&self) -> bool {
-        self.headers.contains_key(CONTENT_TYPE)
-            || self.headers.contains_key(header_name::STREAM_FORKED_FROM)
+    fn is_fork(&self) -> bool {
+        self.headers.contains_key(header_name::STREAM_FORKED_FROM)
     }
 
-    /// The content type of the handle, unless the request has one.
-    fn type_of_handle(&self) -> Option<&str> {
-        self.stream.given_type.as_deref().filter(|_| !self.has_type())
+    /// The content type of the request, or else that of the handle. A fork inherits one instead.
+    fn wanted_type(&self) -> Option<&str> {
+        let of_handle = self.stream.given_type.as_deref().filter(|_| !self.is_fork());
+        self.headers.get(CONTENT_TYPE).map(String::as_str).or(of_handle)
     }
 
     async fn send(self) -> Result<Created, CreateError> {
-        let Some(content_type) = self.type_of_handle() else { return self.put().await };
-        match self.clone().content_type(content_type).put().await {
-            // Before 0.1.7, the same call created the stream without a content type.
-            Err(conflict @ CreateError::Conflict { .. }) => match self.put().await {
-                Err(CreateError::Conflict { .. }) => Err(conflict),
-                result => result,
-            },
-            result => result,
-        }
-    }
-
-    async fn put(&self) -> Result<Created, CreateError> {
         let call = self.call()?;
         let response = self.stream.client.execute(&call).await?;
         if !response.status.is_success() {
-            let forks = self.headers.contains_key(header_name::STREAM_FORKED_FROM);
-            return Err(CreateError::from_response(call.context(), &response, forks));
+            return Err(CreateError::from_response(call.context(), &response, self.is_fork()));
         }
         if response.status != StatusCode::CREATED {
             // Otherwise a portal's page would count as an existing stream.
             response.required_offset(call.context())?;
         }
-        let sent = self.headers.get(CONTENT_TYPE).map_or(BYTES, String::as_str);
+        let sent = self.wanted_type().unwrap_or(BYTES);
         let content_type = response.header(CONTENT_TYPE).unwrap_or(sent).to_owned();
         self.stream.learn_content_type(Some(&content_type));
         Ok(Created {

@@ -26,6 +26,7 @@ use crate::{StreamError, StreamOffset};
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Metadata {
     /// The content type from the creation of the stream.
     pub content_type: String,

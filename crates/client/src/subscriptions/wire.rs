@@ -85,6 +85,7 @@ pub(super) struct Claimed {
 /// assert_eq!(fresh(&[]).count(), 0);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct WorkItem {
     /// The path of the stream.
     pub path: String,
@@ -117,6 +118,7 @@ pub struct WorkItem {
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct SubscriptionInfo {
     /// The id of the subscription.
     pub id: String,
@@ -158,6 +160,7 @@ pub struct SubscriptionInfo {
 /// # }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
 pub struct SubscriptionLink {
     /// The path of the stream.
     pub path: String,

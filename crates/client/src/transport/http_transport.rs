@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 
-use super::{Transport, TransportBody, TransportError, chain};
+use super::{Kind, Transport, TransportBody, TransportError, chain};
 use crate::InvalidOption;
 
 /// Idle time after which a connection is closed. Servers and proxies wait longer (ours 75 s, others
@@ -98,10 +98,9 @@ impl HttpTransport {
                 let sent = !error.is_connect();
                 let error = error.without_url();
                 match misunderstanding(&error) {
-                    Some(reason) => TransportError {
-                        is_misunderstanding: true,
-                        ..TransportError::new(reason, sent)
-                    },
+                    Some((kind, reason)) => {
+                        TransportError { kind, ..TransportError::new(reason, sent) }
+                    }
                     None => TransportError::new(cause(&error), sent),
                 }
             })?;
@@ -134,16 +133,18 @@ fn cause(error: &reqwest::Error) -> String {
 
 /// The explanation for a peer that speaks another protocol or fails the TLS handshake, for the
 /// user.
-fn misunderstanding(error: &reqwest::Error) -> Option<String> {
+fn misunderstanding(error: &reqwest::Error) -> Option<(Kind, String)> {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
     while let Some(error) = cause {
         if error.downcast_ref().is_some_and(hyper::Error::is_parse) {
             let hint = "if it speaks TLS, its URL begins with https://";
-            return Some(format!("the response is not HTTP; {hint}"));
+            return Some((Kind::Protocol, format!("the response is not HTTP; {hint}")));
         }
         #[cfg(feature = "tls-rustls")]
         if let Some(error) = tls_error(error) {
-            return Some(super::tls::explain(error));
+            let is_certificate = matches!(error, rustls::Error::InvalidCertificate(_));
+            let kind = if is_certificate { Kind::Certificate } else { Kind::Protocol };
+            return Some((kind, super::tls::explain(error)));
         }
         cause = error.source();
     }

@@ -19,7 +19,7 @@ use streamkeeper_protocol::header_name::STREAM_INCARNATION;
 use super::{Transport, TransportBody, TransportError};
 
 /// A header that the protocol recommends. Streamkeeper adds it to every response.
-pub(crate) const RESOURCE_POLICY: &str = "cross-origin-resource-policy";
+const RESOURCE_POLICY: &str = "cross-origin-resource-policy";
 
 /// What a proxy or a login layer may decide about the request itself: a redirect, the credential,
 /// the size and the rate. These statuses neither confirm a write nor report a deletion. Portals

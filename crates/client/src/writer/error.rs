@@ -122,6 +122,7 @@ impl WriterError {
 /// assert_eq!(safe(&[Unwritten { items: vec!["a".into()], outcome_unknown: false }]), 1);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Unwritten {
     /// The items, in order.
     pub items: Vec<Bytes>,

@@ -1,14 +1,12 @@
 //! Rejects an invalid item when it is given. Otherwise the server would refuse its whole batch.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use streamkeeper_protocol::json;
 
 use super::WriterError;
 use super::open_batch::Encoding;
 
-/// Checks an item, and returns it as it is sent.
+/// Checks an item, and returns it.
 pub(super) fn prepare(
     item: Bytes,
     encoding: Encoding,
@@ -24,10 +22,6 @@ pub(super) fn prepare(
     if encoding == Encoding::Json {
         let checked = json::check_element(&item);
         checked.map_err(|error| WriterError::InvalidItem(format!("it is not JSON: {error}")))?;
-        // Servers before 0.1.10 would refuse the batch.
-        if let Cow::Owned(replaced) = json::replace_lone_halves(&item) {
-            return Ok(replaced.into());
-        }
     }
     Ok(item)
 }

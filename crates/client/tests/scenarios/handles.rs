@@ -39,16 +39,16 @@ async fn a_content_type_that_a_handle_has_only_learned_is_not_used_for_the_next_
 }
 
 #[tokio::test]
-async fn a_typed_handle_confirms_a_stream_of_bytes_but_not_one_of_another_type() {
+async fn a_typed_handle_confirms_only_a_stream_of_its_type() {
     let bench = Bench::start().await;
     let bytes = bench.stream("bytes", BYTES).await.with_content_type(JSON);
-    assert_eq!(bytes.create().await.unwrap().content_type, BYTES);
+    assert!(matches!(bytes.create().await, Err(CreateError::Conflict { .. })));
     let text = bench.stream("text", "text/plain").await.with_content_type(JSON);
     assert!(matches!(text.create().await, Err(CreateError::Conflict { .. })));
 
     // A limit that these streams do not have.
     let json = bench.stream("json", JSON).await.with_content_type(JSON);
-    for (stream, is_accepted) in [(bytes, true), (json, true), (text, false)] {
+    for (stream, is_accepted) in [(bytes, false), (json, true), (text, false)] {
         let ensured = stream.create().max_bytes(100).ensure().await;
         assert_eq!(ensured.is_ok(), is_accepted, "{stream:?}");
     }

@@ -106,7 +106,9 @@ pub enum ExportError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The log is damaged.
-    #[error("the log is damaged ({count} findings, the first: {first}); see `streamkeeper check`")]
+    #[error(
+        "the log is damaged ({count} findings, the first: {first}); see `streamkeeper log check`"
+    )]
     Damaged {
         /// Number of findings.
         count: usize,
@@ -114,7 +116,7 @@ pub enum ExportError {
         first: String,
     },
     /// The messages of a stream cannot be read.
-    #[error("stream `{stream}`: {error}; see `streamkeeper check`")]
+    #[error("stream `{stream}`: {error}; see `streamkeeper log check`")]
     Read {
         /// The name of the stream.
         stream: String,
