@@ -2,12 +2,12 @@
 
 pub(crate) mod address;
 pub(crate) mod admin;
-pub(crate) mod base_path;
 pub(crate) mod binding;
 pub(crate) mod connection;
 pub(crate) mod contexts;
 mod credential;
 pub(crate) mod explain;
+pub(crate) mod folder;
 mod name;
 pub(crate) mod nearest;
 pub(crate) mod server;

@@ -6,11 +6,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::HeaderName;
+use http::{HeaderName, Method};
 
 pub use builder::ClientBuilder;
 
 use crate::random::Random;
+use crate::request::Call;
 use crate::transport::Recognition;
 use crate::{InvalidOption, RetryPolicy, Transport, Value};
 
@@ -33,6 +34,8 @@ pub struct Client(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pub(crate) base: String,
+    /// Whether `base` may be below the server's base path.
+    pub(crate) is_folder: bool,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) recognition: Recognition,
     pub(crate) headers: Vec<(HeaderName, Value)>,
@@ -114,14 +117,46 @@ impl Client {
     /// The options of the policy are inconsistent.
     pub fn with_retry(&self, policy: RetryPolicy) -> Result<Self, InvalidOption> {
         policy.validate()?;
-        Ok(Self(Arc::new(Shared { retry: policy, ..self.shared_at(self.url()) })))
+        Ok(Self(Arc::new(Shared { retry: policy, ..self.shared() })))
     }
 
-    /// The state of a client for `url`, with the same connections and credentials.
-    pub(crate) fn shared_at(&self, url: &str) -> Shared {
+    /// Returns a client for the streams below a folder, such as `users/ada/`. It shares the
+    /// connections, and its names are relative to the folder. An extension, as in Streamkeeper.
+    ///
+    /// Its [listings](Self::list), its [reads of many streams](Self::follow_many) and its
+    /// [erasure](Self::erase_deleted_by_prefix) without a prefix use the folder's URL. So a proxy
+    /// that routes by path sends them to the server that has the streams. For subscriptions, use
+    /// the client of the base URL.
+    ///
+    /// ```
+    /// let client = streamkeeper_client::Client::new("http://localhost:4437/v1/stream")?;
+    /// let notes = client.folder("users/ada/").stream("notes");
+    /// assert_eq!(notes.url(), "http://localhost:4437/v1/stream/users/ada/notes");
+    /// # Ok::<(), streamkeeper_client::InvalidOption>(())
+    /// ```
+    pub fn folder(&self, path: &str) -> Self {
+        let folder = self.stream(path);
+        let base = folder.url().strip_suffix('/').unwrap_or(folder.url()).to_owned();
+        Self(Arc::new(Shared { base, is_folder: true, ..self.shared() }))
+    }
+
+    /// Creates a request for the names of the server, or of the folder.
+    pub(crate) fn call_for_names(&self) -> Call {
+        if !self.0.is_folder {
+            // Without a trailing slash, because a router that nests the server may not match one.
+            return self.call(Method::GET, self.url());
+        }
+        let mut call = self.call(Method::GET, format!("{}/", self.url()));
+        call.parameters.push(("list", "true".to_owned()));
+        call
+    }
+
+    /// The state of another client with the same connections and credentials.
+    fn shared(&self) -> Shared {
         let shared = &self.0;
         Shared {
-            base: url.into(),
+            base: shared.base.clone(),
+            is_folder: shared.is_folder,
             transport: shared.transport.clone(),
             recognition: shared.recognition.clone(),
             headers: shared.headers.clone(),

@@ -52,7 +52,7 @@ impl Client {
     /// Erases the deleted and expired streams and the trimmed messages below a prefix from the
     /// server's disk. Nothing that can be read changes. `None` covers all names; an empty prefix
     /// is refused. A `*` is an ordinary character, and causes a
-    /// [warning](ErasePrefixReport::warning).
+    /// [warning](ErasePrefixReport::warning). The client of a [folder](Self::folder) takes no prefix.
     ///
     /// Waits for as long as the server reports progress, which it does each second. Cancel safe:
     /// a repeated call continues with the files that are left.
@@ -82,13 +82,8 @@ impl Client {
         prefix: Option<&str>,
         on_progress: impl FnMut(EraseProgress),
     ) -> Result<ErasePrefixReport, RequestError> {
-        let mut call = self.call(Method::PATCH, self.url());
-        call.header(STREAM_ERASE, "deleted")?;
+        let mut call = self.erasure(prefix)?;
         call.parameters.push(("progress", "true".to_owned()));
-        call.parameters.push(match prefix {
-            Some(prefix) => ("prefix", prefix.to_owned()),
-            None => ("all", "true".to_owned()),
-        });
         let outcome = match self.open(&call).await? {
             Ok(response) => self.follow_erasure(&call, response.into_body(), on_progress).await?,
             Err(refusal) => refusal,
@@ -101,6 +96,21 @@ impl Client {
             return Err(RequestError::Protocol { context: call.context(), reason });
         };
         Ok(ErasePrefixReport { warning })
+    }
+
+    fn erasure(&self, prefix: Option<&str>) -> Result<Call, RequestError> {
+        if self.0.is_folder && prefix.is_none() {
+            let mut call = self.call(Method::PATCH, format!("{}/", self.url()));
+            call.header(STREAM_ERASE, "deleted-below")?;
+            return Ok(call);
+        }
+        let mut call = self.call(Method::PATCH, self.url());
+        call.header(STREAM_ERASE, "deleted")?;
+        call.parameters.push(match prefix {
+            Some(prefix) => ("prefix", prefix.to_owned()),
+            None => ("all", "true".to_owned()),
+        });
+        Ok(call)
     }
 
     /// Reads the lines of a response up to the outcome, and returns that as a response of its own.

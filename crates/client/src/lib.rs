@@ -89,7 +89,6 @@ mod listing;
 mod offset;
 mod option;
 mod pipe;
-mod probe;
 mod random;
 mod request;
 mod retry;
@@ -121,8 +120,6 @@ pub use listing::{List, ListError, ListedPage, ListedStream, Pages};
 pub use offset::StreamOffset;
 pub use option::InvalidOption;
 pub use pipe::{LiveAppendError, LiveAppended, PipeWriter, RawReader};
-#[doc(hidden)]
-pub use probe::UrlKind;
 pub use retry::RetryPolicy;
 #[doc(hidden)]
 pub use sse::Events as SseEvents;

@@ -5,11 +5,12 @@ use std::task::{Context, Poll};
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::BufferedResponse;
+use crate::request::Call;
 use crate::{Client, RequestContext, RequestError};
 
 /// A listing of streams, sorted bytewise by name. Requests are only sent when pages are polled.
@@ -36,7 +37,7 @@ use crate::{Client, RequestContext, RequestError};
 #[derive(Debug, Clone)]
 #[must_use = "a listing sends nothing before a page is asked for"]
 pub struct List {
-    client: Client,
+    pub(crate) client: Client,
     prefix: String,
     after: Option<String>,
     page_size: Option<usize>,
@@ -91,6 +92,14 @@ pub struct ListedPage {
     /// The last name on this page if there are more streams. Pass it to [`after`](List::after) for
     /// the next page.
     pub next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct SentPage {
+    /// The list of a folder repeats the requested prefix.
+    prefix: Option<String>,
+    #[serde(flatten)]
+    page: ListedPage,
 }
 
 /// The reason why streams could not be listed.
@@ -171,33 +180,36 @@ impl List {
     /// The server does not support listing, the response has names that were not requested, or the
     /// request failed.
     pub async fn page(&self) -> Result<ListedPage, ListError> {
-        // Without a trailing slash, because a router that nests the server may not match one.
-        let page: ListedPage = self.request("").await?;
-        self.check_names("", page.streams.iter().map(|stream| &*stream.name))?;
+        let call = self.client.call_for_names();
+        let context = call.context();
+        let SentPage { prefix, page } = self.request(call).await?;
+        // Without the query, the URL of a folder is that of a stream.
+        if self.client.0.is_folder && prefix.as_ref() != Some(&self.prefix) {
+            let detail = "the response is not the list of the folder".to_owned();
+            return Err(ListError::NotOffered { context, detail });
+        }
+        self.check_names(context, page.streams.iter().map(|stream| &*stream.name))?;
         Ok(page)
     }
 
     /// Fails if a page has names that were not requested. The caller might delete them.
     pub(crate) fn check_names<'a>(
         &self,
-        path: &str,
+        context: RequestContext,
         mut names: impl Iterator<Item = &'a str>,
     ) -> Result<(), RequestError> {
         let is_requested = |name: &str| {
             name.starts_with(&self.prefix) && self.after.as_deref().is_none_or(|after| name > after)
         };
         let Some(name) = names.find(|name| !is_requested(name)) else { return Ok(()) };
-        let context = self.client.call(Method::GET, self.url(path)).context();
         Err(RequestError::Protocol { context, reason: not_requested(name) })
     }
 
-    fn url(&self, path: &str) -> String {
-        format!("{}{path}", self.client.url())
-    }
-
-    /// Requests a page of the listing at a path below the base URL.
-    pub(crate) async fn request<T: DeserializeOwned>(&self, path: &str) -> Result<T, ListError> {
-        let mut call = self.client.call(Method::GET, self.url(path));
+    /// Adds the selection to a request for a page, and sends it.
+    pub(crate) async fn request<T: DeserializeOwned>(
+        &self,
+        mut call: Call,
+    ) -> Result<T, ListError> {
         if !self.prefix.is_empty() {
             call.parameters.push(("prefix", self.prefix.clone()));
         }

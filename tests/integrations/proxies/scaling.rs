@@ -109,24 +109,22 @@ async fn commands_reach_a_group_whose_base_path_looks_like_a_name_or_a_page() {
         let shared = format!("http://{}/v1/stream", proxy.address);
         let own = format!("http://{}{base_path}", proxy.address);
         output(&own, "append users/ada/notes --json 1").await;
-        assert_eq!(output(&shared, &format!("read {own}/users/ada/notes")).await, "1\n");
-        for prefix in [own.clone(), format!("{own}/"), format!("{own}/users/a")] {
-            assert_eq!(output(&shared, &format!("ls {prefix}")).await, "users/ada/notes\n");
+        // A base path below the shared URL is a folder there. Any other one must be given.
+        let (url, group) = match own.strip_prefix(&format!("{shared}/")) {
+            Some(group) => (&shared, format!("{group}/")),
+            None => (&own, String::new()),
+        };
+        assert_eq!(output(url, &format!("read {own}/users/ada/notes")).await, "1\n");
+        for prefix in [format!("{own}/"), format!("{own}/users/a")] {
+            let names = output(url, &format!("ls {prefix}")).await;
+            assert_eq!(names, format!("{group}users/ada/notes\n"));
         }
-        let line = first_line(&shared, &format!("tail --prefix {own}/users/")).await;
+        let line = first_line(url, &format!("tail --prefix {own}/users/")).await;
         assert!(line.contains("users/ada/notes"), "{line}");
 
-        // If the group's path is below the shared URL, its name can begin the prefix.
-        let group = own.strip_prefix(&format!("{shared}/")).unwrap_or(&own);
-        if group != own {
-            let mut delete = command(&shared, &format!("delete --prefix {group}/users/ --yes"));
-            let refusal = delete.output().await.unwrap();
-            assert_eq!(refusal.status.code(), Some(2));
-            assert!(String::from_utf8_lossy(&refusal.stderr).contains(&own), "{refusal:?}");
-        }
-        output(&shared, &format!("delete --prefix {own}/users/ada/ --yes")).await;
+        output(url, &format!("delete --prefix {group}users/ada/ --yes")).await;
         assert_eq!(output(&own, "ls").await, "");
-        output(&shared, &format!("erase --deleted --prefix {group}/users/ada/")).await;
+        output(url, &format!("erase --deleted --prefix {group}users/ada/")).await;
         output(&own, "erase --deleted --prefix users/ada/").await;
         until_erasures(&second, 2).await;
     }

@@ -30,24 +30,14 @@ pub(crate) fn has_port(text: &str) -> bool {
     host.chars().all(is_name) && port.parse::<u16>().is_ok()
 }
 
-/// The base URL of the streams of a server. Without a path it gets the default one, and the URL of
-/// a page stands for its server.
+/// The base URL of the streams of a server. Without a path it gets the default one.
 pub(crate) fn base(text: &str) -> Result<String, Failure> {
     let url = with_scheme(text);
     let (origin, path) = split(&url);
     if observer(path).is_some() {
         return Err(of_observer(text));
     }
-    if is_like_page(&url) || path.trim_matches('/').is_empty() {
-        Ok(format!("{origin}{MOUNT}"))
-    } else {
-        Ok(url)
-    }
-}
-
-/// Whether a URL has the form of a stream's page. A base path such as `/streams/eu` has it too.
-pub(crate) fn is_like_page(url: &str) -> bool {
-    split(url).1.strip_prefix(PAGES).is_some_and(|name| !name.is_empty())
+    if path.trim_matches('/').is_empty() { Ok(format!("{origin}{MOUNT}")) } else { Ok(url) }
 }
 
 /// Whether a URL is that of a whole server.
@@ -63,7 +53,7 @@ pub(crate) fn admin_base(text: &str) -> String {
     format!("{origin}{}", path.trim_end_matches('/'))
 }
 
-/// The URL of a stream, or of its page, as its base URL and the rest, which is percent-encoded.
+/// The URL of a stream as its base URL and the rest, which is percent-encoded.
 pub(crate) fn of_stream(url: &str) -> Result<Option<(String, &str)>, Failure> {
     let (origin, path) = split(url);
     if observer(path).is_some() {
@@ -72,20 +62,16 @@ pub(crate) fn of_stream(url: &str) -> Result<Option<(String, &str)>, Failure> {
     if let Some((before, name)) = path.split_once(&format!("{MOUNT}/")) {
         return Ok(Some((format!("{origin}{before}{MOUNT}"), name)));
     }
-    if path.ends_with(MOUNT) {
-        return Ok(Some((url.to_owned(), "")));
-    }
-    Ok(path.split_once(PAGES).map(|(before, name)| {
-        // The page keeps the position of its reader in the query.
-        let name = name.split(['?', '#']).next().unwrap_or_default();
-        (format!("{origin}{before}{MOUNT}"), name)
-    }))
+    Ok(path.ends_with(MOUNT).then(|| (url.to_owned(), "")))
 }
 
-/// The URL that a stream has by default, for a URL that lacks [`MOUNT`].
+/// The URL that a stream has by default, for a URL that lacks [`MOUNT`], such as that of its page.
 pub(crate) fn likely_stream(url: &str) -> String {
     let (origin, path) = split(url);
-    format!("{origin}{MOUNT}{path}")
+    // A page keeps the position of its reader in the query.
+    let path = path.split(['?', '#']).next().unwrap_or_default();
+    let name = path.strip_prefix(PAGES).unwrap_or(path.trim_start_matches('/'));
+    format!("{origin}{MOUNT}/{name}")
 }
 
 /// Splits a URL before its path.
@@ -126,7 +112,7 @@ mod tests {
             ("http://a", "http://a/v1/stream"),
             ("http://a:1/", "http://a:1/v1/stream"),
             ("http://a/v1/stream", "http://a/v1/stream"),
-            ("http://a/streams/room?offset=1", "http://a/v1/stream"),
+            ("http://a/streams/eu", "http://a/streams/eu"),
             ("https://a/streams/", "https://a/streams/"),
             ("https://a/observers", "https://a/observers"),
         ] {

@@ -10,9 +10,9 @@ use clap::{Args, ValueEnum};
 use streamkeeper_client::{Client, RetryPolicy, Stream};
 use streamkeeper_protocol::Prefix;
 
-use super::address::{base, is_like_page};
-use super::base_path::Search;
+use super::address::base;
 use super::credential;
+use super::folder::Folder;
 use super::name::{self, Named};
 use super::server::{FlagValue, ServerChoice, Target};
 use super::trust::Trust;
@@ -77,13 +77,13 @@ pub(crate) struct Access {
 }
 
 impl Connection {
-    pub(crate) async fn client(&self) -> Result<Client, Failure> {
-        self.access.connect(&self.server.target()?, self.access.limit_or(SHORT)).await
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        self.access.client_of(&self.server.target()?, self.access.limit_or(SHORT))
     }
 
     /// The stream of a path or a URL. A URL names the server, too.
-    pub(crate) async fn stream(&self, name: &str) -> Result<Stream, Failure> {
-        let (client, path) = self.locate(name).await?;
+    pub(crate) fn stream(&self, name: &str) -> Result<Stream, Failure> {
+        let (client, path) = self.locate(name)?;
         Ok(client.stream(&path))
     }
 
@@ -104,8 +104,8 @@ impl Connection {
     }
 
     /// The client of a worker, which connects again for as long as an outage lasts.
-    pub(crate) async fn worker_client(&self) -> Result<Client, Failure> {
-        self.access.connect(&self.server.target()?, None).await
+    pub(crate) fn worker_client(&self) -> Result<Client, Failure> {
+        self.access.client_of(&self.server.target()?, None)
     }
 
     /// The path of a further stream of the same client, which a URL may name.
@@ -121,66 +121,47 @@ impl Connection {
     }
 
     /// The server and the path of a stream.
-    pub(crate) async fn locate(&self, name: &str) -> Result<(Client, String), Failure> {
-        let limit = self.access.limit_or(SHORT);
-        let (client, path) = self.locate_by(name, name::read, limit).await?;
-        match name::url_of(name, client.url()) {
-            // The URL was taken for that of a page.
-            Some(url) if !url.starts_with(client.url()) => {
-                search(client, limit)?.within(path, &url).await
-            }
-            // The stream has the same URL with any base path.
-            _ => Ok((client, path)),
-        }
+    pub(crate) fn locate(&self, name: &str) -> Result<(Client, String), Failure> {
+        self.locate_by(name, name::read)
     }
 
     /// The server and the beginning of names, which may be empty.
-    pub(crate) async fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
-        self.locate_prefix_for(prefix, false).await
+    pub(crate) fn locate_prefix(&self, prefix: &str) -> Result<(Client, String), Failure> {
+        self.locate_by(prefix, name::read_prefix)
     }
 
-    /// The same for a prefix below which data is removed. It must end at a boundary, and must not
+    /// The server, and the place at which to list or read the names with a prefix. A URL may lead
+    /// to another server behind the same proxy, so it is requested as a folder.
+    pub(crate) fn locate_folder(&self, typed: &str) -> Result<(Client, Folder), Failure> {
+        let (client, prefix) = self.locate_prefix(typed)?;
+        let folder = match name::url_of(typed, client.url()) {
+            Some(_) => Folder::of(&client, &prefix),
+            None => Folder::base(&client, &prefix),
+        };
+        Ok((client, folder))
+    }
+
+    /// The server and a prefix below which data is removed. It must end at a boundary, and must not
     /// cover all names, because an unset variable of a script could cause that.
-    pub(crate) async fn locate_removal(&self, prefix: &str) -> Result<(Client, String), Failure> {
+    pub(crate) fn locate_removal(&self, prefix: &str) -> Result<(Client, String), Failure> {
         let covers_all = || Failure::usage("--prefix must not be empty, or cover all names");
         if prefix.is_empty() {
             return Err(covers_all());
         }
         let prefix =
             Prefix::new(prefix).map_err(|error| Failure::usage(error).after("--prefix"))?;
-        let (client, prefix) = self.locate_prefix(prefix.as_str()).await?;
+        let (client, prefix) = self.locate_prefix(prefix.as_str())?;
         if prefix.is_empty() { Err(covers_all()) } else { Ok((client, prefix)) }
     }
 
-    /// The same for a command that may run until it is stopped, and then also waits for its server.
-    pub(crate) async fn locate_prefix_for(
-        &self,
-        prefix: &str,
-        is_lasting: bool,
-    ) -> Result<(Client, String), Failure> {
-        let limit = self.access.limit_or(if is_lasting { LASTING } else { SHORT });
-        let (client, path) = self.locate_by(prefix, name::read_prefix, limit).await?;
-        let Some(url) = name::url_of(prefix, client.url()) else { return Ok((client, path)) };
-        let search = search(client, limit)?;
-        let may_be_server = !path.is_empty() && !url.ends_with('/') && !name::has_dots(&path);
-        if may_be_server && let Some(found) = search.at(&url).await? {
-            return Ok((found, String::new()));
-        }
-        search.within(path, &url).await
-    }
-
-    async fn locate_by(
+    fn locate_by(
         &self,
         name: &str,
         read: fn(&str, &str) -> Result<Named, Failure>,
-        limit: Option<Duration>,
     ) -> Result<(Client, String), Failure> {
         let target = self.server.target()?;
         let own = base(&target.url)?;
         let named = read(name, &own)?;
-        if name::url_of(name, &own).is_none() {
-            return Ok((self.access.connect(&target, limit).await?, named.path));
-        }
         let target = match named.base {
             None => target,
             Some(other) if self.server.is_typed() => {
@@ -193,24 +174,14 @@ impl Connection {
                 ServerChoice { url, ..self.server.clone() }.target()?
             }
         };
-        Ok((self.access.client_of(&target, limit)?, named.path))
+        Ok((self.access.client_of(&target, self.access.limit_or(SHORT))?, named.path))
     }
 }
 
 impl Access {
     /// A client of the server at a URL that was typed. It gets no token of another server.
-    pub(crate) async fn client(&self, url: &str) -> Result<Client, Failure> {
-        self.connect(&ServerChoice::of_url(url).target()?, self.limit_or(SHORT)).await
-    }
-
-    /// The URL of a page stands for its server, unless it is a base path itself.
-    async fn connect(&self, target: &Target, limit: Option<Duration>) -> Result<Client, Failure> {
-        let client = self.client_of(target, limit)?;
-        if !is_like_page(&target.url) {
-            return Ok(client);
-        }
-        let search = search(client, limit)?;
-        Ok(search.at(&target.url).await?.unwrap_or(search.client))
+    pub(crate) fn client(&self, url: &str) -> Result<Client, Failure> {
+        self.client_of(&ServerChoice::of_url(url).target()?, self.limit_or(SHORT))
     }
 
     /// The time for which requests are retried.
@@ -252,10 +223,6 @@ impl Access {
             (file, of_context, _) => authorization(file.as_ref(), of_context.clone()),
         }
     }
-}
-
-fn search(client: Client, limit: Option<Duration>) -> Result<Search, Failure> {
-    Ok(Search { prober: client.with_retry(retry(limit))?, client })
 }
 
 fn retry(limit: Option<Duration>) -> RetryPolicy {

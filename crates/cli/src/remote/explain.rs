@@ -24,8 +24,9 @@ const FORBIDDEN_HINT: &str = "Set another token with STREAM_AUTH or --token-file
     `streamkeeper key --help` explains the grants";
 const NO_SERVER_HINT: &str = "Is the server running? `streamkeeper serve` starts one; \
     --url or STREAM_URL names another";
-const NO_LISTING_HINT: &str =
-    "Check the URL. Listing may be disabled, and other servers of the protocol lack it.";
+const NO_LISTING_HINT: &str = "Check the URL. Listing may be disabled, and other servers of the \
+    protocol lack it. A proxy must pass the query on, and the server must not be older than this \
+    command.";
 const REPLACED: &str = "the stream was deleted and created again (stream_replaced), and this \
     command belongs to the earlier one. `streamkeeper head` shows the new one.";
 const OFFSET_LOST: &str = "the stream was deleted, or the offset belongs to an earlier stream with \

@@ -1,4 +1,4 @@
-//! The name of a stream on the command line: its path, its URL, or the URL of its page.
+//! The name of a stream on the command line: its path or its URL.
 
 use percent_encoding::percent_decode_str;
 
@@ -38,7 +38,7 @@ pub(crate) fn read(name: &str, base: &str) -> Result<Named, Failure> {
 }
 
 /// Whether a path has a segment that no name contains, because a URL would resolve it.
-pub(super) fn has_dots(path: &str) -> bool {
+fn has_dots(path: &str) -> bool {
     path.split('/').any(|segment| [".", ".."].contains(&segment))
 }
 
@@ -110,9 +110,7 @@ mod tests {
             ("http://a:1/v1/stream/a%20b/%C3%BC", None, "a b/ü"),
             ("a:1/v1/stream/x", None, "x"),
             ("a:1/b/v1/stream/x", Some("https://a:1/b/v1/stream"), "x"),
-            ("http://a:1/streams/x?offset=1", None, "x"),
             ("https://b/v1/stream/x", Some("https://b/v1/stream"), "x"),
-            ("https://b/deep/streams/x/y", Some("https://b/deep/v1/stream"), "x/y"),
             ("http://a:1/deep/v1/stream/x", Some("http://a:1/deep/v1/stream"), "x"),
         ] {
             let named = read(name, BASE).expect(name);
@@ -130,6 +128,7 @@ mod tests {
             "/",
             "http://b",
             "http://b/x",
+            "http://a:1/streams/x",
             "localhost:1/x",
             "http://a:1/v1/stream/",
             "http://a:1/v1/stream/x?offset=-1",

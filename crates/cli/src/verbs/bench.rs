@@ -73,7 +73,7 @@ impl Bench {
         if self.streams == 0 || self.rate == Some(0) {
             return Err(Failure::usage("--streams and --rate must be above zero"));
         }
-        let client = self.connection.client().await?;
+        let client = self.connection.client()?;
         let (result, deleted) = run::run(&client, &self).await?;
         report::print(&result, self.connection.output).and(deleted)
     }

@@ -7,9 +7,10 @@ use futures::TryStreamExt;
 use futures::future::join_all;
 use streamkeeper_client::{Client, RequestError, Stream, StreamError};
 
-use crate::remote::base_path;
 use crate::remote::binding::Binding;
 use crate::remote::connection::Connection;
+use crate::remote::explain::is_outage;
+use crate::remote::folder::Folder;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::{for_shell, note};
@@ -51,7 +52,7 @@ impl Delete {
         // A wrong name is an error before anything is deleted.
         let mut found = Vec::new();
         for name in &self.streams {
-            found.push(self.connection.locate(name).await?);
+            found.push(self.connection.locate(name)?);
         }
         let mut done = Ok(());
         let mut has_deleted = false;
@@ -67,12 +68,12 @@ impl Delete {
     }
 
     async fn delete_below(&self, prefix: &str) -> Result<(), Failure> {
-        let located = self.connection.locate_removal(prefix).await;
+        let located = self.connection.locate_removal(prefix);
         let (client, prefix) = located.map_err(|failure| failure.then("Nothing was deleted"))?;
-        let names = client.list(&prefix).streams().map_ok(|stream| stream.name);
-        let names: Vec<String> = names.try_collect().await?;
+        let names = names_with(&client, &prefix).await?;
         let (Some(first), Some(last)) = (names.first(), names.last()) else {
-            return report_none(client, &prefix).await;
+            note(format_args!("nothing to delete: no name begins with {}", for_shell(&prefix)));
+            return Ok(());
         };
         let what = match names.len() {
             1 => format!("1 stream, {}", for_shell(first)),
@@ -99,18 +100,20 @@ impl Delete {
     }
 }
 
-/// Reports an empty listing. That is an error if another server stores the streams.
-async fn report_none(client: Client, prefix: &str) -> Result<(), Failure> {
-    let (owner, rest) = base_path::of_prefix(client, prefix.to_owned()).await?;
-    if rest != prefix {
-        return Err(Failure::usage(format!(
-            "these streams have another base URL: pass --url {} --prefix {}. Nothing was deleted.",
-            for_shell(owner.url()),
-            for_shell(&rest)
-        )));
+/// The names that begin with a prefix, in order.
+async fn names_with(client: &Client, prefix: &str) -> Result<Vec<String>, Failure> {
+    let folder = Folder::of(client, prefix);
+    let listed = folder.client.list(&folder.rest).streams();
+    let mut names: Vec<_> = listed.map_ok(|it| folder.full_name(&it.name)).try_collect().await?;
+    // A stream can have the name of the folder, whose list omits it.
+    if folder.rest.is_empty() {
+        match client.stream(prefix).head().await {
+            Ok(_) => names.insert(0, prefix.to_owned()),
+            Err(StreamError::Request(error)) if is_outage(&error) => return Err(error.into()),
+            Err(_) => {}
+        }
     }
-    note(format_args!("nothing to delete: no name begins with {}", for_shell(prefix)));
-    Ok(())
+    Ok(names)
 }
 
 /// Deletes streams concurrently, and reports them in order. Returns the first failure.

@@ -12,10 +12,10 @@ use crate::messages::conditions::Conditions;
 use crate::messages::items::has_lines;
 use crate::messages::position::PAGE_SIZE;
 use crate::progress;
-use crate::remote::base_path;
 use crate::remote::binding::Binding;
 use crate::remote::connection::{Connection, Format};
 use crate::remote::explain::is_outage;
+use crate::remote::folder::Folder;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::note;
@@ -82,6 +82,10 @@ const ALL: &str = "-1..now";
 /// The messages that cannot be read any more.
 const DELETED: &str = "deleted";
 
+/// The next steps if the server refuses the user's positions, or those of this command.
+const POSITIONS: &str = "Name messages as OFFSET-1, now-1, message:7 or message:7..message:9";
+const UPGRADE: &str = "Upgrade the server to the version of this command";
+
 /// Codes of errors whose details say what happened and what to do: those of the server's state, and
 /// those of the command line.
 const FAILURES: [&str; 2] = ["erase_unsupported", "kept_for_forks"];
@@ -95,16 +99,17 @@ impl Erase {
                 "name the messages to erase, such as now-1 or message:7, or give --where 'user=ada', --all or --deleted",
             ));
         }
-        let (client, path) = self.connection.locate(name).await?;
+        let (client, path) = self.connection.locate(name)?;
         let stream = self.binding.apply(client.stream(&path)).await?;
         for messages in self.messages.iter().filter(|_| !self.all_lines) {
             expect_single_lines(&stream, messages).await?;
         }
         let selected = self.conditions.map_or(stream.clone(), |only| only.select(&stream));
+        let next = if self.messages.is_empty() { UPGRADE } else { POSITIONS };
         let unnamed = if self.deleted { DELETED } else { ALL };
         let messages = if self.messages.is_empty() { vec![unnamed.into()] } else { self.messages };
         let is_deleted = messages == [DELETED];
-        let erased = erase(&selected, messages, self.connection.long_timeout()).await;
+        let erased = erase(&selected, messages, self.connection.long_timeout(), next).await;
         let erased = or_nearest(&client, &path, erased).await?;
         if is_deleted && path.contains('*') {
             note(
@@ -118,19 +123,21 @@ impl Erase {
     /// Erases what is deleted below the prefix, or under all names.
     async fn erase_below(&self) -> Result<(), Failure> {
         let (client, prefix) = match &self.prefix {
-            Some(prefix) => self.connection.locate_removal(prefix).await.map_err(|failure| {
+            Some(prefix) => self.connection.locate_removal(prefix).map_err(|failure| {
                 failure.then("Nothing was erased. To cover all names, pass --all-streams")
             })?,
-            None => (self.connection.client().await?, String::new()),
+            None => (self.connection.client()?, String::new()),
         };
-        let (client, prefix) = base_path::of_prefix(client, prefix).await?;
         let bar = progress::bytes();
         let show = |EraseProgress { done, total, .. }| progress::show(&bar, done, total);
-        let erased =
-            client.erase_deleted_by_prefix(Some(&*prefix).filter(|it| !it.is_empty()), show).await;
+        let folder = Folder::of(&client, &prefix);
+        let erased = match &*folder.rest {
+            "" => folder.client.erase_deleted_by_prefix(None, show).await,
+            _ => client.erase_deleted_by_prefix(Some(&prefix), show).await,
+        };
         bar.finish_and_clear();
         let mut result = json!({"url": client.url(), "prefix": prefix});
-        if let Some(warning) = erased.map_err(|error| explained(error.into()))?.warning {
+        if let Some(warning) = erased.map_err(|error| explained(error.into(), UPGRADE))?.warning {
             note(format_args!("warning: {}", warning.escape_debug()));
             result["warning"] = warning.into();
         }
@@ -142,9 +149,14 @@ impl Erase {
     }
 }
 
-async fn erase(stream: &Stream, messages: Vec<String>, limit: Duration) -> Result<Erased, Failure> {
+async fn erase(
+    stream: &Stream,
+    messages: Vec<String>,
+    limit: Duration,
+    next: &str,
+) -> Result<Erased, Failure> {
     match progress::with_time("erasing", timeout(limit, stream.erase(messages))).await {
-        Ok(erased) => erased.map_err(explained),
+        Ok(erased) => erased.map_err(|error| explained(error, next)),
         Err(_) => {
             let what = format!("{}: the erasure has not finished within {limit:?}", stream.url());
             Err(Failure::new(Code::Unavailable, what).then("Repeat it without --retry-for"))
@@ -185,14 +197,13 @@ async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Fail
     }
 }
 
-/// Adds the next step for a wrong position, and for a server without the extension.
-fn explained(error: StreamError) -> Failure {
+/// Adds `next` for a refused position, and the next step for a server without the extension.
+fn explained(error: StreamError, next: &str) -> Failure {
     match error {
         StreamError::Request(RequestError::Server { code: Some(code), detail, .. })
             if code == "invalid_offset" =>
         {
-            Failure::usage(detail)
-                .then("Name messages as OFFSET-1, now-1, message:7 or message:7..message:9")
+            Failure::usage(detail).then(next)
         }
         StreamError::Request(RequestError::Server {
             context, code: Some(code), detail, ..

@@ -117,7 +117,7 @@ pub(crate) struct Create {
 
 impl Create {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let stream = self.connection.stream(&self.stream).await?;
+        let stream = self.connection.stream(&self.stream)?;
         let content_type =
             if self.json || self.fold { "application/json".to_owned() } else { self.content_type };
         let data = Bytes::from(self.data.unwrap_or_default());
@@ -175,7 +175,7 @@ pub(crate) struct Fork {
 
 impl Fork {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (client, source) = self.connection.locate(&self.source).await?;
+        let (client, source) = self.connection.locate(&self.source)?;
         let source = client.stream(&source);
         let stream = client.stream(&self.connection.path(&client, &self.stream)?);
         let mut fork = self.new.apply(source.fork(stream.path()));
@@ -240,7 +240,7 @@ pub(crate) struct Head {
 
 impl Head {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (client, path) = self.connection.locate(&self.stream).await?;
+        let (client, path) = self.connection.locate(&self.stream)?;
         let stream = client.stream(&path);
         let found = or_nearest(&client, &path, stream.head().await).await?;
         if self.incarnation {
@@ -306,7 +306,7 @@ pub(crate) struct Close {
 
 impl Close {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (client, path) = self.connection.locate(&self.stream).await?;
+        let (client, path) = self.connection.locate(&self.stream)?;
         let stream = self.binding.apply(client.stream(&path)).await?;
         let closed = or_nearest(&client, &path, stream.close().await).await?;
         let end = closed.next_offset.map_or_else(String::new, |end| format!(" at {end}"));

@@ -33,9 +33,10 @@ impl Ping {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let stream = match &self.server {
             Some(server) => {
-                self.connection.locate_prefix(&with_scheme(server)).await?.0.stream(NAME)
+                let (client, path) = self.connection.locate_prefix(&with_scheme(server))?;
+                client.folder(&path).stream(NAME)
             }
-            None => self.connection.stream(NAME).await?,
+            None => self.connection.stream(NAME)?,
         };
         let mut times = Vec::new();
         for _ in 0..self.count.max(1) {

@@ -81,7 +81,7 @@ impl Read {
                 "--bytes can split a line, so it cannot be combined with --format or --output json; use -n",
             ));
         }
-        let (client, path) = self.reader.connection.locate(&self.stream).await?;
+        let (client, path) = self.reader.connection.locate(&self.stream)?;
         let stream = client.stream(&path);
         let found = or_nearest(&client, &path, stream.head().await).await?;
         if self.reader.conditions.is_some() {

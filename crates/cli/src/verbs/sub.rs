@@ -123,14 +123,14 @@ impl Sub {
         match self.action {
             Action::Create(create) => create.run().await,
             Action::Show { id, connection } => {
-                let client = connection.client().await?;
+                let client = connection.client()?;
                 let info = or_other_url(&client, client.subscription(&id).get().await).await?;
                 show(&info, connection.output)
             }
             Action::List { prefix, connection } => list(&prefix, &connection).await,
-            Action::Delete { id, connection } => delete(&connection.client().await?, &id).await,
+            Action::Delete { id, connection } => delete(&connection.client()?, &id).await,
             Action::Work { id, worker, connection, command } => {
-                work::run(&connection.worker_client().await?, &id, worker, &command).await
+                work::run(&connection.worker_client()?, &id, worker, &command).await
             }
         }
     }
@@ -138,7 +138,7 @@ impl Sub {
 
 impl Create {
     async fn run(self) -> Result<(), Failure> {
-        let client = self.connection.client().await?;
+        let client = self.connection.client()?;
         let path = |name: &String| self.connection.path(&client, name);
         let mut spec = match (&self.wake_stream, &self.webhook) {
             (Some(name), _) => {
@@ -193,7 +193,7 @@ async fn delete(client: &Client, id: &str) -> Result<(), Failure> {
 }
 
 async fn list(prefix: &str, connection: &Connection) -> Result<(), Failure> {
-    let mut found = connection.client().await?.subscriptions(prefix).page_size(1000).all();
+    let mut found = connection.client()?.subscriptions(prefix).page_size(1000).all();
     let mut out = Output::stdout();
     let mut is_empty = true;
     while let Some(found) = found.try_next().await.map_err(not_listed)? {

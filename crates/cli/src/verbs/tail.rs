@@ -66,7 +66,7 @@ impl Tail {
     }
 
     async fn run_one(&self, stream: &str, form: Form) -> Result<(), Failure> {
-        let (client, path) = self.reader.connection.locate(stream).await?;
+        let (client, path) = self.reader.connection.locate(stream)?;
         let stream = client.stream(&path);
         let found = self.find(&client, &path).await?;
         if self.reader.conditions.is_some() {
@@ -107,7 +107,7 @@ impl Tail {
     /// Whether the server of a stream is not Streamkeeper. A stream that cannot be read leaves that
     /// open, so the answer is `false`.
     async fn is_elsewhere(&self, stream: &str) -> Result<bool, Failure> {
-        match self.reader.connection.stream(stream).await?.head().await.map_err(Failure::from) {
+        match self.reader.connection.stream(stream)?.head().await.map_err(Failure::from) {
             Ok(found) => Ok(!found.has_extension(RELATIVE_OFFSETS)),
             Err(failure) if failure.code == Code::Unavailable => Err(failure),
             Err(_) => Ok(false),

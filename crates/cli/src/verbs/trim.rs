@@ -37,7 +37,7 @@ pub(crate) struct Trim {
 
 impl Trim {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let (client, path) = self.connection.locate(&self.stream).await?;
+        let (client, path) = self.connection.locate(&self.stream)?;
         let stream = self.binding.apply(client.stream(&path)).await?;
         let first_kept = first_kept(&client, &stream, &self.before).await?;
         let trimmed = stream.trim(first_kept).await.map_err(|error| explained(error, &self.before));

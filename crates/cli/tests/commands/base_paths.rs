@@ -1,64 +1,50 @@
-//! The search for a base path: where the token goes, and how long a command waits.
+//! Commands send only requests that a proxy routes to the server of their streams.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use crate::kit::Server;
-use crate::kit::client::{Started, command, succeeded};
+use crate::kit::client::{Started, command, succeeded, text};
 use crate::kit::proxy::Proxy;
 
-fn has_token(head: &str) -> bool {
-    head.contains("Bearer secret")
-}
-
 #[test]
-fn the_application_at_the_address_of_a_page_receives_no_token() {
-    let server = Server::in_memory(&[]);
-    server.does(&["append", "users/ada", "--json", "1"]);
-    let proxy = Proxy::start(&server.url);
-    let page = format!("{}/streams/users/ada", proxy.origin);
-    for status in ["200 OK", "302 Found", "401 Unauthorized", "404 Not Found"] {
-        let is_page = |head: &str| head.contains(" /streams/");
-        proxy.set(move |head| is_page(head).then_some((status, "text/html", "<p>")));
-        for (line, printed) in [
-            (&["read", &page][..], "1\n"),
-            (&["list", &page], "users/ada\n"),
-            (&["list", "--url", &page], "users/ada\n"),
-        ] {
-            let mut command = command(&proxy.origin, line);
-            assert_eq!(succeeded(command.env("STREAM_AUTH", "secret")), printed);
-        }
-        let heads = proxy.heads();
-        assert!(heads.iter().any(|head| has_token(head)));
-        assert!(!heads.iter().any(|head| is_page(head) && has_token(head)), "{heads:?}");
-    }
-}
-
-#[test]
-fn a_base_path_like_a_page_is_found_with_and_without_a_login_in_front() {
+fn a_url_with_a_path_is_a_base_path_even_if_it_looks_like_a_page() {
     let server = Server::in_memory(&["--base-path", "/streams/eu"]);
     let proxy = Proxy::start(&server.url);
-    let url = format!("{}/streams/eu", proxy.origin);
-    for login in [None, Some("401 Unauthorized"), Some("302 Found")] {
-        let refusal = login.map(|status| (status, "text/html", "<p>"));
-        proxy.set(move |head| refusal.filter(|_| !has_token(head)));
-        succeeded(command(&url, &["create", "a"]).env("STREAM_AUTH", "secret"));
-    }
+    succeeded(&mut command(&format!("{}/streams/eu", proxy.origin), &["create", "a"]));
+    assert_eq!(proxy.heads().len(), 1);
+
+    let refused =
+        command(&proxy.origin, &["delete", &format!("{}/streams/eu/a", proxy.origin)]).output();
+    let said = text(&refused.unwrap().stderr);
+    assert!(said.contains("/v1/stream/eu/a") && said.contains("--url"), "{said}");
+    assert_eq!(proxy.heads().len(), 1);
 }
 
 #[test]
-fn an_application_with_another_login_than_the_streams_receives_no_token() {
-    let server = Server::in_memory(&[]);
-    server.does(&["append", "ada", "--json", "1"]);
+fn requests_for_a_folder_stay_in_it() {
+    // The commands assume the default base path.
+    let server = Server::in_memory(&["--base-path", "/v1/stream/eu"]);
+    for name in ["eu/ada/", "eu/ada/a", "eu/ada/b", "eu/adam/a"] {
+        server.does(&["append", name, "--json", "1", "--url", &origin(&server)]);
+    }
     let proxy = Proxy::start(&server.url);
-    let is_page = |head: &str| head.contains(" /streams/");
-    proxy.set(move |head| match head {
-        _ if is_page(head) => Some(("302 Found", "text/html", "<p>")),
-        _ => (!has_token(head)).then_some(("401 Unauthorized", "text/html", "<p>")),
-    });
-    let mut list = command(&format!("{}/streams/ada", proxy.origin), &["list"]);
-    assert_eq!(succeeded(list.env("STREAM_AUTH", "secret")), "ada\n");
-    assert!(!proxy.heads().iter().any(|head| is_page(head) && has_token(head)));
+    let folder = format!("{}/v1/stream/eu/ada/", proxy.origin);
+    let does = |line: &[&str]| succeeded(&mut command(&proxy.origin, line));
+    assert_eq!(does(&["list", &folder, "--page-size=1"]), "eu/ada/a\neu/ada/b\n");
+    assert_eq!(does(&["list", &folder, "--after=eu/ada/a"]), "eu/ada/b\n");
+    assert_eq!(does(&["tail", "--prefix", &format!("{folder}a")]), "eu/ada/a: 1\n");
+    let both = does(&["tail", &format!("{folder}a"), "eu/ada/b"]);
+    assert_eq!(both, "eu/ada/a: 1\neu/ada/b: 1\n");
+    does(&["delete", "--prefix", "eu/ada/", "--yes"]);
+    does(&["erase", "--deleted", "--prefix", "eu/ada/"]);
+    let heads = proxy.heads();
+    assert!(heads.iter().all(|head| head.contains(" /v1/stream/eu/ada/")), "{heads:?}");
+    assert_eq!(does(&["list", &format!("{}/v1/stream/eu/", proxy.origin)]), "eu/adam/a\n");
+}
+
+fn origin(server: &Server) -> String {
+    server.url.split('/').take(3).collect::<Vec<_>>().join("/")
 }
 
 #[test]
@@ -80,10 +66,9 @@ fn only_commands_that_keep_running_wait_long_for_their_server() {
     let proxy = Proxy::start(&server.url);
     proxy.set(|_| Some(("502 Bad Gateway", "text/plain", "")));
     let prefix = format!("{}/v1/stream/logs/", proxy.origin);
-    let page = format!("{}/streams/logs/a", proxy.origin);
     let lines = [
         &["tail", "-f", "-n", "1", "--prefix", &prefix][..],
-        &["sub", "work", "logs", "--url", &page, "--", "sh", "-c", "cat; echo"],
+        &["sub", "work", "logs", "--", "sh", "-c", "cat; echo"],
     ];
     let waiting = lines
         .map(|line| Started(command(&proxy.origin, line).stdout(Stdio::piped()).spawn().unwrap()));

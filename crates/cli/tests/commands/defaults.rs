@@ -41,7 +41,7 @@ fn a_prefix_that_removes_data_ends_at_a_boundary() {
 
 #[test]
 fn a_proxy_that_drops_parameters_widens_no_command() {
-    let server = with_streams(&["a", "users/one/a", "users/two/a"]);
+    let server = with_streams(&["a", "users/one/", "users/one/a", "users/two/a"]);
     server.does(&["sub", "create", "other", "--pattern", "x/*", "--wake-stream", "a"]);
     let proxy = Proxy::start(&server.url);
     proxy.keep_only(&["offset", "live", "cursor"]);
@@ -50,6 +50,8 @@ fn a_proxy_that_drops_parameters_widens_no_command() {
         "delete --prefix users/o* --yes",
         "erase a --where n=10",
         "list users/one/",
+        "list URL/v1/stream/users/one/",
+        "tail --prefix URL/v1/stream/users/one/",
         "list --after users/one/a",
         "sub list mine",
         "tail --prefix users/one/",
@@ -60,7 +62,7 @@ fn a_proxy_that_drops_parameters_widens_no_command() {
         let output = command(&proxy.origin, &line.split(' ').collect::<Vec<_>>()).output().unwrap();
         assert!(!output.status.success() && output.stdout.is_empty(), "{line}: {output:?}");
     }
-    assert_eq!(server.does(&["list"]), "a\nusers/one/a\nusers/two/a\n");
+    assert_eq!(server.does(&["list"]), "a\nusers/one/\nusers/one/a\nusers/two/a\n");
     assert_eq!(server.does(&["read", "a"]), "{\"n\":10}\n{\"n\":20}\n");
 }
 

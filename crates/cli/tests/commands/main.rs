@@ -18,6 +18,7 @@ mod mistakes;
 mod newcomer;
 mod operators;
 mod ordinary;
+mod outputs;
 mod producers;
 mod proxies;
 mod reloads;

@@ -205,7 +205,8 @@ fn the_url_that_create_prints_names_the_stream() {
     // It leads to its server from everywhere.
     assert_eq!(other.does(&["read", url]), "one\n");
     let page = url.replace("/v1/stream/", "/streams/");
-    assert_eq!(other.does(&["read", &format!("{page}?offset=-1")]), "one\n");
+    let refused = text(&other.run(&["read", &format!("{page}?offset=-1")]).stderr);
+    assert!(refused.contains(&format!("Expected a URL like {url}.")), "{refused}");
     assert_eq!(other.does(&["read", url.trim_start_matches("http://")]), "one\n");
     assert_eq!(other.does(&["list", &server.url]), "a b/ü\n");
     assert_eq!(other.does(&["list", "--url", server.url.trim_start_matches("http://")]), "a b/ü\n");

@@ -239,6 +239,7 @@ impl ClientBuilder {
         };
         Ok(Client(Arc::new(Shared {
             base,
+            is_folder: false,
             transport,
             recognition,
             headers,

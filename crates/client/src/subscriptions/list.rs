@@ -1,6 +1,7 @@
 //! Lists the subscriptions of a server page by page. An extension of the protocol.
 
 use futures::{TryStreamExt, stream};
+use http::Method;
 use serde::Deserialize;
 
 use crate::{Client, List, ListError};
@@ -116,9 +117,11 @@ impl ListSubscriptions {
     ///
     /// The server does not support this listing, or the request failed.
     pub async fn page(&self) -> Result<ListedSubscriptionPage, ListError> {
-        const PATH: &str = "/__ds/subscriptions";
-        let page: ListedSubscriptionPage = self.0.request(PATH).await?;
-        self.0.check_names(PATH, page.subscriptions.iter().map(|listed| &*listed.id))?;
+        let client = &self.0.client;
+        let call = client.call(Method::GET, format!("{}/__ds/subscriptions", client.url()));
+        let context = call.context();
+        let page: ListedSubscriptionPage = self.0.request(call).await?;
+        self.0.check_names(context, page.subscriptions.iter().map(|listed| &*listed.id))?;
         Ok(page)
     }
 

@@ -34,3 +34,19 @@ async fn a_server_that_does_not_list_says_so() {
     let error = bench.client.list("").page().await.unwrap_err();
     assert!(matches!(error, ListError::NotOffered { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn the_client_of_a_folder_uses_relative_names() {
+    let bench = Bench::start().await;
+    for name in ["a b/1", "a b/x/2", "a b2/3"] {
+        bench.stream(name, "text/plain").await.append("text").await.unwrap();
+    }
+    let folder = bench.client.folder("a b/");
+    let names = folder.list("").page_size(1).streams().map_ok(|stream| stream.name);
+    assert_eq!(names.try_collect::<Vec<_>>().await.unwrap(), ["1", "x/2"]);
+    let batch = folder.follow_many("-1").prefix("x/").try_next().await.unwrap().unwrap();
+    assert_eq!(batch.updates[0].stream, "x/2");
+    let report = folder.erase_deleted_by_prefix(None, drop).await.unwrap();
+    assert_eq!(report.warning, None);
+    assert!(bench.proxy.lines("PATCH")[0].contains("/a%20b/?progress=true"));
+}

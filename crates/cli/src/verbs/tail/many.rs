@@ -12,6 +12,7 @@ use crate::messages::items::{Item, Items, Split};
 use crate::messages::position::{self, Unit};
 use crate::messages::printer::{Form, Printer};
 use crate::remote::explain::is_outage;
+use crate::remote::folder::Folder;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::note;
 use crate::terminal::output::Output;
@@ -25,12 +26,14 @@ const MAX_LINE_BYTES: usize = 64 << 10;
 impl Tail {
     /// Prints the updates of all streams that the command line names.
     pub(super) async fn run_many(self, form: Form) -> Result<(), Failure> {
-        let (client, batches) = self.updates().await?;
+        let (client, folder, batches) = self.updates()?;
         let skips_ahead = self.skips_ahead();
-        let batches = batches.map(move |batch| match batch {
-            Ok(batch) if skips_ahead => Ok(batch),
-            Ok(batch) => without_gaps(batch),
-            Err(error) => Err(explain(error)),
+        let batches = batches.map(move |batch| {
+            let mut batch = batch.map_err(explain)?;
+            for update in &mut batch.updates {
+                update.stream = folder.full_name(&update.stream);
+            }
+            if skips_ahead { Ok(batch) } else { without_gaps(batch) }
         });
         let mut batches = Incoming::new(batches, true);
         let mut printer = Printer::new(Output::stdout(), form, true);
@@ -181,30 +184,31 @@ impl Tail {
         ended
     }
 
-    /// The server and the updates. The prefix and the names of the streams may come from URLs.
-    async fn updates(&self) -> Result<(Client, FollowMany), Failure> {
+    /// The server, the folder to which the updates' names are relative, and the updates. The prefix
+    /// and the names of the streams may come from URLs.
+    fn updates(&self) -> Result<(Client, Folder, FollowMany), Failure> {
         let connection = &self.reader.connection;
-        let follows = self.reader.follow;
-        let (client, prefix) = match (&self.prefix, self.streams.first()) {
-            (None, Some(first)) => (connection.locate_prefix_for(first, follows).await?.0, None),
-            (prefix, _) => {
-                let prefix = prefix.as_deref().unwrap_or_default();
-                let (client, prefix) = connection.locate_prefix_for(prefix, follows).await?;
-                (client, Some(prefix))
-            }
-        };
+        let first = self.prefix.as_ref().or(self.streams.first()).map_or("", String::as_str);
+        let (client, mut folder) = connection.locate_folder(first)?;
+        let paths = self.streams.iter().map(|name| connection.path(&client, name));
+        let paths: Vec<String> = paths.collect::<Result<_, _>>()?;
+        let is_below = |path: &String| path.starts_with(&folder.path) && *path != folder.path;
+        if !paths.iter().all(is_below) {
+            folder = Folder::base(&client, &folder.full_name(&folder.rest));
+        }
         let from = match (&self.from, self.messages) {
             (Some(from), _) => from.as_str().into(),
             (None, 0) => StreamOffset::now(),
             (None, _) => self.last(),
         };
-        let client = self.reader.client(&client)?;
-        let mut updates = client.follow_many(from);
-        updates = prefix.into_iter().fold(updates, FollowMany::prefix);
-        for name in &self.streams {
-            updates = updates.stream(connection.path(&client, name)?);
+        let mut updates = self.reader.client(&folder.client)?.follow_many(from);
+        if self.prefix.is_some() {
+            updates = updates.prefix(&folder.rest);
         }
-        Ok((client, updates))
+        for path in &paths {
+            updates = updates.stream(&path[folder.path.len()..]);
+        }
+        Ok((self.reader.client(&client)?, folder, updates))
     }
 }
 

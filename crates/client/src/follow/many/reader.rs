@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use http::{Method, StatusCode};
+use http::StatusCode;
 use tokio::time::{Instant, sleep};
 
 use super::StreamUpdates;
@@ -60,6 +60,10 @@ impl Reader {
                 sleep(self.ends.pause(&self.client)).await;
                 continue;
             };
+            // Without `list` in the query, the URL of a folder is that of a single stream.
+            if event.kind == "control" {
+                return Err(self.broken(NOT_OFFERED));
+            }
             // Others are not known, or about the connection.
             if event.kind != "message" {
                 continue;
@@ -107,8 +111,7 @@ impl Reader {
     }
 
     fn call(&self) -> Call {
-        // Without a trailing slash, because a router that nests the server may not match one.
-        let mut call = self.client.call(Method::GET, self.client.url());
+        let mut call = self.client.call_for_names();
         call.timeout = self.client.0.live_timeout;
         call.parameters.push(("live", "sse".to_owned()));
         call.parameters.push(("offset", self.position.to_string()));
