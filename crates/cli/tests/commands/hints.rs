@@ -23,7 +23,8 @@ fn a_mistake_gets_the_command_that_was_meant() {
         ("trim room --maxlen 2", "--before now-50"),
         ("read a b", "streamkeeper tail A B"),
         ("read room --from message:0", "by `trim` or by retention"),
-        ("export room", "log export http://localhost:4437 --prefix room"),
+        ("export room", "streamkeeper log export"),
+        ("log export room", "log export http://localhost:4437 --prefix room"),
         ("read room -o json", "a file named json; to choose the format, use --output json"),
     ] {
         assert!(said(line).contains(hint), "{line}: {}", said(line));
