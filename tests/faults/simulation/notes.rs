@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use streamkeeper::protocol::stream::RetentionRules;
 use streamkeeper::{CreateRequest, RetentionRule, StoredNotes, Streamkeeper};
-use streamkeeper_server::protection::{RuleGuard, RuleOrigin, RuleSource};
+use streamkeeper_server::protection::{RuleGuard, RuleOrigin};
 use streamkeeper_storage_log::{LogOptions, LogStorage, SimEnv};
 
 use super::server::DATA;
@@ -25,7 +25,7 @@ impl FullServer {
             LogOptions { segment_bytes: 128 << 10, prepared_bytes: 0, ..LogOptions::default() };
         let log = LogStorage::simulate(disk.process(), Path::new(DATA), options);
         let log = Arc::new(log.expect("the log opens"));
-        let guard = open_guard(&log, &RuleOrigin::default()).await;
+        let guard = open_guard(&log).await;
         let keeper = Streamkeeper::builder().shared_storage(log.clone()).start().await;
         let keeper = keeper.expect("the system starts");
         keeper.create("old", CreateRequest::text()).await.expect("there is space");
@@ -34,20 +34,20 @@ impl FullServer {
         Self { disk, log, keeper, guard }
     }
 
-    async fn reload(&self, rules: &RetentionRules, origin: &RuleOrigin) {
-        self.guard.reload(&self.keeper, rules, origin);
+    async fn reload(&self, rules: &RetentionRules) {
+        self.guard.reload(&self.keeper, rules, &RuleOrigin::default());
         self.guard.check(&self.keeper).await;
     }
 
     /// The number of rules that the next server would protect if it had none.
-    async fn lost_after_restart(&self, origin: &RuleOrigin) -> usize {
-        open_guard(&self.log, origin).await.lost().len()
+    async fn lost_after_restart(&self) -> usize {
+        open_guard(&self.log).await.lost().len()
     }
 }
 
-async fn open_guard(log: &Arc<LogStorage>, origin: &RuleOrigin) -> RuleGuard {
+async fn open_guard(log: &Arc<LogStorage>) -> RuleGuard {
     let notes = Arc::new(StoredNotes(log.clone()));
-    RuleGuard::open(Some(notes), &RetentionRules::default(), origin).await
+    RuleGuard::open(Some(notes), &RetentionRules::default(), &RuleOrigin::default()).await
 }
 
 fn holds(count: usize) -> RetentionRules {
@@ -55,31 +55,24 @@ fn holds(count: usize) -> RetentionRules {
     (0..count).map(|number| rule(number).replace_own_limits()).collect()
 }
 
-fn file_with_settings() -> RuleOrigin {
-    let path = "/streamkeeper.toml".to_owned();
-    RuleOrigin { source: RuleSource::File(path.clone()), file: Some(path), ..RuleOrigin::default() }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_new_hold_and_its_protection_are_stored_on_a_full_disk() {
     let server = FullServer::start().await;
-    let no_file = RuleOrigin::default();
-    server.reload(&holds(1), &file_with_settings()).await;
-    assert_eq!(server.lost_after_restart(&no_file).await, 1);
-    server.reload(&holds(0), &no_file).await;
-    server.reload(&holds(0), &file_with_settings()).await;
-    assert_eq!(server.lost_after_restart(&file_with_settings()).await, 1);
+    server.reload(&holds(1)).await;
+    assert_eq!(server.lost_after_restart().await, 1);
+    server.reload(&holds(0)).await;
+    assert_eq!(server.lost_after_restart().await, 1);
     assert_eq!(server.guard.unstored(), None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn large_rules_leave_the_reserve_to_deletions_and_warn_until_they_are_stored() {
     let server = FullServer::start().await;
-    server.reload(&holds(200), &file_with_settings()).await;
+    server.reload(&holds(200)).await;
     assert!(server.guard.unstored().is_some());
     server.keeper.delete("old").await.expect("the reserve has room for a deletion");
     server.disk.set_capacity(None);
     server.guard.check(&server.keeper).await;
     assert_eq!(server.guard.unstored(), None);
-    assert_eq!(server.lost_after_restart(&RuleOrigin::default()).await, 200);
+    assert_eq!(server.lost_after_restart().await, 200);
 }

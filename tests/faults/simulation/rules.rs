@@ -7,8 +7,8 @@ use std::rc::Rc;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{Retention, RetentionRule};
-use streamkeeper_server::protection::{RuleOrigin, RuleSource};
+use streamkeeper::{Retention, RetentionRule, Streamkeeper};
+use streamkeeper_server::protection::{RuleGuard, RuleOrigin};
 
 use super::client::Client;
 use super::faults::some_time;
@@ -16,9 +16,6 @@ use super::model::{Limits, Rule};
 use super::plan::{Feature, pick};
 use super::reads::{Mode, Start};
 use super::state::{DAY, HOUR, Millis, Simulation, duration};
-
-/// The path of the configuration file.
-const FILE: &str = "/streamkeeper.toml";
 
 /// Rules by their prefix.
 #[derive(Debug, Clone, Default)]
@@ -86,9 +83,8 @@ fn for_server(prefix: &str, rule: &Rule) -> RetentionRule {
 enum Accident {
     /// The file is empty, or is not given.
     NoFile,
-    OtherFile,
-    /// A flag with a rule for another prefix hides them.
-    Flag,
+    /// Another file, or a flag, has a rule for another prefix.
+    OtherRule,
 }
 
 /// The configuration of the server.
@@ -104,22 +100,13 @@ pub(super) struct Operator {
 
 impl Operator {
     /// Returns what the server finds at a start or a reload.
-    pub(super) fn configuration(&self) -> (RetentionRules, RuleOrigin) {
-        let in_file = |path: &str| RuleOrigin {
-            source: RuleSource::File(path.into()),
-            file: Some(path.into()),
-            ..RuleOrigin::default()
-        };
-        let wanted = self.wanted.for_server();
+    pub(super) fn configuration(&self) -> RetentionRules {
         let limits = Limits { messages: Some(1), ..Limits::default() };
-        let other = Rules([("tmp/", Rule { limits, ..Rule::default() })].into()).for_server();
+        let other = Rules([("tmp/", Rule { limits, ..Rule::default() })].into());
         match self.accident {
-            None => (wanted, in_file(FILE)),
-            Some((Accident::NoFile, _)) => Default::default(),
-            Some((Accident::OtherFile, _)) => (other, in_file("/other.toml")),
-            Some((Accident::Flag, _)) => {
-                (other, RuleOrigin { source: RuleSource::Flags, hidden: wanted, ..in_file(FILE) })
-            }
+            None => self.wanted.for_server(),
+            Some((Accident::NoFile, _)) => RetentionRules::default(),
+            Some((Accident::OtherRule, _)) => other.for_server(),
         }
     }
 }
@@ -158,7 +145,7 @@ fn have_accident_sometimes(sim: &Simulation) -> bool {
     if !sim.plan.has(Feature::Accidents) || !operator.is_remembered || !rng.random_ratio(1, 3) {
         return false;
     }
-    let accident = pick(&mut rng, &[Accident::NoFile, Accident::OtherFile, Accident::Flag]);
+    let accident = pick(&mut rng, &[Accident::NoFile, Accident::OtherRule]);
     sim.note(format!("the rules are lost: {accident:?}"));
     operator.accident = Some((accident, sim.now()));
     operator.is_remembered = false;
@@ -210,7 +197,15 @@ pub(super) async fn set(sim: &Simulation, rules: Rules) {
 
 async fn reload(sim: &Simulation) {
     let server = sim.server();
-    let (rules, origin) = sim.operator.borrow().configuration();
-    server.guard.reload(&server.keeper, &rules, &origin);
+    let rules = sim.operator.borrow().configuration();
+    server.guard.reload(&server.keeper, &rules, &RuleOrigin::default());
+    release_unwanted(sim, &server.guard, &server.keeper).await;
     server.guard.check(&server.keeper).await;
+}
+
+/// Ends the protections of the rules that the operator has removed on purpose.
+pub(super) async fn release_unwanted(sim: &Simulation, guard: &RuleGuard, keeper: &Streamkeeper) {
+    if sim.operator.borrow().accident.is_none() && !guard.lost().is_empty() {
+        guard.release(keeper).await;
+    }
 }

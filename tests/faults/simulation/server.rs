@@ -12,7 +12,7 @@ use rand::Rng;
 use streamkeeper::storage::Storage;
 use streamkeeper::{Builder, SteadyClock, StoredNotes, StreamName, Streamkeeper};
 use streamkeeper_http::{HttpConfig, StreamService};
-use streamkeeper_server::protection::RuleGuard;
+use streamkeeper_server::protection::{RuleGuard, RuleOrigin};
 use streamkeeper_storage_log::LogStorage;
 use streamkeeper_testkit::{Connection, spawn};
 use streamkeeper_testkit_embedded::FaultyStorage;
@@ -50,9 +50,9 @@ impl Server {
         let storage = FaultyStorage::over(log.clone());
         let config = FaultConfig { odds: 25, grace: 8, slowest: 30, journaled: is_in_storm };
         let faults = FaultScript::install(&storage, config, seed);
-        let (rules, origin) = sim.operator.borrow().configuration();
+        let rules = sim.operator.borrow().configuration();
         let notes = Arc::new(StoredNotes(log.clone()));
-        let guard = RuleGuard::open(Some(notes), &rules, &origin).await;
+        let guard = RuleGuard::open(Some(notes), &rules, &RuleOrigin::default()).await;
         let mut builder = Streamkeeper::builder()
             .shared_storage(storage.clone())
             .webhooks(sim.receivers.clone())
@@ -64,6 +64,7 @@ impl Server {
         }
         builder = guard.in_effect().iter().cloned().fold(builder, Builder::retention_rule);
         let keeper = crashes::with_policies(builder).start().await.expect("the system starts");
+        super::rules::release_unwanted(sim, &guard, &keeper).await;
         let options =
             HttpConfig::default().long_poll_timeout(LIVE_TIME).sse_lifetime(LIVE_TIME).batch(true);
         let app = StreamService::open(keeper.clone(), options).at("/v1/stream").routes();

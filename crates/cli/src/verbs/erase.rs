@@ -89,7 +89,8 @@ const UPGRADE: &str = "Upgrade the server to the version of this command";
 /// Codes of errors whose details say what happened and what to do: those of the server's state, and
 /// those of the command line.
 const FAILURES: [&str; 2] = ["erase_unsupported", "kept_for_forks"];
-const REFUSALS: [&str; 3] = ["json_required", "message_inherited", "no_message"];
+const REFUSALS: [&str; 4] =
+    ["json_required", "message_inherited", "message_too_short", "no_message"];
 
 impl Erase {
     pub(super) async fn run(self) -> Result<(), Failure> {

@@ -144,7 +144,8 @@ fn rules(rules: &[&str]) -> String {
 #[test]
 fn a_hold_outlasts_each_accident_until_it_is_repaired() {
     let config = ["--config", "rules.toml"];
-    let accidents: [&dyn Fn(&mut Machine); 8] = [
+    let accidents: [&dyn Fn(&mut Machine); 9] = [
+        &|machine| drop(machine.reload(&rules(&[OTHER]))),
         &|machine| drop(machine.reload("")),
         &|machine| drop(machine.reload("\u{feff}# Retention\r\n")),
         &|machine| drop(machine.reload(&format!("{}retention_rule = '{OTHER}'", rules(&[HOLD])))),
@@ -174,33 +175,16 @@ fn a_hold_outlasts_each_accident_until_it_is_repaired() {
 }
 
 #[test]
-fn a_blank_variable_counts_as_an_accident() {
+fn a_hold_outlasts_the_loss_of_its_flag_or_variable() {
     let mut machine = Machine::with_hold();
+    machine.restart(&["--retention-rule", HOLD], &[]);
+    machine.restart(&[], &[]);
+    assert_eq!(machine.ask("GET", "cases/1", ""), 200, "without the flag");
     for blank in [" ", "\"\"", "''", "\r\n"] {
         machine.restart(&[], &[(VARIABLE, HOLD)]);
         machine.restart(&[], &[(VARIABLE, blank)]);
         assert_eq!(machine.ask("GET", "cases/1", ""), 200, "{blank:?}");
     }
-}
-
-#[test]
-fn a_flag_that_repeats_a_hold_leaves_it_protected() {
-    let mut machine = Machine::with_hold();
-    machine.restart(&["--retention-rule", HOLD], &[(VARIABLE, HOLD)]);
-    machine.restart(&[], &[]);
-    assert_eq!(machine.ask("GET", "cases/1", ""), 200, "without the variable");
-
-    let both = ["--config", "rules.toml", "--retention-rule", HOLD];
-    machine.restart(&both, &[]);
-    machine.reload("");
-    machine.restart(&both[..2], &[]);
-    assert_eq!(machine.ask("GET", "cases/1", ""), 200, "with an empty file");
-
-    machine.write(&rules(&[HOLD]));
-    machine.restart(&both, &[]);
-    machine.reload("retention-rule = []");
-    machine.restart(&[], &[]);
-    assert_eq!(machine.ask("GET", "cases/1", ""), 404, "after its removal from both");
 }
 
 #[test]
@@ -243,9 +227,9 @@ fn an_operator_sees_what_a_lost_rule_keeps_and_ends_the_wait() {
 }
 
 #[test]
-fn a_file_that_begins_with_its_rules_can_be_cut_anywhere() {
+fn a_file_can_be_cut_anywhere() {
     let whole =
-        format!("# Holds\nretention-rule = [\n  '{OTHER}',\n  '{HOLD}',\n]\nconceal = false\n");
+        format!("# Holds\nconceal = false\nretention-rule = [\n  '{OTHER}',\n  '{HOLD}',\n]\n");
     let machine = Machine::with_hold();
     for (end, _) in whole.match_indices('\n') {
         machine.reload(&whole);

@@ -1,12 +1,10 @@
 //! The sources of a configuration: which one has given the retention rules, and which values
 //! another source hides.
 
-use std::collections::BTreeMap;
-use std::path::{self, Path, PathBuf};
+use std::path::{self, Path};
 use std::{env, fs};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command};
-use serde::{Deserialize, Serialize};
 use streamkeeper::protocol::stream::RetentionRules;
 
 use super::file::{ConfigFile, Source, flags, is_switch};
@@ -17,45 +15,13 @@ use super::{ServerConfig, value};
 const RULES: &str = "retention-rule";
 const DATA_DIR: &str = "data-dir";
 
-/// The source that has given the rules.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum RuleSource {
-    /// The command line or an embedding program. Also used if there are no rules.
-    #[default]
-    Flags,
-    /// The environment.
-    Variable,
-    /// The configuration file with this absolute path.
-    File(String),
-}
-
-/// The source of a configuration's retention rules, and the rules that this source overrides.
+/// The retention rules that a configuration overrides.
 #[derive(Debug, Clone, Default)]
 pub struct RuleOrigin {
-    /// The source of the rules.
-    pub source: RuleSource,
-    /// The path of the configuration file, if there is one and it contains any setting.
-    pub file: Option<String>,
-    /// The rules that were given too, but are hidden by that source.
+    /// The rules that were given too, but are hidden by a flag or a variable.
     pub hidden: RetentionRules,
-    /// The source of each hidden rule, by its prefix.
-    pub hidden_sources: BTreeMap<String, RuleSource>,
     /// The flag or variable that would hide any rules in the configuration file, if there is one.
     pub overrides_file: Option<String>,
-}
-
-impl RuleOrigin {
-    /// Whether a source that had rules is now empty, or is no longer given.
-    pub(crate) fn lacks(&self, source: &RuleSource) -> bool {
-        match source {
-            RuleSource::Flags => false,
-            RuleSource::Variable => {
-                self.source != *source && !self.hidden_sources.values().any(|it| it == source)
-            }
-            RuleSource::File(path) => self.file.as_ref() != Some(path),
-        }
-    }
 }
 
 /// The origin of a configuration's rules, and warnings about its values. The default is for an
@@ -75,7 +41,7 @@ impl Sources {
             let source = file.source(matches, flag);
             let hidden = hidden_values(flag, source, file);
             if flag.get_long() == Some(RULES) {
-                sources.rules = origin(config, flag, source, file, &hidden);
+                sources.rules = origin(config, flag, source, &hidden);
                 let texts = matches.get_raw(flag.get_id().as_str()).into_iter().flatten();
                 let texts = texts.filter_map(|text| text.to_str());
                 sources.warnings.extend(texts.flat_map(retention_rule::ambiguous_times));
@@ -93,7 +59,6 @@ impl Sources {
 
 /// Values that were given, but are not in effect.
 struct Hidden {
-    source: Source,
     values: Vec<String>,
     warning: String,
 }
@@ -119,27 +84,23 @@ fn hidden_values(flag: &Arg, source: Source, file: &ConfigFile) -> Vec<Hidden> {
             "the configuration file has the key `{name}` in two spellings, and only one of them \
              has an effect; join their values"
         );
-        hidden.push(Hidden { source: Source::File, values: values.clone(), warning });
+        hidden.push(Hidden { values: values.clone(), warning });
     }
     let variable = flag.get_env().unwrap_or_default().to_string_lossy();
     // Operators override single values on purpose, but may expect lists to be joined.
     let Some(winner) = overriding(flag, source).filter(|_| is_list(flag)) else { return hidden };
-    let mut hide = |source: Source, loser: &str, values: Vec<String>| {
+    let mut hide = |loser: &str, values: Vec<String>| {
         if values.iter().any(|value| !value.is_empty()) {
             let warning = format!(
                 "{loser} has no effect, because {winner} replaces the whole list; give all its \
                  values in one place"
             );
-            hidden.push(Hidden { source, values, warning });
+            hidden.push(Hidden { values, warning });
         }
     };
-    hide(
-        Source::File,
-        &format!("`{name}` in the configuration file"),
-        file.values_of(name).to_vec(),
-    );
+    hide(&format!("`{name}` in the configuration file"), file.values_of(name).to_vec());
     if source == Source::Flag {
-        hide(Source::Variable, &variable, env::var(&*variable).into_iter().collect());
+        hide(&variable, env::var(&*variable).into_iter().collect());
     }
     hidden
 }
@@ -187,37 +148,11 @@ fn hidden_data_dir(
     })
 }
 
-fn origin(
-    config: &ServerConfig,
-    flag: &Arg,
-    source: Source,
-    file: &ConfigFile,
-    hidden: &[Hidden],
-) -> RuleOrigin {
-    let absolute = |path: &PathBuf| path::absolute(path).unwrap_or_else(|_| path.clone());
-    let path = config.operation.config.as_ref().map(absolute);
-    let path = path.map(|path| path.to_string_lossy().into_owned());
-    let overrides_file = overriding(flag, source).filter(|_| path.is_some());
-    let rule_source = |source| match (source, &path) {
-        (Source::Variable, _) => RuleSource::Variable,
-        (Source::File, Some(path)) => RuleSource::File(path.clone()),
-        _ => RuleSource::Flags,
-    };
-    // A variable with only white space or quotes is as empty as one without any text.
-    let has_rules = retention_rule::all(&config.operation.retention_rule).next().is_some();
-    let mut origin = RuleOrigin {
-        source: if has_rules { rule_source(source) } else { RuleSource::default() },
-        file: path.clone().filter(|_| !file.values.is_empty()),
-        overrides_file,
-        ..RuleOrigin::default()
-    };
-    for Hidden { source, values, .. } in hidden {
-        let lists: Vec<RetentionRuleList> =
-            values.iter().filter_map(|text| text.parse().ok()).collect();
-        for rule in retention_rule::all(&lists) {
-            origin.hidden_sources.insert(rule.prefix().to_owned(), rule_source(*source));
-            origin.hidden.insert(rule);
-        }
+fn origin(config: &ServerConfig, flag: &Arg, source: Source, hidden: &[Hidden]) -> RuleOrigin {
+    let values = hidden.iter().flat_map(|hidden| &hidden.values);
+    let lists: Vec<RetentionRuleList> = values.filter_map(|text| text.parse().ok()).collect();
+    RuleOrigin {
+        hidden: retention_rule::all(&lists).collect(),
+        overrides_file: overriding(flag, source).filter(|_| config.operation.config.is_some()),
     }
-    origin
 }

@@ -2,11 +2,11 @@
 //!
 //! A retention rule may keep data: it suspends the streams' own limits, or exempts them from a rule
 //! with a shorter prefix. If such a rule is missing, the data is removed within seconds. So the
-//! server remembers its rules and their source. A rule that is lost by what looks like an accident
-//! becomes a *protection*, which keeps its data until the server has run for another day.
+//! server remembers its rules. A rule that vanishes becomes a *protection*, which keeps its data
+//! until the server has run for another day.
 //!
 //! ```text
-//! memory   the remembered rules, and the decision which losses are accidents. Pure
+//! memory   the remembered rules, and the decision which of them are lost. Pure
 //! guard    applies that decision at a start and a reload, stores it, and ends protections
 //! outlook  reports what the end of each protection will remove
 //! ```
@@ -25,4 +25,4 @@ mod outlook;
 pub use self::guard::RuleGuard;
 pub use self::memory::Lost;
 pub(crate) use self::outlook::Protections;
-pub use crate::config::sources::{RuleOrigin, RuleSource};
+pub use crate::config::sources::RuleOrigin;

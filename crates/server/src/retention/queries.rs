@@ -22,7 +22,7 @@ const PAGE_STREAMS: usize = 1000;
 pub(crate) enum RuleQuestion {
     /// Answered with a [`RulePreview`], or with `null` after a failure.
     Preview { rule: String, after: Option<String> },
-    /// The same for rules that replace all present ones. Nodes of 0.1.5 answer with `null`.
+    /// The same for rules that replace all present ones.
     PreviewReplacement { rule: String, after: Option<String> },
     /// Asks which of these prefixes match none of the node's streams.
     WithoutStreams(BTreeSet<String>),

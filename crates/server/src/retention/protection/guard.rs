@@ -68,7 +68,7 @@ impl RuleGuard {
             tracing::error!(%error, "cannot read the previous retention rules; all data is kept for now");
             Memory::unknown()
         });
-        let memory = earlier.next(rules, origin);
+        let memory = earlier.next(rules);
         log_ended_protections(&earlier.in_effect(), &memory.in_effect());
         let began = Instant::now();
         let state = Mutex::new(GuardState { memory, origin: origin.clone(), counted: began });
@@ -112,7 +112,7 @@ impl RuleGuard {
     /// Applies the rules of a reload.
     pub fn reload(&self, keeper: &Streamkeeper, rules: &RetentionRules, origin: &RuleOrigin) {
         let mut state = self.state();
-        let next = state.memory.next(rules, origin);
+        let next = state.memory.next(rules);
         state.origin = origin.clone();
         state.apply(next, keeper);
     }
@@ -182,7 +182,7 @@ impl RuleGuard {
         let mut state = self.state();
         // An operator may have ended the wait during the read.
         if state.memory.is_unknown() {
-            let next = state.memory.knowing(stored, &state.origin);
+            let next = state.memory.knowing(stored);
             log_ended_protections(&stored.in_effect(), &next.in_effect());
             state.apply(next, keeper);
         }
@@ -261,7 +261,6 @@ mod tests {
 
     use super::*;
     use crate::config::retention_rule::all;
-    use crate::retention::protection::RuleSource;
 
     const HOUR: Duration = Duration::from_secs(3600);
     const HOLD: &str = "own-limits=replace:cases/";
@@ -297,11 +296,10 @@ mod tests {
     }
 
     impl Process {
-        /// Starts with these rules in the variable, or without the variable.
-        async fn start(note: &Arc<Note>, variable: &str) -> Self {
-            let rules = all(&[variable.parse().expect("rules")]).collect();
-            let source = if variable.is_empty() { RuleSource::Flags } else { RuleSource::Variable };
-            let origin = RuleOrigin { source, ..RuleOrigin::default() };
+        /// Starts with these rules.
+        async fn start(note: &Arc<Note>, rules: &str) -> Self {
+            let rules = all(&[rules.parse().expect("rules")]).collect();
+            let origin = RuleOrigin::default();
             let guard = RuleGuard::open(Some(note.clone()), &rules, &origin).await;
             let rules = guard.in_effect();
             let builder = rules
@@ -355,9 +353,9 @@ mod tests {
 
         // The second node removes its rule on purpose, while the first one is down.
         let limit = "max-age=1d:logs/";
-        let origin = RuleOrigin { source: RuleSource::Variable, ..RuleOrigin::default() };
         let rules = all(&[limit.parse().expect("rules")]).collect();
-        second.guard.reload(&second.keeper, &rules, &origin);
+        second.guard.reload(&second.keeper, &rules, &RuleOrigin::default());
+        second.guard.release(&second.keeper).await;
         assert_eq!(second.rules_after(HOUR).await, limit);
         assert_eq!(Process::start(&note, "").await.rules_after(HOUR).await, HOLD);
     }

@@ -1,14 +1,11 @@
-//! The rules that a server remembers, and the decision which of them a new configuration has lost
-//! by accident. Pure.
+//! The rules that a server remembers, and the decision which of them a new configuration has lost.
+//! Pure.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use streamkeeper::protocol::stream::RetentionRules;
 use streamkeeper::{Prefix, RetentionRule};
-
-use super::{RuleOrigin, RuleSource};
 
 /// Running time of the server for which a lost rule continues to keep its data. Downtime does not
 /// count, because it shows no warning.
@@ -18,17 +15,14 @@ const HOUR: u64 = 60 * 60;
 
 /// The configured rules, and those that were lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+// The stored format has this member, which is written and never read.
+#[serde(tag = "source", rename = "variable")]
 pub(super) struct Memory {
-    source: RuleSource,
     rules: Vec<Written>,
-    /// For the prefix of a rule, the overridden source that also has a rule for it. If a flag
-    /// repeats a rule of the file, the rule must remain protected against the loss of that file.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    also_in: BTreeMap<String, RuleSource>,
     pub(super) lost: Vec<Lost>,
 }
 
-/// A rule that was lost by accident.
+/// A rule that has vanished from the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "StoredLost", from = "StoredLost")]
 pub struct Lost {
@@ -39,7 +33,7 @@ pub struct Lost {
     pub(super) is_assumed: bool,
 }
 
-/// The stored form of [`Lost`]. 0.1.6 knows only the rule and the hours.
+/// The stored form of [`Lost`]. The oldest notes have only the rule and the hours.
 #[derive(Serialize, Deserialize)]
 struct StoredLost {
     rule: Written,
@@ -163,8 +157,6 @@ impl Memory {
         for rule in shared.rules.iter().filter(|rule| !before.has_rule(&rule.0)) {
             if !self.has_rule(&rule.0) {
                 let prefix = rule.0.prefix();
-                let source = shared.also_in.get(prefix).unwrap_or(&shared.source);
-                self.also_in.insert(prefix.to_owned(), source.clone());
                 self.rules.retain(|own| own.0.prefix() != prefix);
                 self.rules.push(rule.clone());
             }
@@ -186,22 +178,18 @@ impl Memory {
     }
 
     /// Returns the memory after a start or a reload with these rules.
-    pub(super) fn next(&self, rules: &RetentionRules, origin: &RuleOrigin) -> Self {
+    pub(super) fn next(&self, rules: &RetentionRules) -> Self {
         let before = self.configured();
-        // A lost rule remains lost until it is restored, or the operator gives its prefix a new
-        // rule. A new rule that only overrides another source's rule does not count.
+        // A lost rule remains lost until it is restored, or the operator gives its prefix a new rule.
         let is_undecided = |lost: &RetentionRule| {
-            let prefix = lost.prefix();
-            let successor = rules.get(prefix);
-            let is_new = successor.is_some() && successor != before.get(prefix);
-            successor != Some(lost) && (!is_new || origin.hidden.get(prefix).is_some())
+            let successor = rules.get(lost.prefix());
+            let is_new = successor.is_some() && successor != before.get(lost.prefix());
+            successor != Some(lost) && !is_new
         };
         let lost = self.lost.iter().filter(|lost| lost.is_assumed || is_undecided(lost.rule()));
-        let written: Vec<Written> = rules.iter().cloned().map(Written).collect();
-        let source = if written.is_empty() { RuleSource::default() } else { origin.source.clone() };
-        let also_in = self.next_also_in(rules, origin);
-        let mut next = Self { source, rules: written, also_in, lost: lost.cloned().collect() };
-        for rule in before.iter().filter(|rule| self.is_accident(rule, rules, origin)) {
+        let written = rules.iter().cloned().map(Written).collect();
+        let mut next = Self { rules: written, lost: lost.cloned().collect() };
+        for rule in before.iter().filter(|rule| has_vanished(rule, rules)) {
             // Also remember an exemption whose general rule is lost too. It is needed again if only
             // the general rule returns.
             if rules.protection(rule).is_some() || is_exemption(rule, &before) {
@@ -211,25 +199,10 @@ impl Memory {
         next
     }
 
-    /// Computes `also_in` for the new rules. An overridden source that has disappeared remains
-    /// listed, for as long as the rules come from the same source as before.
-    fn next_also_in(
-        &self,
-        rules: &RetentionRules,
-        origin: &RuleOrigin,
-    ) -> BTreeMap<String, RuleSource> {
-        let is_same_source = origin.source == self.source;
-        let gone = self.also_in.iter().filter(|(_, source)| is_same_source && origin.lacks(source));
-        gone.chain(&origin.hidden_sources)
-            .filter(|(prefix, _)| rules.get(prefix).is_some())
-            .map(|(prefix, source)| (prefix.clone(), source.clone()))
-            .collect()
-    }
-
     /// Returns the memory once the `stored` one has become readable, in place of the placeholder of
     /// an [unknown](Self::unknown) memory.
-    pub(super) fn knowing(&self, stored: &Self, origin: &RuleOrigin) -> Self {
-        let mut next = stored.next(&self.configured(), origin);
+    pub(super) fn knowing(&self, stored: &Self) -> Self {
+        let mut next = stored.next(&self.configured());
         self.lost.iter().filter(|lost| !lost.is_assumed).for_each(|lost| next.add(lost.clone()));
         next
     }
@@ -241,30 +214,18 @@ impl Memory {
             self.lost.push(lost);
         }
     }
+}
 
-    /// Whether it looks like an accident if the new rules lack a remembered one.
-    fn is_accident(
-        &self,
-        rule: &RetentionRule,
-        rules: &RetentionRules,
-        origin: &RuleOrigin,
-    ) -> bool {
-        let is_source_gone = origin.lacks(&self.source)
-            || self.also_in.get(rule.prefix()).is_some_and(|source| origin.lacks(source));
-        let is_other_file = matches!(
-            (&self.source, &origin.source),
-            (RuleSource::File(old), RuleSource::File(new)) if old != new
-        );
-        // A new rule for the same prefix is deliberate, for example to free a full disk. Two cases
-        // still count as accidents: the rule ends a hold, which is easily overlooked, or another
-        // file limits an exempt prefix, and so may be the wrong file.
-        let is_deliberate = rules.get(rule.prefix()).is_some_and(|new| {
-            let ends_hold = rule.replaces_own_limits && !new.replaces_own_limits;
-            let ends_exemption = is_other_file && !rule.has_limits() && new.has_limits();
-            !(ends_hold || ends_exemption)
-        });
-        (is_source_gone || origin.hidden.get(rule.prefix()).is_some()) && !is_deliberate
-    }
+/// Whether the new rules lack a remembered one.
+///
+/// Other limits for the same prefix apply at once, so that an operator can free a full disk. But a
+/// rule that suspends the streams' own limits, or has no limits, vanishes with that property.
+fn has_vanished(rule: &RetentionRule, rules: &RetentionRules) -> bool {
+    rules.get(rule.prefix()).is_none_or(|new| {
+        let ends_hold = rule.replaces_own_limits && !new.replaces_own_limits;
+        let ends_exemption = !rule.has_limits() && new.has_limits();
+        ends_hold || ends_exemption
+    })
 }
 
 /// Whether the `stored` rule makes it unnecessary to store `other`. A note has only one rule for
@@ -291,72 +252,58 @@ mod tests {
         all(&[text.parse().expect(text)]).collect()
     }
 
-    /// Applies these rules in the file and in the flags. `None`: no file, or an empty one.
-    fn after(memory: &Memory, file: Option<&str>, flags: &str) -> Memory {
-        let path = file.map(|_| "/rules.toml".to_owned());
-        let in_file = rules(file.unwrap_or_default());
-        let origin = RuleOrigin { file: path.clone(), ..RuleOrigin::default() };
-        match path.filter(|_| flags.is_empty()) {
-            Some(path) => {
-                memory.next(&in_file, &RuleOrigin { source: RuleSource::File(path), ..origin })
-            }
-            None => memory.next(&rules(flags), &RuleOrigin { hidden: in_file, ..origin }),
-        }
+    /// Applies these configurations in turn.
+    fn after(configurations: &[&str]) -> Memory {
+        configurations.iter().fold(Memory::default(), |memory, text| memory.next(&rules(text)))
     }
 
     #[test]
-    fn only_a_rule_that_kept_data_and_is_lost_by_accident_continues() {
+    fn only_a_rule_that_kept_data_and_has_vanished_continues() {
         let audit = "max-age=1d:logs/ own-limits=keep:logs/audit/";
-        for (before, file, flags, expected) in [
-            (HOLD, None, "", HOLD),
-            (HOLD, Some(HOLD), "max-age=1d:tmp/", "own-limits=replace:cases/ max-age=1d:tmp/"),
-            (HOLD, Some(HOLD), "max-age=1d:cases/", HOLD),
-            (HOLD, Some(""), "", ""),
-            (HOLD, Some("max-age=1d:cases/"), "", "max-age=1d:cases/"),
-            ("delete-after=1s,own-limits=replace:cases/", None, "", HOLD),
-            (audit, None, "", ""),
-            (
-                audit,
-                Some(audit),
-                "max-age=1h:logs/",
-                "max-age=1h:logs/ own-limits=keep:logs/audit/",
-            ),
-            ("max-age=9d:a/b/", None, "max-age=1d:a/", "max-age=1d:a/ max-age=9d:a/b/"),
+        for (before, now, expected) in [
+            (HOLD, "", HOLD),
+            (HOLD, "max-age=1d:tmp/", "own-limits=replace:cases/ max-age=1d:tmp/"),
+            (HOLD, "max-age=1d:cases/", HOLD),
+            ("delete-after=1s,own-limits=replace:cases/", "", HOLD),
+            (audit, "", ""),
+            (audit, "max-age=1h:logs/", "max-age=1h:logs/ own-limits=keep:logs/audit/"),
+            (audit, "max-age=1d:logs/ max-age=1d:logs/audit/", audit),
+            ("max-age=9d:a/b/", "max-age=1d:a/", "max-age=1d:a/ max-age=9d:a/b/"),
+            ("max-age=9d:a/", "max-age=1d:a/", "max-age=1d:a/"),
         ] {
-            let memory = after(&after(&Memory::default(), Some(before), ""), file, flags);
-            assert_eq!(memory.in_effect(), rules(expected), "{before}, then {file:?} and {flags}");
-            assert_eq!(after(&memory, file, flags), memory, "a repeat changes nothing");
-            assert_eq!(after(&memory, Some(before), "").in_effect(), rules(before), "a repair");
+            let memory = after(&[before, now]);
+            assert_eq!(memory.in_effect(), rules(expected), "{before}, then {now}");
+            assert_eq!(after(&[before, now, now]), memory, "a repeat changes nothing");
+            assert_eq!(after(&[before, now, before]).in_effect(), rules(before), "a repair");
         }
     }
 
     #[test]
     fn an_exemption_that_was_lost_with_its_rule_applies_when_that_rule_returns() {
         let both = "max-age=1d:logs/ own-limits=keep:logs/audit/";
-        let emptied = after(&after(&Memory::default(), Some(both), ""), None, "");
-        assert_eq!(emptied.protecting().count(), 0);
-        assert_eq!(after(&emptied, Some("max-age=1d:logs/"), "").in_effect(), rules(both));
+        assert_eq!(after(&[both, ""]).protecting().count(), 0);
+        assert_eq!(after(&[both, "", "max-age=1d:logs/"]).in_effect(), rules(both));
     }
 
     #[test]
-    fn a_rule_that_leaves_the_flags_continues_while_the_file_contains_it() {
-        let repeated = after(&Memory::default(), Some(HOLD), HOLD);
-        let hidden = after(&repeated, Some(HOLD), "max-age=1d:tmp/");
-        assert_eq!(hidden.in_effect(), rules("own-limits=replace:cases/ max-age=1d:tmp/"));
-    }
-
-    #[test]
-    fn a_rule_that_is_removed_from_the_flags_ends_at_once() {
-        let memory = after(&Memory::default(), None, HOLD);
-        assert_eq!(after(&memory, None, ""), Memory::default());
+    fn a_new_rule_for_the_prefix_of_a_lost_one_ends_its_protection() {
+        let new = "own-limits=keep:cases/";
+        for between in ["", "max-age=1d:cases/"] {
+            assert_eq!(after(&[HOLD, between, new]).in_effect(), rules(new), "{between}");
+        }
     }
 
     #[test]
     fn the_stored_form_remains_readable() {
-        let stored = r#"{"source":{"file":"/rules.toml"},"rules":[["max-age=1d",""]],
+        let stored = r#"{"source":{"file":"/rules.toml"},"also_in":{"":"variable"},
+            "rules":[["max-age=1d",""],["max-age=2d","log"]],
             "lost":[{"rule":["own-limits=replace","cases/"],"hours_left":7}]}"#;
         let memory: Memory = serde_json::from_str(stored).expect("a memory");
-        assert_eq!(memory.in_effect(), rules("max-age=1d:* own-limits=replace:cases/"));
+        assert_eq!(
+            memory.in_effect(),
+            rules("max-age=1d:* max-age=2d:log* own-limits=replace:cases/")
+        );
+        assert_eq!(serde_json::json!(memory)["source"], "variable");
         assert_eq!(serde_json::from_value(serde_json::json!(memory)).ok(), Some(memory));
     }
 }
