@@ -1,6 +1,4 @@
-//! The rate of starting children from several threads: one dynamic supervisor and four partitions,
-//! with actors and tasks.
-#![allow(deprecated, reason = "the partitions are measured for comparison")]
+//! The rate at which a dynamic supervisor starts actors and tasks for several threads.
 
 use std::sync::Arc;
 
@@ -8,9 +6,7 @@ use divan::Bencher;
 use divan::counter::ItemsCount;
 use futures::future::join_all;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use streamkeeper_supervisor::{
-    ChildSpec, DynamicSupervisor, NoObserver, PartitionFlags, PartitionedSupervisor, StandardPolicy,
-};
+use streamkeeper_supervisor::{ChildSpec, DynamicSupervisor, NoObserver, StandardPolicy};
 use tokio::runtime::{Builder, Runtime};
 
 const CALLERS: u32 = 8;
@@ -48,19 +44,17 @@ fn runtime() -> Runtime {
 }
 
 /// Each caller starts its share of the children, one after the other.
-macro_rules! start_all {
-    ($supervisor:expr, $spec:expr) => {
-        join_all((0..CALLERS).map(|caller| {
-            let supervisor = $supervisor.clone();
-            tokio::spawn(async move {
-                for child in 0..CHILDREN {
-                    let key = caller * CHILDREN + child;
-                    supervisor.start_child(key, $spec()).await.expect("it starts");
-                }
-            })
-        }))
-        .await
-    };
+async fn start_all(supervisor: &DynamicSupervisor<u32>, spec: fn() -> ChildSpec) {
+    join_all((0..CALLERS).map(|caller| {
+        let supervisor = supervisor.clone();
+        tokio::spawn(async move {
+            for child in 0..CHILDREN {
+                let key = caller * CHILDREN + child;
+                supervisor.start_child(key, spec()).await.expect("it starts");
+            }
+        })
+    }))
+    .await;
 }
 
 #[divan::bench(args = ["actor", "task"])]
@@ -74,24 +68,7 @@ fn one_supervisor(bencher: Bencher<'_, '_>, kind: &str) {
             runtime.block_on(started).expect("it starts")
         })
         .bench_values(|supervisor| {
-            runtime.block_on(async { start_all!(supervisor, spec) });
-            supervisor.cell()
-        });
-}
-
-#[divan::bench(args = ["actor", "task"])]
-fn four_partitions(bencher: Bencher<'_, '_>, kind: &str) {
-    let runtime = runtime();
-    let spec = if kind == "actor" { actor } else { task };
-    bencher
-        .counter(ItemsCount::new(CALLERS * CHILDREN))
-        .with_inputs(|| {
-            let flags = PartitionFlags::default();
-            let started = PartitionedSupervisor::start(flags, Arc::new(NoObserver), None);
-            runtime.block_on(started).expect("it starts")
-        })
-        .bench_values(|supervisor| {
-            runtime.block_on(async { start_all!(supervisor, spec) });
+            runtime.block_on(start_all(&supervisor, spec));
             supervisor.cell()
         });
 }

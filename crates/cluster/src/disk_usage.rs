@@ -1,8 +1,9 @@
 //! The disk usage of a whole cluster: each node sums up its own streams, a page at a time.
 
 use axum::response::Response;
+use streamkeeper::server::{ServerExt, UsagePage};
 use streamkeeper::storage::StorageError;
-use streamkeeper::{DiskUsage, StreamName, Unavailable, UsagePage};
+use streamkeeper::{DiskUsage, StreamName, Unavailable};
 
 use crate::Cluster;
 use crate::internal::{OWNER_TIMEOUT, repeat};

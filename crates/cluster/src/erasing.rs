@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use axum::response::Response;
+use streamkeeper::StreamName;
 use streamkeeper::protocol::stream::{Producers, StreamId, StreamState};
-use streamkeeper::{Relative, StreamName};
+use streamkeeper::server::{Relative, ServerExt};
 use streamkeeper_storage::StorageError;
 use streamkeeper_storage::codec::{decode_state, encode_state};
 

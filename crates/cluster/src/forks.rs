@@ -21,8 +21,9 @@ pub(crate) mod sources;
 
 use axum::response::Response;
 use serde::Serialize;
+use streamkeeper::CreateError;
 use streamkeeper::protocol::stream::StreamId;
-use streamkeeper::{CreateError, ForkSources};
+use streamkeeper::server::ForkSources;
 
 use crate::node::Node;
 use crate::peers::wire::{ForkQuestion, Refusal, ShardReport, UnknownForks, answered, ask_again};

@@ -200,6 +200,7 @@ impl From<InvalidName> for Problem {
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<Unavailable> for Problem {
     fn from(error: Unavailable) -> Self {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
@@ -217,6 +218,7 @@ impl From<Unavailable> for Problem {
             Unavailable::ShuttingDown => Self::unavailable(unavailable, "shutting_down", error),
             Unavailable::Stopped => Self::unavailable(unavailable, "stopped", error),
             Unavailable::Storage(error) => error.into(),
+            _ => Self::unmapped(error),
         }
     }
 }
@@ -266,6 +268,7 @@ impl From<BudgetExhausted> for Problem {
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<StorageError> for Problem {
     fn from(error: StorageError) -> Self {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
@@ -294,6 +297,7 @@ impl From<StorageError> for Problem {
                 let detail = "the storage cannot be used now";
                 Self::unavailable(unavailable, "storage_unavailable", detail).because(error)
             }
+            _ => Self::unmapped(error),
         }
     }
 }
@@ -304,6 +308,7 @@ impl From<InvalidJson> for Problem {
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<CreateError> for Problem {
     fn from(error: CreateError) -> Self {
         match error {
@@ -313,26 +318,31 @@ impl From<CreateError> for Problem {
             CreateError::SubOffset(error @ SubOffsetRejection::Misaligned) => {
                 Self::invalid("invalid_fork_offset", error)
             }
-            CreateError::SubOffset(error @ SubOffsetRejection::Overshoot) => {
-                Self::invalid("invalid_fork_sub_offset", error)
-            }
+            CreateError::SubOffset(error) => Self::invalid("invalid_fork_sub_offset", error),
             CreateError::InvalidJson(error) => error.into(),
             CreateError::Unavailable(error) => error.into(),
+            _ => Self::unmapped(error),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<CreateRejection> for Problem {
     fn from(rejection: CreateRejection) -> Self {
         match rejection {
             CreateRejection::Conflict(_) => Self::conflict("stream_exists", rejection),
             CreateRejection::SoftDeleted => Self::conflict("stream_soft_deleted", rejection),
-            CreateRejection::NotGranted => Self::conflict("fork_not_granted", rejection),
+            CreateRejection::NotGranted | CreateRejection::OtherStorage => {
+                Self::conflict("fork_not_granted", rejection)
+            }
+            CreateRejection::LimitedTable => Self::invalid("invalid_fold", rejection),
             CreateRejection::SizeLimit(reached) => reached.into(),
+            _ => Self::unmapped(rejection),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<ForkRejection> for Problem {
     fn from(rejection: ForkRejection) -> Self {
         match &rejection {
@@ -355,10 +365,12 @@ impl From<ForkRejection> for Problem {
             ForkRejection::ContentTypeMismatch { .. } => {
                 Self::conflict("content_type_mismatch", rejection)
             }
+            _ => Self::unmapped(rejection),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<AppendError> for Problem {
     fn from(error: AppendError) -> Self {
         match error {
@@ -368,6 +380,7 @@ impl From<AppendError> for Problem {
             AppendError::EmptyArray => Self::invalid("empty_array", error),
             AppendError::OverLimit { .. } => Self::stream_limit_reached(error),
             AppendError::Unavailable(error) => error.into(),
+            _ => Self::unmapped(error),
         }
     }
 }
@@ -378,6 +391,7 @@ impl From<SizeLimitReached> for Problem {
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<AppendRejection> for Problem {
     fn from(rejection: AppendRejection) -> Self {
         let detail = rejection.to_string();
@@ -412,33 +426,39 @@ impl From<AppendRejection> for Problem {
                     .with(header::PRODUCER_EXPECTED_SEQ, expected)
                     .with(header::PRODUCER_RECEIVED_SEQ, received)
             }
-            AppendRejection::Full => {
+            AppendRejection::TooManyProducers | AppendRejection::OffsetsExhausted => {
                 Self::new(StatusCode::PAYLOAD_TOO_LARGE, "stream_full", detail)
             }
             AppendRejection::SizeLimit(reached) => reached.into(),
+            _ => Self::unmapped(rejection),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<DeleteError> for Problem {
     fn from(error: DeleteError) -> Self {
         match error {
             DeleteError::InvalidName(error) => error.into(),
-            DeleteError::Rejected(DeleteRejection::NotFound) => Self::stream_not_found(),
             DeleteError::Rejected(DeleteRejection::Gone) => Self::gone(),
+            DeleteError::Rejected(_) => Self::stream_not_found(),
             DeleteError::Unavailable(error) => error.into(),
+            _ => Self::unmapped(error),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<ListError> for Problem {
     fn from(error: ListError) -> Self {
         match error {
             ListError::Unavailable(error) => error.into(),
+            _ => Self::unmapped(error),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<ReadError> for Problem {
     fn from(error: ReadError) -> Self {
         match error {
@@ -450,6 +470,7 @@ impl From<ReadError> for Problem {
             // Reads take no part of the memory for requests.
             ReadError::Unavailable(Unavailable::Overloaded) => BudgetExhausted.into(),
             ReadError::Unavailable(error) => error.into(),
+            _ => Self::unmapped(error),
         }
     }
 }

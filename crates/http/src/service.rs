@@ -67,6 +67,7 @@ use bytes::Bytes;
 use http::header::ORIGIN;
 use http::request::Parts;
 use http_body::Body;
+use streamkeeper::server::ServerExt;
 use tower::Service;
 
 use self::mount::Mount;

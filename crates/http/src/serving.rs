@@ -17,7 +17,8 @@ use futures::FutureExt;
 // This dependency only enforces a minimum version of hyper. In older versions, a malformed chunked
 // body swallows the next request.
 use hyper as _;
-use streamkeeper::{RunningServer, Streamkeeper};
+use streamkeeper::Streamkeeper;
+use streamkeeper::server::RunningServer;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};

@@ -181,8 +181,7 @@ impl Call<'_> {
             // The description is also available while storage fails, but the backlog is not.
             Status::Failed => self.subscriptions.backlog(&description.id).await.unwrap_or_default(),
         };
-        let mut response =
-            json(status, description.to_json_with_backlog(signing.as_ref(), backlog));
+        let mut response = json(status, description.to_json(signing.as_ref(), backlog));
         // Workers begin with this request, and recognize Streamkeeper by the header.
         let extensions = header::extensions(&self.api.options);
         response.headers_mut().insert(header::STREAM_EXTENSIONS, extensions);

@@ -1,5 +1,6 @@
 //! Changes by operators, from a page or from the API of a server. Each is written to the audit log.
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{DeleteError, ReadError, StreamName, Streamkeeper, Unavailable};
 
 /// A change that an operator makes to a running system.

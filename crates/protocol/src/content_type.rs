@@ -38,6 +38,7 @@ enum Text {
 
 /// Reason why a text is not a valid content type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidContentType {
     /// The content type is longer than [`MAX_CONTENT_TYPE_BYTES`].
     #[error("the content type is longer than {MAX_CONTENT_TYPE_BYTES} bytes")]

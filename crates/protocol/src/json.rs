@@ -4,7 +4,6 @@
 //! becomes an array by adding a bracket on each side. Numbers, keys and escapes stay byte for byte
 //! as they were written, except that half of a surrogate pair becomes `\ufffd`.
 
-mod erased_rows;
 mod fold;
 mod members;
 mod scanner;
@@ -20,8 +19,6 @@ use scanner::Scanner;
 pub(crate) use members::{members, string_length, text};
 pub(crate) use state_message::placeholder;
 
-#[allow(deprecated, reason = "it was released")]
-pub use erased_rows::ErasedRows;
 pub use fold::Fold;
 pub use scanner::MAX_DEPTH;
 pub use state_message::{has_transaction, may_have_offsets, offset_place};

@@ -32,6 +32,7 @@ pub struct StreamName(Arc<str>);
 
 /// Reason why a text is not a valid stream name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidName {
     /// The path has no name after the root.
     #[error("the stream name is empty")]

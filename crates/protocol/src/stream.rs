@@ -27,10 +27,7 @@ mod state;
 
 pub use append::{Append, AppendDecision, AppendRejection, decide_append, decide_unexpired_append};
 pub use config::{StreamConfig, StreamId};
-pub use create::{
-    Create, CreateDecision, CreateRejection, ExtendedCreate, ForkRequest, Mismatch, decide_create,
-    decide_extended_create,
-};
+pub use create::{Create, CreateDecision, CreateRejection, ForkRequest, Mismatch, decide_create};
 pub use delete::{DeleteRejection, decide_delete, decide_expire, decide_truncate};
 pub use expiry::Expiry;
 pub use fork::{
@@ -40,8 +37,6 @@ pub use fork::{
 pub use incarnation::Incarnation;
 pub use limits::{Limits, RetentionPlan};
 pub use numbers::{NumberSearch, Numbered};
-#[expect(deprecated, reason = "the name stays")]
-pub use producers::PRODUCER_LIFETIME;
 pub use producers::{MAX_PRODUCERS, ProducerState, Producers};
 pub use read::{Misplaced, Stale, Trimmed, resolve_start};
 pub use record::Record;

@@ -7,6 +7,7 @@ use streamkeeper_storage::StorageError;
 
 /// The reason why a log was not opened.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum OpenError {
     /// The log is open in another process, or in this one: a `LogStorage`, or a `Streamkeeper`
     /// that holds one, keeps the directory locked until its last handle is dropped.
@@ -29,6 +30,7 @@ pub enum OpenError {
 
 /// The reason why nothing was imported.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ImportError {
     /// The directory holds a log already.
     #[error("{0} holds a log already; --replace moves it out of the way")]

@@ -33,12 +33,11 @@ pub use tools::backup::{
     BackupError, BackupReport, HeldFile, HeldFiled, HeldJournal, HeldLog, backup, hold,
 };
 pub use tools::check::{CheckReport, Finding, Repair, Repaired, check, check_in};
-pub use tools::export::{ExportError, ExportReport, ExportTarget, export, export_for, export_in};
-pub use tools::import::{ImportReport, import};
+pub use tools::export::{ExportError, ExportReport, export, export_in};
+pub use tools::import::{ImportPhase, ImportReport, import};
 #[doc(hidden)]
 pub use tools::{
     backup::{backup_with_progress, read_keys},
-    import::import_with_check_progress,
     lines,
 };
 

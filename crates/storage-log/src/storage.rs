@@ -75,9 +75,7 @@ pub struct LogStorage {
     erase_permits: Arc<Semaphore>,
     loads: Loads,
     revision: Arc<SharedRevision>,
-    /// A copy from the history, because every read asks for the revision.
-    earlier_erasures: u64,
-    /// Likewise the last restore; 0 if there is none.
+    /// The history's last restore, or 0. A copy, because every read asks for the revision.
     restore: AtomicU64,
     history: Mutex<History>,
     unstored_use: Mutex<Option<Timestamp>>,
@@ -168,7 +166,6 @@ impl LogStorage {
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
             loads: Loads::default(),
             revision,
-            earlier_erasures: history.earlier_erasures,
             restore: AtomicU64::new(history.restore.unwrap_or(0)),
             history: Mutex::new(history),
             unstored_use: Mutex::new(unstored_use),

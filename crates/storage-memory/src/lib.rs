@@ -224,11 +224,7 @@ impl Stream {
 
 #[async_trait]
 impl Eraser for MemoryStorage {
-    async fn erase(&self, id: StreamId, ranges: Vec<ops::Range<u64>>) -> Result<(), StorageError> {
-        self.erase_with_placeholders(id, ranges, Vec::new()).await
-    }
-
-    async fn erase_with_placeholders(
+    async fn erase(
         &self,
         id: StreamId,
         ranges: Vec<ops::Range<u64>>,

@@ -58,10 +58,10 @@ impl Chunk {
         self.overwritten_at(ranges, |_, message| overwrite(message))
     }
 
-    /// Returns a copy with blanks, as [`Eraser::erase_with_placeholders`] describes them; `None` if
+    /// Returns a copy with blanks, as [`Eraser::erase`] describes them; `None` if
     /// the chunk is outside of all ranges.
     ///
-    /// [`Eraser::erase_with_placeholders`]: crate::Eraser::erase_with_placeholders
+    /// [`Eraser::erase`]: crate::Eraser::erase
     pub fn erased(
         &self,
         ranges: &[Range<u64>],

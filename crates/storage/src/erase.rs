@@ -15,6 +15,8 @@ use crate::StorageError;
 pub trait Eraser: Send + Sync {
     /// Replaces the messages of an incarnation that begin in some ranges of positions by
     /// [blanks](streamkeeper_protocol::blank::erase). The ranges are sorted, and do not overlap.
+    /// The messages that begin at the sorted positions `placeholders` within the ranges become
+    /// [placeholders](streamkeeper_protocol::blank::erase_keeping_type) instead.
     ///
     /// Returns when the backend has no copy of these messages any more, nor of those before
     /// the [kept](streamkeeper_protocol::stream::StreamState::kept) position. After an error or a
@@ -23,20 +25,12 @@ pub trait Eraser: Send + Sync {
     ///
     /// If the backend drops changes of folded tables, each call for such a table changes the
     /// revision, even without ranges: caches may still have the dropped changes.
-    async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError>;
-
-    /// Like [`erase`](Self::erase), but the messages that begin at some sorted positions within the
-    /// ranges become [placeholders](streamkeeper_protocol::blank::erase_keeping_type). By default
-    /// they get the usual blanks.
-    async fn erase_with_placeholders(
+    async fn erase(
         &self,
         id: StreamId,
         ranges: Vec<Range<u64>>,
         placeholders: Vec<u64>,
-    ) -> Result<(), StorageError> {
-        let _ = placeholders;
-        self.erase(id, ranges).await
-    }
+    ) -> Result<(), StorageError>;
 
     /// Removes every copy of the messages of the incarnations of a name that have ended. Nothing
     /// that can be read changes. Returns `false` if the backend cannot do this, as by default.
@@ -94,20 +88,12 @@ impl EraseProgress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Revision {
     number: u64,
-    is_inherited: bool,
 }
 
 impl Revision {
     /// The revision after a number of erasures, or during the next one.
     pub const fn new(erasures: u64, is_erasing: bool) -> Self {
-        Self { number: 2 * erasures + is_erasing as u64, is_inherited: false }
-    }
-
-    /// Notes that the first `erasures` were made by release 0.1.1.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn inheriting(self, erasures: u64) -> Self {
-        Self { is_inherited: erasures > 0 && self.number == 2 * erasures, ..self }
+        Self { number: 2 * erasures + is_erasing as u64 }
     }
 
     /// Adds the number of a restore, which may have undone erasures. Later ones would otherwise
@@ -116,14 +102,7 @@ impl Revision {
     #[must_use]
     pub const fn after_restore(self, restore: u64) -> Self {
         let added = if self.number == 0 { 0 } else { restore << 1 };
-        Self { number: self.number.wrapping_add(added), ..self }
-    }
-
-    /// The number in the entity tag of a raw read. Release 0.1.1 left these tags unchanged at an
-    /// erasure, and they stay valid until the next one.
-    #[doc(hidden)]
-    pub const fn of_raw_reads(self) -> u64 {
-        if self.is_inherited { 0 } else { self.number }
+        Self { number: self.number.wrapping_add(added) }
     }
 
     /// Whether no erasure is in progress.
@@ -144,7 +123,7 @@ pub struct SharedRevision(AtomicU64);
 impl SharedRevision {
     /// The current value.
     pub fn get(&self) -> Revision {
-        Revision { number: self.0.load(Ordering::SeqCst), is_inherited: false }
+        Revision { number: self.0.load(Ordering::SeqCst) }
     }
 
     /// Replaces the value.

@@ -2,6 +2,7 @@
 
 /// An error of a storage backend.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum StorageError {
     /// The stream does not exist, or no longer exists.
     #[error("the stream is not in storage")]

@@ -12,6 +12,7 @@ use streamkeeper_storage::StorageError;
 
 /// The reason why a stream is unavailable, for all operations.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Unavailable {
     /// Too many bytes of requests are pending; nothing was done.
     #[error("too many requests are waiting")]
@@ -46,6 +47,7 @@ pub enum Unavailable {
 
 /// The reason why a stream was not created.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum CreateError {
     /// The given text is not a valid stream name.
     #[error(transparent)]
@@ -69,6 +71,7 @@ pub enum CreateError {
 
 /// The reason why an append failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum AppendError {
     /// The given text is not a valid stream name.
     #[error(transparent)]
@@ -95,6 +98,7 @@ pub enum AppendError {
 
 /// The reason why a stream was not deleted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum DeleteError {
     /// The given text is not a valid stream name.
     #[error(transparent)]
@@ -109,6 +113,7 @@ pub enum DeleteError {
 
 /// The reason why a read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ReadError {
     /// The given text is not a valid stream name.
     #[error(transparent)]
@@ -132,6 +137,7 @@ pub enum ReadError {
 
 /// The reason why streams could not be listed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ListError {
     /// Storage is unavailable.
     #[error(transparent)]

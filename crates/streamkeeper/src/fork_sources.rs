@@ -32,9 +32,9 @@ pub struct ForkReference {
 }
 
 /// A source or a fork of a stream, as an erasure needs to know it.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Relative {
+    /// The name of the stream.
     pub name: StreamName,
     /// It may lack the producers.
     pub state: StreamState,
@@ -65,15 +65,13 @@ pub trait ForkSources: Send + Sync + 'static {
     async fn lost(&self, forks: Vec<StreamId>) -> Result<Vec<StreamId>, Unavailable>;
 
     /// Finds a stream by its id, for an erasure.
-    #[doc(hidden)]
     async fn find(&self, _: StreamId) -> Result<Option<Relative>, StorageError> {
         Ok(None)
     }
 
-    /// Erases messages of a source, as [`Eraser::erase_with_placeholders`] does.
+    /// Erases messages of a source, as [`Eraser::erase`] does.
     ///
-    /// [`Eraser::erase_with_placeholders`]: streamkeeper_storage::Eraser::erase_with_placeholders
-    #[doc(hidden)]
+    /// [`Eraser::erase`]: streamkeeper_storage::Eraser::erase
     async fn erase_in(&self, _: StreamId, _: &[Range<u64>], _: &[u64]) -> Result<(), StorageError> {
         Err(StorageError::Fenced)
     }

@@ -5,12 +5,10 @@ mod answers;
 mod builder;
 mod read;
 mod running_server;
+mod serving;
 mod shutdown_guard;
 mod subscriptions;
 mod write;
-
-// Last, because the documentation lists methods in the order of their modules.
-mod serving;
 
 use std::fmt;
 use std::sync::Arc;
@@ -40,7 +38,6 @@ pub use self::read::page_reader::PageReader;
 pub use self::read::projection::{ProgressError, Projection, ProjectionError, ProjectionProgress};
 pub use self::read::raw_reader::RawReader;
 pub use self::read::retries::LISTENER_BACKOFF;
-#[doc(hidden)]
 pub use self::read::stamp::Stamp;
 pub use self::read::values::{LoadError, Values};
 pub use self::running_server::RunningServer;
@@ -330,9 +327,7 @@ impl Streamkeeper {
     /// Ends live reads: each returns the data it has, and new ones do not wait for more. Projections
     /// and the readers of [`Answers`] end too. Writes continue, but none waits for
     /// [room](Self::append_when_room) any more.
-    ///
-    /// While requests are still running, use [`begin_drain`](Self::begin_drain) instead.
-    pub fn end_live_reads(&self) {
+    fn end_live_reads(&self) {
         self.begin_drain();
         self.system.runtime.drained.begin();
     }

@@ -41,10 +41,8 @@
 //! | derive state from many streams | [`projection`](Streamkeeper::projection) | calls `report`, and continues | calls `forget` | continues at the stored offset, also after a crash of your program |
 //!
 //! The first three renew a stream's TTL when they begin; a projection does not. You need the other
-//! readers only for special forms: a long-poll ([`read_live`](Streamkeeper::read_live)), an
-//! `AsyncRead` ([`read_raw`](Streamkeeper::read_raw)), whole pages as they arrive
-//! ([`follow`](Streamkeeper::follow)), or many streams that are not JSON
-//! ([`group`](Streamkeeper::group)).
+//! readers only for special forms: a long-poll ([`read_live`](Streamkeeper::read_live)), or an
+//! `AsyncRead` ([`read_raw`](Streamkeeper::read_raw)).
 //!
 //! # Follow
 //!
@@ -207,16 +205,12 @@ pub use crash::{CRASH_REPORTS, CRASH_REPORTS_PER_STREAM, CrashReport, CrashVerdi
 pub use error::{
     AppendError, CreateError, DeleteError, ListError, ReadError, StartError, Unavailable,
 };
-#[doc(hidden)]
-pub use fork_sources::Relative;
-pub use fork_sources::{ForkPoint, ForkReference, ForkSources};
 pub use keeper::{
     AckError, ActorSubscription, AddStreamsError, AnswerError, AnswerEvents, Answers, Builder,
     ClaimError, CreateSubscriptionError, CreatedSubscription, EraseError, ErasePrefix,
-    ErasePrefixReport, EraseReport, EraseRequest, Follower, ForkInfo, GROUP_PAGE_BYTES,
-    GroupFollower, GroupUpdate, LISTENER_BACKOFF, LISTENER_PAGE_BYTES, Listener, ListenerStatus,
-    Listing, LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS, NoStorage, NumberedOffset,
-    PageReader, PendingUpdate, Process, ProcessPage, ProducerInfo, QuarantinedStream, RawReader,
+    ErasePrefixReport, EraseReport, EraseRequest, ForkInfo, LISTENER_BACKOFF, LISTENER_PAGE_BYTES,
+    Listener, ListenerStatus, Listing, LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS,
+    NoStorage, PendingUpdate, Process, ProcessPage, ProducerInfo, QuarantinedStream, RawReader,
     RetentionScheduler, ShutdownGuard, StreamActivity, StreamDetails, StreamProcess, Streamkeeper,
     SubscriptionError, Subscriptions, Tree, Update,
 };
@@ -225,8 +219,6 @@ pub use keeper::{
 };
 pub use keeper::{DiskUsage, UsageEntry, UsageTotals};
 pub use keeper::{MAX_TREE_CHILDREN, NodeKind, SupervisorInfo, TreeNode};
-#[doc(hidden)]
-pub use keeper::{RunningServer, UsagePage};
 pub use message::{Message, Messages};
 pub use name::IntoStreamName;
 pub use page::{Page, SharedChunk};
@@ -238,15 +230,10 @@ pub use retention::{
     RetentionFailure, RetentionStatus, RuleEffect, RulePreview, StreamPreview, TrimReport,
 };
 pub use runtime::{
-    Clock, EVENT_BACKLOG, Events, MAX_DRIFT, Permit, REQUEST_OVERHEAD, SteadyClock,
-    SupervisionEvent, SystemClock, SystemConfig,
-};
-#[doc(hidden)]
-pub use runtime::{
-    ClockDoubt, ClockOptions, ClockStatus, Notes, SETTING_EVENT, StoredNotes, log_ended_protections,
+    Clock, EVENT_BACKLOG, Events, MAX_DRIFT, REQUEST_OVERHEAD, SteadyClock, SupervisionEvent,
+    SystemClock, SystemConfig,
 };
 pub use subscription::{
-    SubscribedStreams, TOKEN_LIFETIME, TailFeed, TailPage, TokenError, TokenPurpose, TokenScope,
-    WakeEvent, WantedStreams, WebhookFailure, WebhookOutcome, Webhooks,
+    TOKEN_LIFETIME, TokenError, TokenPurpose, TokenScope, WebhookFailure, WebhookOutcome, Webhooks,
 };
 pub use trace_parent::{TraceContext, TraceParent};

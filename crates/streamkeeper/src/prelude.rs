@@ -3,6 +3,6 @@
 pub use futures::StreamExt as _;
 
 pub use crate::{
-    AppendRequest, CreateRequest, EraseRequest, GroupUpdate, Listener, LiveAppendRequest, Message,
-    Offset, PendingUpdate, ReadFrom, Retention, StreamName, Streamkeeper, Update,
+    AppendRequest, CreateRequest, EraseRequest, Listener, LiveAppendRequest, Message, Offset,
+    PendingUpdate, ReadFrom, Retention, StreamName, Streamkeeper, Update,
 };

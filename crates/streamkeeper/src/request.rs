@@ -11,7 +11,7 @@ use streamkeeper_protocol::{
     ContentType, IfMatch, Offset, Producer, StreamName, StreamSeq, Timestamp, Ttl,
 };
 
-use crate::trace_parent::{TraceContext, TraceParent};
+use crate::trace_parent::TraceContext;
 
 /// A request to create a stream, or to confirm that it exists as described (PROTOCOL.md section
 /// 5.1).
@@ -184,9 +184,7 @@ pub struct AppendRequest {
     /// Whether to close the stream.
     pub close: bool,
     /// The trace of the request. It is passed on to the webhooks that the request triggers.
-    pub trace: Option<TraceParent>,
-    /// The whole trace context, used instead of [`trace`](Self::trace) if it is set.
-    pub trace_context: Option<Arc<TraceContext>>,
+    pub trace: Option<Arc<TraceContext>>,
 }
 
 impl AppendRequest {
@@ -261,8 +259,8 @@ impl AppendRequest {
     }
 
     /// Sets the distributed trace that the request belongs to.
-    pub fn trace(self, parent: TraceParent) -> Self {
-        Self { trace: Some(parent), ..self }
+    pub fn trace(self, trace: impl Into<TraceContext>) -> Self {
+        Self { trace: Some(Arc::new(trace.into())), ..self }
     }
 
     /// Sets the writer's sequence number.
@@ -286,22 +284,13 @@ pub struct LiveAppendRequest {
     /// Maximum size of a message in bytes. Default: 16 MiB.
     pub max_message_bytes: usize,
     /// The trace of the request. It is passed on to the webhooks that the messages trigger.
-    pub trace: Option<TraceParent>,
-    /// The whole trace context, used instead of [`trace`](Self::trace) if it is set.
-    pub trace_context: Option<Arc<TraceContext>>,
+    pub trace: Option<Arc<TraceContext>>,
 }
 
 impl Default for LiveAppendRequest {
     fn default() -> Self {
         let max_message_bytes = 16 << 20;
-        Self {
-            content_type: None,
-            if_match: None,
-            close: false,
-            max_message_bytes,
-            trace: None,
-            trace_context: None,
-        }
+        Self { content_type: None, if_match: None, close: false, max_message_bytes, trace: None }
     }
 }
 
@@ -327,13 +316,8 @@ impl LiveAppendRequest {
     }
 
     /// Sets the distributed trace that the request belongs to.
-    pub fn trace(self, trace: Option<TraceParent>) -> Self {
+    pub fn trace(self, trace: Option<Arc<TraceContext>>) -> Self {
         Self { trace, ..self }
-    }
-
-    /// Sets the whole trace context, which is used instead of [`trace`](Self::trace).
-    pub fn trace_context(self, trace_context: Option<Arc<TraceContext>>) -> Self {
-        Self { trace_context, ..self }
     }
 }
 

@@ -74,11 +74,6 @@ impl TraceContext {
         Some(Self { is_random: flags & RANDOM != 0, ..parent.into() })
     }
 
-    /// Returns the context of a request, which may have only its parent.
-    pub(crate) fn of(context: Option<Arc<Self>>, parent: Option<TraceParent>) -> Option<Arc<Self>> {
-        context.or_else(|| parent.map(|parent| Arc::new(parent.into())))
-    }
-
     /// Formats the value of `traceparent`.
     pub fn trace_parent(&self) -> String {
         let TraceParent { trace_id, span_id, sampled } = self.parent;

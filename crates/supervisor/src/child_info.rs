@@ -70,14 +70,3 @@ pub struct ChildCounts {
     /// Children in quarantine.
     pub quarantined: usize,
 }
-
-impl ChildCounts {
-    pub(crate) fn plus(self, other: Self) -> Self {
-        Self {
-            total: self.total + other.total,
-            running: self.running + other.running,
-            restarting: self.restarting + other.restarting,
-            quarantined: self.quarantined + other.quarantined,
-        }
-    }
-}

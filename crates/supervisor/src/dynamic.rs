@@ -88,7 +88,7 @@ impl<K: Key> DynamicSupervisor<K> {
         self.handle
             .ask(|reply| Message::Terminate { key: key.clone(), reply })
             .await
-            .unwrap_or(Err(TerminateError::NotFound))
+            .unwrap_or(Err(TerminateError::ShuttingDown))
     }
 
     /// Starts a quarantined child with a cleared restart history. If the start fails, the child

@@ -8,6 +8,7 @@ use crate::{ChildRef, ChildStartError, ExitReason};
 
 /// A lifecycle event of a child.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub enum ChildEvent<K> {
     /// The child was started, for the first time or again. The observer sees this event before
     /// `start_child` returns.

@@ -8,6 +8,7 @@ use serde::Serialize;
 /// The reason why a child ended or could not be started again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", content = "message", rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum ExitReason {
     /// It ended by itself (OTP's `normal`).
     Normal,

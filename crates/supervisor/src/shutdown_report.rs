@@ -9,6 +9,7 @@ pub(crate) const KILL_GRACE: Duration = Duration::from_secs(1);
 
 /// The result of a shutdown: how the children of a supervisor ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct ShutdownReport {
     /// The number of children that ended in time, as their specs say.
     pub drained: usize,

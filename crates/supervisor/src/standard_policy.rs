@@ -1,4 +1,4 @@
-//! The built-in restart policy, and the wrappers that decide about its delays.
+//! The built-in restart policy, and the wrapper that shortens its delays.
 
 use std::time::Duration;
 
@@ -37,8 +37,9 @@ pub struct StandardPolicy {
     pub restart: Restart,
     /// The restart limit, counted for each child on its own.
     pub intensity: Intensity,
-    /// The wait before each restart.
-    pub backoff: Backoff,
+    /// The wait before each restart. `None`: `Backoff::default()`, which may be
+    /// [shortened](FittedDelays).
+    pub backoff: Option<Backoff>,
     /// The reaction when the limit is exceeded.
     pub on_exhausted: OnExhausted,
 }
@@ -64,9 +65,9 @@ impl StandardPolicy {
         Self { intensity: Intensity::new(max_restarts, period), ..self }
     }
 
-    /// Replaces the backoff.
+    /// Sets the backoff, which then applies as it is.
     pub fn backoff(self, backoff: Backoff) -> Self {
-        Self { backoff, ..self }
+        Self { backoff: Some(backoff), ..self }
     }
 
     /// Replaces the reaction to a child that exceeds its intensity.
@@ -74,41 +75,37 @@ impl StandardPolicy {
         Self { on_exhausted, ..self }
     }
 
-    /// Only the default backoff may be shortened. A field cannot record the caller's choice,
-    /// because callers construct this struct with literals. They use [`ExactDelays`] instead.
-    fn delays(&self) -> Delays {
-        if self.backoff == Backoff::default() { Delays::Adjustable } else { Delays::Exact }
-    }
-
     fn new(restart: Restart) -> Self {
         Self {
             restart,
             intensity: Intensity::default(),
-            backoff: Backoff::default(),
+            backoff: None,
             on_exhausted: OnExhausted::Quarantine,
         }
     }
 
-    /// Whether exact delays leave no time for the allowed restarts.
-    fn exceeds_period(&self, delays: Delays) -> bool {
+    /// Whether the delays that were set leave no time for the allowed restarts.
+    fn exceeds_period(&self) -> bool {
         let Intensity { max_restarts, period } = self.intensity;
-        delays == Delays::Exact && !self.backoff.fits(max_restarts, period)
+        self.backoff.is_some_and(|backoff| !backoff.fits(max_restarts, period))
     }
 
-    fn delay(&self, incident: &Incident<'_>, delays: Delays) -> Duration {
-        if !incident.fits_delays || self.exceeds_period(delays) {
-            return self.backoff.delay(incident.consecutive, incident.chance);
+    fn delay(&self, incident: &Incident<'_>) -> Duration {
+        let mut backoff = self.backoff.unwrap_or_default();
+        if !incident.fits_delays || self.exceeds_period() {
+            return backoff.delay(incident.consecutive, incident.chance);
         }
-        let mut backoff = self.backoff;
-        if delays == Delays::Adjustable {
+        if self.backoff.is_none() {
             let Intensity { max_restarts, period } = self.intensity;
             let limit = period / DELAY_DIVISOR / max_restarts.max(1);
             backoff.max = limit.clamp(MIN_DELAY_LIMIT, MAX_DELAY_LIMIT);
         }
         backoff.delay(incident.consecutive.min(incident.restarts_in_period), incident.chance)
     }
+}
 
-    fn verdict(&self, incident: &Incident<'_>, delays: Delays) -> Verdict {
+impl RestartPolicy for StandardPolicy {
+    fn decide(&self, incident: &Incident<'_>) -> Verdict {
         if !self.restart.should_restart(incident.exit) {
             return Verdict::Stop;
         }
@@ -119,17 +116,22 @@ impl StandardPolicy {
                 OnExhausted::Stop => Verdict::Stop,
             };
         }
-        Verdict::Restart { after: self.delay(incident, delays) }
+        Verdict::Restart { after: self.delay(incident) }
     }
 
-    fn description(&self, delays: Delays) -> String {
+    fn intensity(&self) -> Intensity {
+        self.intensity
+    }
+
+    /// Names the delays only if they were set.
+    fn describe(&self) -> String {
         if self.restart == Restart::Temporary {
             return "never restarted".to_owned();
         }
         let delays = match self.backoff {
-            _ if delays == Delays::Adjustable => String::new(),
-            Backoff { max: Duration::ZERO, .. } => " without delay".to_owned(),
-            Backoff { initial, max, .. } => format!(" with delays of {initial:?} to {max:?}"),
+            None => String::new(),
+            Some(Backoff { max: Duration::ZERO, .. }) => " without delay".to_owned(),
+            Some(Backoff { initial, max, .. }) => format!(" with delays of {initial:?} to {max:?}"),
         };
         let then = match self.on_exhausted {
             OnExhausted::Quarantine => "quarantine",
@@ -139,33 +141,14 @@ impl StandardPolicy {
         format!("{}{delays}, then {then}", self.intensity)
     }
 
-    fn warning_about(&self, delays: Delays) -> Option<String> {
-        (self.restart != Restart::Temporary && self.exceeds_period(delays)).then(|| {
+    fn warning(&self) -> Option<String> {
+        (self.restart != Restart::Temporary && self.exceeds_period()).then(|| {
             format!(
                 "the limit of `{}` may never be reached, because these delays add up to more than \
                  the period; shorten the delays, allow fewer restarts, or lengthen the period",
-                self.description(delays)
+                self.describe()
             )
         })
-    }
-}
-
-impl RestartPolicy for StandardPolicy {
-    fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        self.verdict(incident, self.delays())
-    }
-
-    fn intensity(&self) -> Intensity {
-        self.intensity
-    }
-
-    /// Names the delays only if they differ from the default.
-    fn describe(&self) -> String {
-        self.description(self.delays())
-    }
-
-    fn warning(&self) -> Option<String> {
-        self.warning_about(self.delays())
     }
 
     fn is_temporary(&self) -> bool {
@@ -173,58 +156,10 @@ impl RestartPolicy for StandardPolicy {
     }
 }
 
-/// Says whether [`FittedDelays`] may shorten the backoff of a policy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Delays {
-    Adjustable,
-    Exact,
-}
-
-/// A [`StandardPolicy`] whose backoff is never shortened, even for a stream or within
-/// [`FittedDelays`]. You need it only for `Backoff::default()`, because no other is shortened.
-///
-/// ```
-/// use streamkeeper_supervisor::{ExactDelays, RestartPolicy, StandardPolicy};
-///
-/// let policy = ExactDelays::new(StandardPolicy::transient());
-/// assert_eq!(policy.describe(), "5 restarts in 60s with delays of 0ns to 30s, then quarantine");
-/// ```
-#[derive(Debug, Clone)]
-pub struct ExactDelays(StandardPolicy);
-
-impl ExactDelays {
-    /// Wraps a policy.
-    pub fn new(policy: StandardPolicy) -> Self {
-        Self(policy)
-    }
-}
-
-impl RestartPolicy for ExactDelays {
-    fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        self.0.verdict(incident, Delays::Exact)
-    }
-
-    fn intensity(&self) -> Intensity {
-        self.0.intensity
-    }
-
-    fn describe(&self) -> String {
-        self.0.description(Delays::Exact)
-    }
-
-    fn warning(&self) -> Option<String> {
-        self.0.warning_about(Delays::Exact)
-    }
-
-    fn is_temporary(&self) -> bool {
-        self.0.is_temporary()
-    }
-}
-
 /// A policy whose default delays are shortened, for a child whose callers wait for each restart.
 ///
 /// It changes the delays of a [`StandardPolicy`], also if your own policy delegates to one. They
-/// grow only with the restarts within the period. If the backoff is `Backoff::default()`, none
+/// grow only with the restarts within the period. Unless you have set a backoff, none
 /// exceeds a tenth of the period divided by the allowed restarts, or 500 ms. So a child that keeps
 /// crashing reaches its limit within seconds.
 ///
@@ -319,8 +254,7 @@ mod tests {
     #[test]
     fn only_fitted_default_delays_are_shortened() {
         let policy = StandardPolicy::permanent().intensity(100, Duration::from_secs(60));
-        assert_eq!(policy.clone().backoff(Backoff::default()), policy);
-        let exact = ExactDelays::new(policy.clone());
+        let exact = policy.clone().backoff(Backoff::default());
         let after = |millis| Verdict::Restart { after: Duration::from_millis(millis) };
         let mut incident = Incident::first("c", &ExitReason::Killed);
         incident.consecutive = 12;

@@ -10,6 +10,7 @@ use crate::panics::panic_message;
 
 /// The reason why a child or a supervisor was not started.
 #[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
 pub enum ChildStartError {
     /// The key is in use: its child is running, starting, waiting for a restart or quarantined.
     #[error("already started")]

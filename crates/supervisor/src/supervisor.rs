@@ -62,17 +62,7 @@ impl Supervisor {
         observer: Arc<dyn Observer<String>>,
         parent: Option<ActorCell>,
     ) -> Result<Self, ChildStartError> {
-        Self::start_with(flags, ShutdownOrder::Reverse, children, observer, parent).await
-    }
-
-    pub(crate) async fn start_with(
-        flags: SupervisorFlags,
-        order: ShutdownOrder,
-        children: Vec<ChildSpec>,
-        observer: Arc<dyn Observer<String>>,
-        parent: Option<ActorCell>,
-    ) -> Result<Self, ChildStartError> {
-        let arguments = Arguments { flags, order, children, observer };
+        let arguments = Arguments { flags, children, observer };
         Ok(Self { handle: life_cycle::start::<Slots>(arguments, parent).await? })
     }
 
@@ -131,7 +121,7 @@ impl Supervisor {
     pub async fn terminate_child(&self, id: &str) -> Result<(), TerminateError> {
         let id = id.to_owned();
         let request = |reply| Message::Request { id, request: Request::Terminate(reply) };
-        self.handle.ask(request).await.unwrap_or(Err(TerminateError::NotFound))
+        self.handle.ask(request).await.unwrap_or(Err(TerminateError::ShuttingDown))
     }
 
     /// OTP's `restart_child`: starts a [terminated](Self::terminate_child) child, and returns once
@@ -190,15 +180,4 @@ pub struct SupervisorFlags {
     /// Determines the jitter of backoffs. Default: 0. Set a random value if the replicas of your
     /// program should not restart their children at the same moments.
     pub seed: u64,
-}
-
-/// The order in which a supervisor stops its children at shutdown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub(crate) enum ShutdownOrder {
-    /// One after the other, last of the list first, as in OTP: a child may depend on those before
-    /// it.
-    #[default]
-    Reverse,
-    /// All at once, for children that do not depend on each other.
-    Concurrent,
 }

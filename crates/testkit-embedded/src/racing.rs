@@ -171,7 +171,7 @@ impl Transport for Embedded {
             Ok(()) => CallResult::Deleted,
             Err(DeleteError::Rejected(_)) => CallResult::Refused(None, Seen::Absent),
             Err(DeleteError::Unavailable(_)) => CallResult::Unknown(None),
-            Err(DeleteError::InvalidName(error)) => panic!("{error:?}"),
+            Err(other) => panic!("{other:?}"),
         }
     }
 

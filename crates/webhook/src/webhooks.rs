@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::Deserialize;
 use streamkeeper::{
-    Clock, Timestamp, TokenError, TokenScope, TraceContext, TraceParent, WebhookOutcome, Webhooks,
+    Clock, Timestamp, TokenError, TokenScope, TraceContext, WebhookOutcome, Webhooks,
 };
 use tokio::time::timeout;
 
@@ -162,11 +162,7 @@ impl Webhooks for SignedWebhooks {
         self.policy.judge(url).map(drop).map_err(|rejection| rejection.to_string())
     }
 
-    async fn deliver(&self, url: &str, body: Bytes, trace: Option<TraceParent>) -> WebhookOutcome {
-        self.deliver_traced(url, body, trace.map(TraceContext::from).as_ref()).await
-    }
-
-    async fn deliver_traced(
+    async fn deliver(
         &self,
         url: &str,
         body: Bytes,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use http_body_util::BodyExt;
 use streamkeeper::SystemConfig;
+use streamkeeper::server::ServerExt;
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Stream, eventually};

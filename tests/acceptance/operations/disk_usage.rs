@@ -6,7 +6,8 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use streamkeeper::{CreateRequest, DiskUsage, Streamkeeper, UsagePage};
+use streamkeeper::server::{ServerExt, UsagePage};
+use streamkeeper::{CreateRequest, DiskUsage, Streamkeeper};
 use streamkeeper_testkit::{
     Connection, DEADLINE, Request, Response, Server, Stream, binary, until,
 };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use streamkeeper::SystemConfig;
+use streamkeeper::server::ServerExt;
 use streamkeeper_testkit::shared::start;
 use streamkeeper_testkit::stream::{MOUNT, answer, in_background};
 use streamkeeper_testkit::subscription::body;

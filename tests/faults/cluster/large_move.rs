@@ -80,10 +80,9 @@ async fn many_streams_move_to_three_nodes_and_back() {
     let nodes = cluster.three().await;
     eprintln!("{:.1?}: three nodes serve them", begun.elapsed());
     run("backup NATS back");
-    // The export of a backup records a restore, except in the format of 0.1.1.
-    run("log export back --for 0.1.1 -o back.jsonl");
+    run("log export back -o back.jsonl");
     let [there, back] = ["there.jsonl", "back.jsonl"].map(|file| dir.path().join(file));
-    assert!(std::fs::read(there).unwrap() == std::fs::read(back).unwrap(), "the exports differ");
+    assert!(content(&there).eq(content(&back)), "the exports differ");
 
     let server = serve(&dir.path().join("back"));
     for (family, node) in sample.iter().zip(nodes.iter().cycle()) {
@@ -91,4 +90,15 @@ async fn many_streams_move_to_three_nodes_and_back() {
         resume(server.authority().parse().unwrap(), family).await;
     }
     eprintln!("{:.1?}: the clients of {} families continued", begun.elapsed(), sample.len());
+}
+
+/// The streams and messages of an export, without the restore that a backup records.
+fn content(export: &std::path::Path) -> impl Iterator<Item = serde_json::Value> + use<> {
+    let file = std::io::BufReader::new(std::fs::File::open(export).unwrap());
+    let lines = serde_json::Deserializer::from_reader(file).into_iter::<serde_json::Value>();
+    let lines = lines.skip(1).map(Result::unwrap).filter(|line| line.get("end").is_none());
+    lines.map(|mut line| {
+        line.as_object_mut().unwrap().remove("restore_points");
+        line
+    })
 }

@@ -7,6 +7,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use streamkeeper::Streamkeeper;
+use streamkeeper::server::ServerExt;
 use streamkeeper_storage_log::Syscall;
 use tokio::time::sleep;
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
 use serde_json::{Value, json};
-use streamkeeper::{Timestamp, TokenError, TokenScope, TraceParent, WebhookOutcome, Webhooks};
+use streamkeeper::{Timestamp, TokenError, TokenScope, TraceContext, WebhookOutcome, Webhooks};
 use streamkeeper_testkit::{Request, Response};
 use tokio::time::sleep;
 
@@ -73,7 +73,7 @@ impl Webhooks for Receivers {
         Ok(())
     }
 
-    async fn deliver(&self, _: &str, body: Bytes, _: Option<TraceParent>) -> WebhookOutcome {
+    async fn deliver(&self, _: &str, body: Bytes, _: Option<&TraceContext>) -> WebhookOutcome {
         sleep(Duration::from_millis(10)).await;
         let wake: Value = serde_json::from_slice(&body).expect("a wake is JSON");
         let id = wake["subscription_id"].as_str().expect("a wake names its subscription");

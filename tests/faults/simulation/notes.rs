@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{CreateRequest, RetentionRule, StoredNotes, Streamkeeper};
+use streamkeeper::server::StoredNotes;
+use streamkeeper::{CreateRequest, RetentionRule, Streamkeeper};
 use streamkeeper_server::protection::{RuleGuard, RuleOrigin};
 use streamkeeper_storage_log::{LogOptions, LogStorage, SimEnv};
 

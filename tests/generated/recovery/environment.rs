@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use streamkeeper::server::{RunningServer, ServerExt};
 use streamkeeper::storage::StorageError;
 use streamkeeper::supervisor::{
     Backoff, ChildSpec, NoObserver, StandardPolicy, Supervisor, SupervisorFlags,
@@ -221,7 +222,7 @@ impl Environment {
     async fn carry_out(&self, fault: Fault) {
         match fault {
             Fault::KillSubject => self.kill.notify_one(),
-            Fault::EndLiveReads => self.keeper.end_live_reads(),
+            Fault::EndLiveReads => RunningServer::new(&self.keeper).finish(),
             Fault::KillStream => {
                 for (name, _) in &self.streams {
                     self.keeper.kill(*name);

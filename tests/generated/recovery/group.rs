@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use rand::Rng;
-use streamkeeper::{GroupUpdate, Offset, ReadFrom, StreamName};
+use streamkeeper::server::{GroupUpdate, ServerExt};
+use streamkeeper::{Offset, ReadFrom, StreamName};
 use tokio::time::sleep;
 
 use super::environment::{DOWNTIME, Environment, Feed};

@@ -8,9 +8,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use streamkeeper::server::{GroupUpdate, ServerExt};
 use streamkeeper::{
-    AppendRequest, CreateRequest, GroupUpdate, Offset, Projection, ReadFrom, StreamName,
-    Streamkeeper, SystemConfig,
+    AppendRequest, CreateRequest, Offset, Projection, ReadFrom, StreamName, Streamkeeper,
+    SystemConfig,
 };
 use streamkeeper_client::subscriptions::WorkItem;
 use streamkeeper_client::transport::BoxError;

@@ -17,6 +17,7 @@ use axum::Router;
 use futures::FutureExt;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use streamkeeper::server::RunningServer;
 use streamkeeper::{CreateRequest, ProgressError, ReadError, Streamkeeper};
 use streamkeeper_http::serve_until;
 use streamkeeper_testkit::{Client, Connection, DEADLINE, Request, rig, spawn, within};
@@ -303,7 +304,7 @@ async fn check_next_start(dir: &Path, table: &Table, confirmed: &Confirmed) {
         let count = |ids: &[u64]| ids.iter().filter(|other| *other == id).count();
         assert_eq!([count(&stored), count(&receipts)], [1, 1], "booking {id}");
     }
-    app.keeper.end_live_reads();
+    RunningServer::new(&app.keeper).finish();
     assert!(app.supervisor.shutdown(DEADLINE).await.is_clean());
     app.keeper.stopped().await;
 }

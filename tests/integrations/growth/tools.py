@@ -125,12 +125,19 @@ def kill_and_repeat(line, result=None):
 
 
 def digest(folder, prefix=""):
-    """Hashes streams. The format of 0.1.1 omits the record of a restore."""
-    command = [BINARY, "log", "export", folder, "--for", "0.1.1", "--prefix", prefix]
+    """Hashes streams and messages, without the record of a restore."""
+    command = [BINARY, "log", "export", folder, "--prefix", prefix]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as export:
-        result = hashlib.file_digest(export.stdout, "sha256").digest()
+        result = hashlib.sha256()
+        for line in export.stdout:
+            if line.startswith(b'{"stream":'):
+                stream = json.loads(line)
+                stream.pop("restore_points", None)
+                result.update(json.dumps(stream).encode())
+            elif line.startswith(b'{"position":'):
+                result.update(line)
     assert export.returncode == 0, folder
-    return result
+    return result.digest()
 
 
 def assert_nothing_is_left():

@@ -13,8 +13,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::Streamkeeper;
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{StoredNotes, Streamkeeper};
+use streamkeeper::server::StoredNotes;
 use streamkeeper_server::protection::{RuleGuard, RuleOrigin};
 use streamkeeper_server::{Server, ServerConfig};
 use streamkeeper_storage_log::{LogOptions, LogStorage};

@@ -134,14 +134,6 @@ async fn the_library_opens_what_the_binary_wrote() {
     assert_eq!(answers::compare(&mut reader.connection, &recorded).await, Vec::<String>::new());
 }
 
-#[test]
-fn an_export_for_ccd8d3b9_is_the_one_that_it_wrote() {
-    let stored = Stored::unpack("ccd8d3b");
-    stored.tool(&["log", "export", "ordered", "--for", "0.1.1", "-o", "again.jsonl"]);
-    let read = |file| std::fs::read(stored.dir.join(file)).unwrap();
-    assert!(read("again.jsonl") == read("ordered.jsonl"));
-}
-
 #[tokio::test]
 async fn keys_and_a_signed_url_of_each_release_are_valid() {
     for stored in RELEASES.map(Stored::unpack) {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use bytesize::ByteSize;
-use clap::{Args, ValueEnum};
+use clap::Args;
 use streamkeeper_storage::durable::{self, Draft};
-use streamkeeper_storage_log::{ExportError, ExportReport, ExportTarget};
+use streamkeeper_storage_log::{ExportError, ExportReport};
 
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_export};
 use crate::cluster::{self, NatsFlags};
@@ -51,12 +51,6 @@ pub(crate) struct Export {
     #[arg(long)]
     force: bool,
 
-    /// Write an export that this older release can import. Only needed for a directory with
-    /// forks or folded tables, or after a restore that lost data. For 0.1.0 the tables become
-    /// ordinary streams, in which dropped changes are null
-    #[arg(long = "for", value_name = "RELEASE")]
-    release: Option<Older>,
-
     /// For a cluster: also write the keys that sign its webhooks to this new file
     #[arg(long, value_name = "FILE")]
     webhook_keys: Option<PathBuf>,
@@ -66,16 +60,6 @@ pub(crate) struct Export {
 
     #[command(flatten)]
     nats: NatsFlags,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Older {
-    #[value(name = "0.1.0")]
-    V0_1_0,
-    #[value(name = "0.1.1")]
-    V0_1_1,
-    #[value(name = "0.1.4", aliases = ["0.1.2", "0.1.3"])]
-    V0_1_4,
 }
 
 impl Export {
@@ -134,22 +118,13 @@ impl Export {
 
     fn write(&self, output: &mut impl Write) -> Result<ExportReport, Failure> {
         let mut output = NamedOutput { output, name: self.output.display().to_string() };
-        let release = match self.release {
-            Some(Older::V0_1_0) => ExportTarget::V0_1_0,
-            Some(Older::V0_1_1) => ExportTarget::V0_1_1,
-            Some(Older::V0_1_4) => ExportTarget::V0_1_4,
-            None => ExportTarget::Current,
-        };
         match (self.nats.of(&self.source), Location::of(&self.source)) {
-            (Some(_), _) if self.release.is_some() => {
-                Err(Failure::usage("--for needs a directory: make one with `streamkeeper backup`"))
-            }
             (Some(nats), _) => {
                 let keys = self.webhook_keys.as_deref();
                 terminal::block_on(cluster::export(&nats, &self.prefix, keys, &mut output))
             }
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
-            (_, Location::Directory(dir)) => write_log(release, dir, &self.prefix, &mut output),
+            (_, Location::Directory(dir)) => write_log(dir, &self.prefix, &mut output),
             (_, Location::Server(url)) => terminal::block_on(async {
                 let client = self.access.client(url)?;
                 remote_export::write(&client, &self.prefix, &mut output).await
@@ -158,15 +133,10 @@ impl Export {
     }
 }
 
-fn write_log(
-    release: ExportTarget,
-    dir: &Path,
-    prefix: &str,
-    output: &mut impl Write,
-) -> Result<ExportReport, Failure> {
+fn write_log(dir: &Path, prefix: &str, output: &mut impl Write) -> Result<ExportReport, Failure> {
     let bar = progress::bytes();
     let mut show = |done, total| progress::show(&bar, done, total);
-    let done = streamkeeper_storage_log::export_for(release, dir, prefix, output, &mut show);
+    let done = streamkeeper_storage_log::export(dir, prefix, output, &mut show);
     bar.finish_and_clear();
     match done {
         Ok(report) => Ok(report),

@@ -10,7 +10,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage_log::lines::OF_SERVER;
-use streamkeeper_storage_log::{ImportError, ImportReport, import_with_check_progress};
+use streamkeeper_storage_log::{ImportError, ImportPhase, ImportReport};
 
 use super::text;
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_import};
@@ -181,16 +181,18 @@ impl Import {
             )));
         }
         let bar = progress::bytes();
-        let mut show = |done, total| progress::show(&bar, done, total);
         let mut check_bar = None;
-        let mut show_check = |done, total| {
-            let check_bar = check_bar.get_or_insert_with(|| {
-                bar.finish_and_clear();
-                progress::labelled("checking")
-            });
-            progress::show(check_bar, done, total);
+        let mut show = |phase, (done, total)| {
+            let bar = match phase {
+                ImportPhase::Writing => &bar,
+                ImportPhase::Checking => check_bar.get_or_insert_with(|| {
+                    bar.finish_and_clear();
+                    progress::labelled("checking")
+                }),
+            };
+            progress::show(bar, done, total);
         };
-        let done = import_with_check_progress(input, dir, self.replace, &mut show, &mut show_check);
+        let done = streamkeeper_storage_log::import(input, dir, self.replace, &mut show);
         check_bar.unwrap_or(bar).finish_and_clear();
         done.map_err(|error| match error {
             ImportError::Open(error) => Failure::general(refused(dir, &error)),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper_supervisor::ChildFailure;
 use tokio::time::sleep;
 

@@ -6,9 +6,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use streamkeeper::protocol::stream::{Fork, StreamId};
-use streamkeeper::{
-    CreateError, ForkFrom, ForkPoint, ForkReference, ForkSources, Relative, StreamName, Unavailable,
-};
+use streamkeeper::server::{ForkPoint, ForkReference, ForkSources, Relative};
+use streamkeeper::{CreateError, ForkFrom, StreamName, Unavailable};
 use streamkeeper_storage::StorageError;
 use tokio::sync::Semaphore;
 

@@ -14,10 +14,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use streamkeeper::protocol::stream::{Fork, ForkRejection, StreamId, SubOffsetRejection};
 use streamkeeper::protocol::subscription::Seen;
+use streamkeeper::server::{WakeEvent, WantedStreams};
 use streamkeeper::storage::StorageError;
-use streamkeeper::{
-    CreateError, ForkFrom, StreamName, TraceContext, Unavailable, WakeEvent, WantedStreams,
-};
+use streamkeeper::{CreateError, ForkFrom, StreamName, TraceContext, Unavailable};
 
 use crate::peers::terms::Terms;
 
@@ -37,7 +36,7 @@ pub(crate) enum Question {
     Tails(TailQuestion),
     /// About the usage of quotas. Only the server knows the form of the question and its answer.
     Usage(serde_json::Value),
-    /// Asked of every node. Answered with a [`UsagePage`](streamkeeper::UsagePage) of its streams.
+    /// Asked of every node. Answered with a [`UsagePage`](streamkeeper::server::UsagePage) of its streams.
     DiskUsage { prefix: String, after: Option<String> },
     /// A command of an operator. Only the server knows its form, and that of its answer.
     Command(serde_json::Value),
@@ -93,9 +92,9 @@ pub(crate) async fn read<A: DeserializeOwned>(response: Response) -> Result<A, U
 /// Requests between nodes about forks.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum ForkQuestion {
-    /// Answered with a [`ForkPoint`](streamkeeper::ForkPoint) or a [`Refusal`].
+    /// Answered with a [`ForkPoint`](streamkeeper::server::ForkPoint) or a [`Refusal`].
     Point(ForkFrom),
-    /// Answered with a [`ForkReference`](streamkeeper::ForkReference) or a [`Refusal`].
+    /// Answered with a [`ForkReference`](streamkeeper::server::ForkReference) or a [`Refusal`].
     Refer(Fork),
     /// Answered with nothing.
     Release { source: StreamName, fork: StreamId },

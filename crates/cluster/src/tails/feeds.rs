@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use streamkeeper::{StreamName, TailFeed, TailPage, WantedStreams};
+use streamkeeper::StreamName;
+use streamkeeper::server::{TailFeed, TailPage, WantedStreams};
 use tokio::time::timeout;
 
 use crate::node::Node;
@@ -71,7 +72,7 @@ impl Node {
     /// Returns `None` if there is no such feed.
     async fn news(&self, id: &FeedId) -> Option<ShardReport<News>> {
         let feed = self.feed(id)?;
-        let news = timeout(NEWS_TIMEOUT, feed.next_traced(MAX_CHANGES)).await;
+        let news = timeout(NEWS_TIMEOUT, feed.next(MAX_CHANGES)).await;
         let (seen, trace) = news.unwrap_or_default();
         let news = News::new(seen, trace.as_deref());
         // The feed may have been replaced while this request waited, and changes with it.

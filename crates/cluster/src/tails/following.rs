@@ -9,7 +9,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use streamkeeper::{StreamName, WantedStreams};
+use streamkeeper::StreamName;
+use streamkeeper::server::WantedStreams;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -199,7 +200,7 @@ impl Node {
             // If the shard has a newer owner, the subscriptions ask that one for everything.
             let is_latest = |term: &u64| owner.as_ref().is_none_or(|owner| owner.term <= *term);
             if report.terms.get(&shard).is_some_and(is_latest) {
-                subscriptions.tell_traced(&stream, seen, trace.as_ref());
+                subscriptions.tell(&stream, seen, trace.as_ref());
             }
         }
     }

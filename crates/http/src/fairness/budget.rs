@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use streamkeeper::Streamkeeper;
-use streamkeeper::server::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES};
+use streamkeeper::server::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES, ServerExt};
 use streamkeeper_scheduling::{OthersFirst, yield_once};
 use streamkeeper_storage::memory::MemoryPool;
 pub(crate) use streamkeeper_storage::memory::{MemoryPermit, attach_permit};

@@ -23,7 +23,10 @@ impl<E: Into<Problem>> From<DecideError<E>> for Problem {
             DecideError::Load(error) => error.into(),
             DecideError::Append(error) => error.into(),
             DecideError::Serialize(error) => internal("a value cannot be stored as JSON", error),
-            _ => internal("the append has failed", "an unknown kind of `DecideError`"),
+            DecideError::Erased => {
+                internal("the history has erased messages", "`append_decided` needs all of them")
+            }
+            _ => Self::unmapped("an unknown kind of `DecideError`"),
         }
     }
 }
@@ -39,6 +42,13 @@ impl From<ProgressError> for Problem {
             }
             error => internal("the route cannot wait for its projection", error),
         }
+    }
+}
+
+impl Problem {
+    /// The answer to a variant that a conversion lacks. The lint on each conversion finds those.
+    pub(crate) fn unmapped(error: impl ToString) -> Self {
+        internal("the request has failed", error)
     }
 }
 

@@ -13,8 +13,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
-use streamkeeper::server::{Reservation, ServerExt, Stamp};
-use streamkeeper::{Page, PageReader, ReadFrom, StreamName};
+use streamkeeper::server::{PageReader, Reservation, ServerExt, Stamp};
+use streamkeeper::{Page, ReadFrom, StreamName};
 use streamkeeper_protocol::ETag;
 use streamkeeper_scheduling::yield_once;
 

@@ -4,7 +4,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use streamkeeper::{ContentType, Offset, Page, PageReader, SharedChunk, Streamkeeper};
+use streamkeeper::server::{PageReader, ServerExt};
+use streamkeeper::{ContentType, Offset, Page, SharedChunk, Streamkeeper};
 use streamkeeper_protocol::{Batch, blank, json};
 use streamkeeper_storage::{Chunk, Revision};
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use http::request::Parts;
 use streamkeeper::protocol::subscription::{Delivery, Description, SubscriptionConfig};
+use streamkeeper::server::ServerExt;
 use streamkeeper::{AppendRequest, StreamName, Timestamp};
 
 use crate::access::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};

@@ -17,8 +17,8 @@ use http::request::Parts;
 use http::{Method, Version};
 use http_body::Body;
 use http_body_util::BodyExt;
-use streamkeeper::server::ServerExt;
-use streamkeeper::{Permit, Unavailable};
+use streamkeeper::Unavailable;
+use streamkeeper::server::{Permit, ServerExt};
 use streamkeeper_protocol::{ProducerId, header_name};
 use tokio::time::timeout_at;
 

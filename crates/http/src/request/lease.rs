@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use tokio::time::{Instant, sleep_until};
 
 use crate::Api;

@@ -192,15 +192,18 @@ impl From<InvalidName> for Failure {
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<SubscriptionError> for Failure {
     fn from(error: SubscriptionError) -> Self {
         match error {
             SubscriptionError::NotFound => Self::not_found(),
             SubscriptionError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<AddStreamsError> for Failure {
     fn from(error: AddStreamsError) -> Self {
         let detail = error.to_string();
@@ -208,10 +211,12 @@ impl From<AddStreamsError> for Failure {
             AddStreamsError::NotFound => Self::not_found(),
             AddStreamsError::TooManyStreams => Self::too_many_streams(detail),
             AddStreamsError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<CreateSubscriptionError> for Failure {
     fn from(error: CreateSubscriptionError) -> Self {
         let detail = error.to_string();
@@ -225,27 +230,31 @@ impl From<CreateSubscriptionError> for Failure {
                 Self::refused(StatusCode::BAD_REQUEST, "webhook_url_rejected", why)
             }
             CreateSubscriptionError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<ClaimError> for Failure {
     fn from(error: ClaimError) -> Self {
         let detail = error.to_string();
         match error {
             ClaimError::NotFound => Self::not_found(),
-            ClaimError::Rejected(ClaimRejection::NotPullWake) => Self::invalid(detail),
             ClaimError::Rejected(ClaimRejection::AlreadyClaimed { current_holder, generation }) => {
                 Self::AlreadyClaimed { current_holder, generation }
             }
             ClaimError::Rejected(ClaimRejection::NoPendingWork) => {
                 Self::refused(StatusCode::CONFLICT, "no_pending_work", detail)
             }
+            ClaimError::Rejected(_) => Self::invalid(detail),
             ClaimError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
         }
     }
 }
 
+#[warn(clippy::wildcard_enum_match_arm)]
 impl From<AckError> for Failure {
     fn from(error: AckError) -> Self {
         let detail = error.to_string();
@@ -259,6 +268,7 @@ impl From<AckError> for Failure {
                 Self::refused(StatusCode::CONFLICT, "invalid_offset", detail)
             }
             AckError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
         }
     }
 }

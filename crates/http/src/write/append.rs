@@ -3,10 +3,8 @@
 use futures::future::{Either, TryFutureExt};
 use http::StatusCode;
 use http::request::Parts;
-use streamkeeper::server::{PendingAppend, ServerExt};
-use streamkeeper::{
-    AppendError, AppendOutcome, AppendRequest, Appended, Permit, StreamId, StreamName,
-};
+use streamkeeper::server::{PendingAppend, Permit, ServerExt};
+use streamkeeper::{AppendError, AppendOutcome, AppendRequest, Appended, StreamId, StreamName};
 
 use super::binding;
 use crate::request::authorization::Authorization;

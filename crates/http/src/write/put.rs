@@ -31,7 +31,6 @@ pub(crate) fn handle(
         authorization.admit_body(Action::Create, &name, head, size)?;
         let only_new = strict_headers::only_new(target.headers())?;
         let request = requested(&target, &api.options, bytes)?;
-        check_storage(api, &name, &request)?;
         let _room =
             authorization.reserve(Action::Create, Resource::Stream(&name), head, size).await?;
         let created = match api.keeper.create_permitted(&name, request, permit).await {
@@ -42,7 +41,7 @@ pub(crate) fn handle(
                 let detail = "the stream already exists, and If-None-Match: * requires a new one; nothing was changed";
                 return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "stream_exists", detail));
             }
-            created => created.map_err(refusal)?,
+            created => created?,
         };
         let mut response = accepted(&created, &api.options);
         if created.fresh {
@@ -51,30 +50,6 @@ pub(crate) fn handle(
         }
         Ok(response)
     })
-}
-
-/// Refuses a fork whose source is in another storage. The system would refuse it too, but its error
-/// does not distinguish this cause.
-pub(super) fn check_storage(
-    api: &Api,
-    name: &StreamName,
-    request: &CreateRequest,
-) -> Result<(), Problem> {
-    if request.fork.as_ref().is_some_and(|fork| api.keeper.is_stored_apart(name, &fork.source)) {
-        let detail = "a fork must be in the same storage as its source, and this name belongs to \
-                      another one; nothing was created: choose another name, or copy the messages";
-        return Err(Problem::new(StatusCode::CONFLICT, "fork_not_granted", detail));
-    }
-    Ok(())
-}
-
-/// The response to a creation that has failed.
-pub(super) fn refusal(error: CreateError) -> Problem {
-    match error {
-        // The source has granted the fork by now, so the cause is what it inherits.
-        CreateError::Rejected(CreateRejection::NotGranted) => retention::limited_table(),
-        error => error.into(),
-    }
 }
 
 /// The stream that a request describes.

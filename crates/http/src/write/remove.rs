@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::response::Response;
 use http::request::Parts;
 use http::{Method, StatusCode};
+use streamkeeper::server::ServerExt;
 use streamkeeper::{ReadError, ReadFrom, StreamName, Streamkeeper};
 
 use super::binding::Binding;

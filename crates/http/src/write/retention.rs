@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use http::header::HeaderMap;
 use streamkeeper::{ContentType, CreateRequest, Retention};
 use streamkeeper_protocol::header as protocol;
+use streamkeeper_protocol::stream::CreateRejection;
 
 use crate::{Problem, header};
 
@@ -53,15 +54,8 @@ pub(crate) fn is_folded(request: &CreateRequest, headers: &HeaderMap) -> Result<
     } else if !is_json {
         Err(Problem::invalid("json_required", "Stream-Fold needs a stream of application/json"))
     } else if request.retention.is_some() || request.size_limit.is_some() {
-        Err(limited_table())
+        Err(CreateRejection::LimitedTable.into())
     } else {
         Ok(true)
     }
-}
-
-/// 400: a folded table would have retention or a size limit.
-pub(super) fn limited_table() -> Problem {
-    let detail = "a folded table cannot have or inherit Stream-Retention-*, which would drop rows, or \
-                  Stream-Max-Bytes, which counts dropped changes";
-    Problem::invalid("invalid_fold", detail)
 }

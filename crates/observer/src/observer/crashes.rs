@@ -87,7 +87,7 @@ fn cause(cause: &ExitReason) -> (&'static str, Option<&str>) {
         ExitReason::StartFailed(message) => ("could not be started", Some(message)),
         ExitReason::Killed => ("was killed", None),
         ExitReason::Cancelled => ("was cancelled", None),
-        ExitReason::Normal | ExitReason::Shutdown => ("ended", None),
+        _ => ("ended", None),
     }
 }
 

@@ -3,6 +3,7 @@
 use axum::extract::{Request, State};
 use axum::response::Response;
 use maud::{Markup, html};
+use streamkeeper::server::ServerExt;
 
 use super::chart::Chart;
 use super::history::Point;

@@ -7,6 +7,7 @@ use http::header::HOST;
 use http::request::Parts;
 use http::uri::Authority;
 use maud::{Markup, html};
+use streamkeeper::server::ServerExt;
 use streamkeeper::{
     Expiry, Limits, Message, Metadata, Offset, ReadError, ReadFrom, Retention, StreamDetails,
     StreamName, StreamProcess,

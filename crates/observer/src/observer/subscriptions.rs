@@ -131,7 +131,7 @@ async fn one(
     let found = state.keeper.subscriptions().get_page(id, page).await;
     let found = found.map_err(|error| match error {
         SubscriptionError::NotFound => StatusCode::NOT_FOUND.into_response(),
-        SubscriptionError::Unavailable(_) => unavailable(),
+        _ => unavailable(),
     })?;
     Ok(html! {
         div.title { h1 { (id) } (status(found.status)) }

@@ -29,6 +29,7 @@ pub struct Producer {
 
 /// Reason why producer headers are invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidProducer {
     /// One or two of the three headers are missing.
     #[error("Producer-Id, Producer-Epoch and Producer-Seq must be given together or not at all")]

@@ -22,6 +22,7 @@ pub struct MaxAge(u64);
 
 /// Error for an invalid retention limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidRetention {
     /// Not a positive whole number in plain decimal notation.
     #[error("a retention limit must be a whole number from 1 on: digits only, no leading zeros")]

@@ -14,6 +14,7 @@ pub struct StreamSeq(Arc<[u8]>);
 
 /// Reason why a value is not a valid sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidStreamSeq {
     /// The value is empty.
     #[error("Stream-Seq must not be empty")]

@@ -13,6 +13,7 @@ pub struct SubOffset(u64);
 
 /// Reason why a value is not a valid sub-offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidSubOffset {
     /// The value is not a whole number in plain decimal notation.
     #[error("Stream-Fork-Sub-Offset must be a whole number: digits only, no leading zeros")]

@@ -17,6 +17,7 @@ pub struct Ttl(u64);
 
 /// Reason why a value is not a valid TTL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidTtl {
     /// The value is not a whole number in plain decimal notation.
     #[error("Stream-TTL must be a whole number of seconds: digits only, no leading zeros")]

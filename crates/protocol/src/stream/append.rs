@@ -38,6 +38,7 @@ pub enum AppendDecision {
 
 /// The reason for rejecting an append.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum AppendRejection {
     /// There is no such stream.
     #[error("the stream does not exist")]
@@ -100,13 +101,15 @@ pub enum AppendRejection {
         /// The request's sequence number.
         received: u64,
     },
-    /// The stream has [`MAX_PRODUCERS`] producers and this one is new, or the stream has reached
-    /// the last offset that has a token.
+    /// The stream has [`MAX_PRODUCERS`] producers, and this one is new.
     #[error(
-        "the stream is full: it has {MAX_PRODUCERS} producers and takes no new one, or its offsets have ended. \
-         Nothing was written. Use a producer that it knows, with a later epoch, or another stream"
+        "the stream is full: it has {MAX_PRODUCERS} producers and takes no new one. Nothing was written. Use a \
+         producer that it knows, with a later epoch, or another stream"
     )]
-    Full,
+    TooManyProducers,
+    /// The stream has reached the last offset that has a token.
+    #[error("the stream is full: its offsets have ended. Nothing was written. Use another stream")]
+    OffsetsExhausted,
     /// The stream has no space for the messages until retention has dropped others.
     #[error(transparent)]
     SizeLimit(#[from] SizeLimitReached),
@@ -181,7 +184,7 @@ fn check_producer(
 ) -> Result<ProducerCheck, AppendRejection> {
     // Rejected for any sequence number: after a gap error, a client would send the append again.
     if state.producers.would_exceed_limit(producer) {
-        return Err(AppendRejection::Full);
+        return Err(AppendRejection::TooManyProducers);
     }
     let received = producer.seq;
     let Some(known) = state.producers.get(&producer.id) else {
@@ -252,6 +255,6 @@ fn check_room(state: &StreamState, append: &Append) -> Result<(), AppendRejectio
     let size = append.batch.as_ref().map_or(0, Batch::size);
     match state.tail.checked_add(size) {
         Some(tail) if tail < MAX_POSITION => Ok(()),
-        _ => Err(AppendRejection::Full),
+        _ => Err(AppendRejection::OffsetsExhausted),
     }
 }

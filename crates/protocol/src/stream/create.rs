@@ -21,30 +21,15 @@ pub struct Create {
     pub retention: Option<Retention>,
     /// Maximum size in bytes. Default: that of the fork's source, or else unlimited.
     pub size_limit: Option<NonZeroU64>,
+    /// Whether the stream is a folded table. Only JSON can be folded, and a fork of a folded table
+    /// always is.
+    pub folded: bool,
     /// Whether the stream is closed from the start.
     pub closed: bool,
     /// The initial messages.
     pub batch: Option<Batch>,
     /// For a fork: the fork point, which the source must have granted.
     pub fork: Option<ForkRequest>,
-}
-
-/// A [`Create`] with the options of our extensions. Programs build a `Create` field by field, so
-/// new options belong here.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ExtendedCreate {
-    /// The request.
-    pub create: Create,
-    /// Whether the stream is a folded table. Only JSON can be folded, and a fork of a folded table
-    /// always is.
-    pub folded: bool,
-}
-
-impl From<Create> for ExtendedCreate {
-    fn from(create: Create) -> Self {
-        Self { create, folded: false }
-    }
 }
 
 /// The fork headers of a creation (section 4.2).
@@ -72,6 +57,7 @@ pub enum CreateDecision {
 
 /// A difference between an existing stream and a request to create it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum Mismatch {
     /// The content types differ.
     #[error("its content type")]
@@ -95,6 +81,7 @@ pub enum Mismatch {
 
 /// Reason why a creation is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum CreateRejection {
     /// The stream exists with another configuration.
     #[error("the stream exists with another configuration: {0} differs")]
@@ -102,12 +89,19 @@ pub enum CreateRejection {
     /// The name belongs to a soft-deleted stream, whose data is kept for its forks.
     #[error("the name belongs to a deleted stream that still has forks")]
     SoftDeleted,
-    /// The source has not granted the fork, for example because it is in another storage, or the
-    /// fork would be a folded table with retention or a size limit.
-    #[error(
-        "the fork is not granted: it must be in the same storage as its source, and a folded table cannot have or inherit retention or a size limit"
-    )]
+    /// The source has not granted the fork.
+    #[error("the source has not granted the fork")]
     NotGranted,
+    /// The fork's name belongs to another storage than its source.
+    #[error(
+        "a fork must be in the same storage as its source, and this name belongs to another one; nothing was created: choose another name, or copy the messages"
+    )]
+    OtherStorage,
+    /// The fork would be a folded table with retention or a size limit.
+    #[error(
+        "a folded table cannot have or inherit Stream-Retention-*, which would drop rows, or Stream-Max-Bytes, which counts dropped changes"
+    )]
+    LimitedTable,
     /// The initial messages and the inherited data together exceed the size limit.
     #[error(transparent)]
     SizeLimit(#[from] SizeLimitReached),
@@ -119,27 +113,17 @@ pub fn decide_create(
     create: Create,
     now: Timestamp,
 ) -> Result<CreateDecision, CreateRejection> {
-    decide_extended_create(existing, create.into(), now)
-}
-
-/// Decides a creation like [`decide_create`], with the options of our extensions.
-pub fn decide_extended_create(
-    existing: Option<&StreamState>,
-    request: ExtendedCreate,
-    now: Timestamp,
-) -> Result<CreateDecision, CreateRejection> {
     match existing {
         Some(state) if state.soft_deleted => Err(CreateRejection::SoftDeleted),
-        Some(state) => match mismatch(state, &request) {
+        Some(state) => match mismatch(state, &create) {
             Some(mismatch) => Err(CreateRejection::Conflict(mismatch)),
             None => Ok(CreateDecision::Exists),
         },
-        None => begin(request, now).map(CreateDecision::Write),
+        None => begin(create, now).map(CreateDecision::Write),
     }
 }
 
-fn begin(request: ExtendedCreate, now: Timestamp) -> Result<Record, CreateRejection> {
-    let ExtendedCreate { create, folded } = request;
+fn begin(create: Create, now: Timestamp) -> Result<Record, CreateRejection> {
     let granted = match create.fork {
         Some(fork) => Some(fork.granted.ok_or(CreateRejection::NotGranted)?),
         None => None,
@@ -150,11 +134,11 @@ fn begin(request: ExtendedCreate, now: Timestamp) -> Result<Record, CreateReject
     let held = origin.as_ref().map_or(0, |origin| origin.point().saturating_sub(origin.earliest));
     check_size(size_limit, held, create.batch.as_ref())?;
     let content_type = create.content_type.unwrap_or(inherited.content_type);
-    let folded = inherited.folded || (folded && content_type.is_json());
+    let folded = inherited.folded || (create.folded && content_type.is_json());
     let retention = Retention::of_fork(create.retention, inherited.retention);
     // Only here are the settings of the request and those of the source both known.
     if folded && origin.is_some() && (!retention.is_unlimited() || size_limit.is_some()) {
-        return Err(CreateRejection::NotGranted);
+        return Err(CreateRejection::LimitedTable);
     }
     Ok(Record::Created {
         id: create.id,
@@ -172,8 +156,7 @@ fn begin(request: ExtendedCreate, now: Timestamp) -> Result<Record, CreateReject
     })
 }
 
-fn mismatch(state: &StreamState, request: &ExtendedCreate) -> Option<Mismatch> {
-    let create = &request.create;
+fn mismatch(state: &StreamState, create: &Create) -> Option<Mismatch> {
     let inherits = create.fork.is_some();
     let same_type = match &create.content_type {
         Some(asked) => state.config.content_type.takes(asked),
@@ -187,7 +170,7 @@ fn mismatch(state: &StreamState, request: &ExtendedCreate) -> Option<Mismatch> {
         Some(asked) => state.config.retention == asked,
         None => inherits || state.config.retention.is_unlimited(),
     };
-    let same_folding = if request.folded && state.config.content_type.is_json() {
+    let same_folding = if create.folded && state.config.content_type.is_json() {
         state.config.folded
     } else {
         inherits || !state.config.folded

@@ -6,6 +6,7 @@ use crate::Timestamp;
 
 /// Reason why a deletion is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum DeleteRejection {
     /// The stream does not exist.
     #[error("the stream does not exist")]

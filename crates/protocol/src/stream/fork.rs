@@ -88,6 +88,7 @@ pub struct ForkGrant {
 
 /// Reason why a source cannot be forked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
 pub enum ForkRejection {
     /// The source does not exist.
     #[error("the source stream does not exist")]
@@ -195,6 +196,7 @@ fn lineage(source: &StreamState, point: u64) -> Result<Arc<[Ancestor]>, ForkReje
 
 /// Reason why a sub-offset is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
 pub enum SubOffsetRejection {
     /// The fork offset lies within a message.
     #[error("the fork offset is not one that the server returned")]

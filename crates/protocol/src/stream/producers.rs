@@ -6,7 +6,6 @@ mod invented;
 mod invented_tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -17,16 +16,11 @@ use crate::header::MAX_PRODUCER_NUMBER;
 use crate::{Producer, ProducerId, Timestamp};
 
 /// Maximum number of producers of a stream. Beyond it, an append of a new producer is rejected with
-/// [`AppendRejection::Full`](super::AppendRejection::Full). Known producers can still append.
+/// [`TooManyProducers`](super::AppendRejection::TooManyProducers). Known producers can still append.
 /// The limit does not apply to ids that Streamkeeper invents, such as [`ProducerId::temporary`].
 ///
 /// A producer takes about 55 bytes of memory plus its id, while the stream's task runs.
 pub const MAX_PRODUCERS: usize = 500_000;
-
-/// Time for which a stream remembers an idle producer with a chosen id: as long as the stream
-/// exists. The value is a century, so that it can be added to a time.
-#[deprecated(note = "a stream remembers its producers as long as it exists")]
-pub const PRODUCER_LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// The state of one idempotent producer (section 5.2.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,6 +221,8 @@ impl Producers {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use proptest::prelude::*;
 
@@ -262,12 +258,6 @@ mod tests {
         let mut updated = earlier;
         updated.update(&changed);
         assert_eq!(updated, producers);
-    }
-
-    #[test]
-    #[expect(deprecated, reason = "programs still use it")]
-    fn the_lifetime_can_be_added_to_a_time() {
-        assert!(std::time::UNIX_EPOCH.checked_add(PRODUCER_LIFETIME).is_some());
     }
 
     proptest! {

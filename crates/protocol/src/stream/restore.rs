@@ -135,11 +135,6 @@ impl StreamState {
         true
     }
 
-    /// Removes the restore points, for older versions. The offsets after them become stale.
-    pub fn forget_restores(&mut self) {
-        self.producers.epochs = None;
-    }
-
     /// Puts the restore points in the data that a fork inherits before its ancestors.
     pub(super) fn bequeath_restore_points(&self, origin: &mut Origin) {
         let end = Some(origin.point());

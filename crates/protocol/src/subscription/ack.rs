@@ -22,6 +22,7 @@ pub enum AckRejection {
 
 /// Reason why a cursor cannot be set to an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidAck {
     /// The stream does not belong to this subscription.
     #[error("the stream is not linked")]

@@ -59,6 +59,7 @@ pub enum Delivery {
 
 /// Reason why a text is not a valid configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidConfig {
     /// The body is not a valid request.
     #[error(transparent)]

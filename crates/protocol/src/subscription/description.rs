@@ -212,14 +212,9 @@ impl LinkType {
 }
 
 impl Description {
-    /// The response body of section 6.3. `signing` is added to webhook subscriptions.
-    pub fn to_json(&self, signing: Option<&Signing>) -> Vec<u8> {
-        self.to_json_with_backlog(signing, Backlog::default())
-    }
-
-    /// Like [`to_json`](Self::to_json), with the member `full` if the subscription is full.
-    #[doc(hidden)]
-    pub fn to_json_with_backlog(&self, signing: Option<&Signing>, backlog: Backlog) -> Vec<u8> {
+    /// The response body of section 6.3. `signing` is added to webhook subscriptions, and the
+    /// member `full` to those that are full.
+    pub fn to_json(&self, signing: Option<&Signing>, backlog: Backlog) -> Vec<u8> {
         let mut body = self.config.to_value();
         body["id"] = json!(self.id.as_str());
         body["subscription_id"] = json!(self.id.as_str());

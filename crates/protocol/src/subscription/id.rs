@@ -21,6 +21,7 @@ pub struct SubscriptionId(Arc<str>);
 
 /// Reason why a text is not a valid id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidId {
     /// The id is empty.
     #[error("the subscription id is empty")]

@@ -30,6 +30,7 @@ impl fmt::Display for WakeId {
 
 /// Reason why a claim is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ClaimRejection {
     /// The subscription uses a webhook, so its work cannot be claimed.
     #[error("the subscription is delivered by webhook; it cannot be claimed")]

@@ -31,6 +31,7 @@ pub(super) enum Segment {
 
 /// Reason why a text is not a valid pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidPattern {
     /// The pattern is empty or contains only slashes.
     #[error("the pattern is empty")]

@@ -24,6 +24,7 @@ pub const MAX_LINKED_STREAMS: usize = 100_000;
 
 /// Reason why a body is not a valid request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum InvalidRequest {
     /// The body is not a JSON object.
     #[error("the body must be a JSON object")]

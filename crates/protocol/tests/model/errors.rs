@@ -107,7 +107,11 @@ fn a_full_stream_takes_no_new_producer_and_forgets_none() {
     };
     // Rejected for any sequence number: after a gap error, a client would send the append again.
     for seq in [0, 1, 40] {
-        assert_eq!(decide("new", 0, seq, seq == 1), Err(AppendRejection::Full), "{seq}");
+        assert_eq!(
+            decide("new", 0, seq, seq == 1),
+            Err(AppendRejection::TooManyProducers),
+            "{seq}"
+        );
     }
     for invented in ["sk-temporary-0123456789abcdef", "cli-0123456789abcdef"] {
         assert!(matches!(decide(invented, 0, 0, false), Ok(AppendDecision::Write(_))));
@@ -228,7 +232,7 @@ fn offsets_end_where_their_tokens_do() {
     assert!(matches!(roomy, Ok(AppendDecision::Write(_))));
     for tail in [last - 3, last - 1] {
         let full = decide_append(Some(&ends(tail)), append("abc"), at(1));
-        assert_eq!(full, Err(AppendRejection::Full));
+        assert_eq!(full, Err(AppendRejection::OffsetsExhausted));
         let closing = Append { batch: None, close: true, ..append("") };
         let closed = decide_append(Some(&ends(tail)), closing.clone(), at(1));
         assert!(matches!(closed, Ok(AppendDecision::Write(_))), "it can be closed");

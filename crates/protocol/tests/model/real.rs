@@ -121,6 +121,7 @@ impl Real {
                     expiry: asked.map(end),
                     retention: None,
                     size_limit: limit.and_then(NonZeroU64::new),
+                    folded: false,
                     closed: *closed,
                     batch: None,
                     fork: None,
@@ -159,6 +160,7 @@ impl Real {
                         words(match rejection {
                             DeleteRejection::NotFound => "not found",
                             DeleteRejection::Gone => "gone",
+                            other => panic!("unexpected: {other:?}"),
                         })
                     }
                 }
@@ -212,6 +214,7 @@ impl Real {
             Err(CreateRejection::SoftDeleted) => words("taken"),
             Err(CreateRejection::NotGranted) => words("not granted"),
             Err(CreateRejection::SizeLimit(_)) => words("over its limit"),
+            other => panic!("unexpected: {other:?}"),
         }
     }
 
@@ -253,8 +256,9 @@ impl Real {
             AppendRejection::SequenceGap { expected, received } => {
                 format!("gap, {expected} {received}")
             }
-            AppendRejection::Full => words("full"),
+            AppendRejection::TooManyProducers | AppendRejection::OffsetsExhausted => words("full"),
             AppendRejection::SizeLimit(_) => words("over its limit"),
+            other => panic!("unexpected: {other:?}"),
         }
     }
 }

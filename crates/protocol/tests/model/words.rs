@@ -54,6 +54,7 @@ pub(crate) fn create() -> Create {
         expiry: None,
         retention: None,
         size_limit: None,
+        folded: false,
         closed: false,
         batch: None,
         fork: None,

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use streamkeeper::{Builder, ClockOptions, MemoryStorage, NoStorage, Notes, StoredNotes};
+use streamkeeper::server::{ClockOptions, Notes, StoredNotes};
+use streamkeeper::{Builder, MemoryStorage, NoStorage};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, OpenReport, check_complete};
 
@@ -101,7 +102,7 @@ fn open_log<T>(
     let opened = open(dir, options);
     let (log, report) =
         opened.map_err(|source| ServerStartError::Storage { dir: dir.clone(), source })?;
-    let OpenReport { streams, replayed, is_torn, damage } = report;
+    let OpenReport { streams, replayed, is_torn, damage, .. } = report;
     let dir = dir.display();
     tracing::info!(%dir, streams, replayed, is_torn, damage = damage.len(), "opened the log");
     Ok(log)

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde_json::Value;
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::TaskScope;
 use streamkeeper::{Builder, DiskUsage, NoStorage, StreamName, Streamkeeper, Unavailable};
 pub use streamkeeper_cluster::BucketError;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use streamkeeper::{Notes, Timestamp};
+use streamkeeper::Timestamp;
+use streamkeeper::server::Notes;
 use streamkeeper_storage::StorageError;
 
 use super::{SharedStorage, SharedValue};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::Uri;
 use streamkeeper::protocol::stream::RetentionRules;
+use streamkeeper::server::ServerExt;
 use streamkeeper::{Builder, NoStorage, Prefix, Streamkeeper, SystemConfig};
 use streamkeeper_http::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
 
@@ -23,7 +24,7 @@ pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> B
     for resolved in policies {
         let prefix = Prefix::from_plain(&resolved.prefix).to_string();
         builder = builder
-            .policy_for(&prefix, resolved.policy())
+            .policy_for(&prefix, resolved.policy)
             .quarantine_time_for(&prefix, resolved.quarantine_time);
     }
     rules.iter().cloned().fold(builder, Builder::retention_rule)
@@ -32,7 +33,7 @@ pub(crate) fn system_builder(config: &ServerConfig, rules: &RetentionRules) -> B
 /// Replaces the restart policies of a running stream system.
 pub(crate) fn set_restart_policies(keeper: &Streamkeeper, config: &ServerConfig) {
     let policies = restart_rule::resolve(&config.operation.restart_policy).into_iter();
-    let policies = policies.map(|it| (it.prefix.clone(), it.policy(), it.quarantine_time));
+    let policies = policies.map(|it| (it.prefix, it.policy, it.quarantine_time));
     keeper.set_prefix_policies(policies.collect());
 }
 

@@ -2,6 +2,7 @@
 
 mod guard;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_storage::Storage;

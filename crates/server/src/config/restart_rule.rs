@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use streamkeeper::SystemConfig;
-use streamkeeper::supervisor::{ExactDelays, OnExhausted, RestartPolicy, StandardPolicy};
+use streamkeeper::supervisor::{OnExhausted, RestartPolicy, StandardPolicy};
 
 use super::path::bare;
 use super::prefix::{Mistake, Prefixed};
@@ -62,17 +61,8 @@ pub struct InvalidRestartRule {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct PrefixPolicy {
     pub(crate) prefix: String,
-    policy: StandardPolicy,
-    /// Whether a rule has given `max-delay`, which then applies as it is.
-    has_max_delay: bool,
+    pub(crate) policy: StandardPolicy,
     pub(crate) quarantine_time: Duration,
-}
-
-impl PrefixPolicy {
-    pub(crate) fn policy(&self) -> Arc<dyn RestartPolicy> {
-        let policy = self.policy.clone();
-        if self.has_max_delay { Arc::new(ExactDelays::new(policy)) } else { Arc::new(policy) }
-    }
 }
 
 /// Returns the policy of each prefix that has a rule. Rules with longer prefixes override those
@@ -85,7 +75,6 @@ pub(crate) fn resolve(rules: &[RestartRule]) -> Vec<PrefixPolicy> {
         let mut resolved = PrefixPolicy {
             prefix: prefix.to_owned(),
             policy: StandardPolicy::transient(),
-            has_max_delay: false,
             quarantine_time: SystemConfig::default().quarantine_time,
         };
         for rule in rules.iter().filter(|rule| prefix.starts_with(&rule.prefix)) {
@@ -101,7 +90,7 @@ impl RestartRule {
     /// accepts such rules, and logs a warning.
     pub fn warnings(rules: &[Self]) -> Vec<String> {
         let warning = |resolved: PrefixPolicy| {
-            let warning = resolved.policy().warning()?;
+            let warning = resolved.policy.warning()?;
             let prefix = if resolved.prefix.is_empty() { "all streams" } else { &resolved.prefix };
             Some(format!("--restart-policy for {}: {warning}", prefix.escape_debug()))
         };
@@ -114,15 +103,16 @@ impl RestartRule {
         intensity.period = self.period.unwrap_or(intensity.period);
         // The limit that this rule sets moves the inherited one out of its way.
         if let Some(delay) = self.delay {
+            let backoff = backoff.get_or_insert_default();
             backoff.initial = delay;
             backoff.max = backoff.max.max(delay);
         }
         if let Some(max_delay) = self.max_delay {
+            let backoff = backoff.get_or_insert_default();
             backoff.max = max_delay;
             backoff.initial = backoff.initial.min(max_delay);
         }
         *on_exhausted = self.then.unwrap_or(*on_exhausted);
-        resolved.has_max_delay |= self.max_delay.is_some();
         resolved.quarantine_time = self.quarantine.unwrap_or(resolved.quarantine_time);
     }
 
@@ -186,7 +176,7 @@ mod tests {
         let rules: Vec<RestartRule> =
             list.split(' ').map(|rule| rule.parse().expect(rule)).collect();
         let describe = |it: PrefixPolicy| {
-            format!("{}: {}; {:?}", it.prefix, it.policy().describe(), it.quarantine_time)
+            format!("{}: {}; {:?}", it.prefix, it.policy.describe(), it.quarantine_time)
         };
         resolve(&rules).into_iter().map(describe).collect()
     }

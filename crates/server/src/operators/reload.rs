@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use streamkeeper::SETTING_EVENT;
+use streamkeeper::server::SETTING_EVENT;
 use streamkeeper_http::StreamService;
 use tokio::sync::Notify;
 use tokio::time::MissedTickBehavior;

@@ -15,6 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use streamkeeper::Streamkeeper;
+use streamkeeper::server::ServerExt;
 use streamkeeper_auth::{KeyEntry, KeyFile, KeyFileError, keys};
 use tokio::time::sleep;
 

@@ -14,7 +14,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use streamkeeper::{Clock, ClockStatus, Streamkeeper, SystemClock, Timestamp};
+use streamkeeper::server::{ClockStatus, ServerExt};
+use streamkeeper::{Clock, Streamkeeper, SystemClock, Timestamp};
 use tokio::time::sleep;
 
 use crate::platform;

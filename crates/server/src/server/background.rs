@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use streamkeeper::SETTING_EVENT;
+use streamkeeper::server::SETTING_EVENT;
 use streamkeeper_http::StreamService;
 use streamkeeper_observer::ObserverPages;
 

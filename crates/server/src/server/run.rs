@@ -33,7 +33,7 @@ pub async fn run(
     settings
         .warnings()
         .iter()
-        .for_each(|warning| tracing::warn!(name: streamkeeper::SETTING_EVENT, "{warning}"));
+        .for_each(|warning| tracing::warn!(name: streamkeeper::server::SETTING_EVENT, "{warning}"));
     let mut signals = Signals::install().map_err(ServerStartError::Signals)?;
     let otlp = Otlp::from_environment();
     // Before anything is counted.

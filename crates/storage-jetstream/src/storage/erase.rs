@@ -117,11 +117,7 @@ impl JetStreamStorage {
 
 #[async_trait]
 impl Eraser for JetStreamStorage {
-    async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError> {
-        self.erase_with_placeholders(id, ranges, Vec::new()).await
-    }
-
-    async fn erase_with_placeholders(
+    async fn erase(
         &self,
         id: StreamId,
         ranges: Vec<Range<u64>>,

@@ -61,7 +61,7 @@ impl Expected {
         let Some(last) = self.messages.last_mut() else { return };
         let range = state.tail - last.len() as u64..state.tail;
         let eraser = storage.eraser().expect("it can erase");
-        eraser.erase(state.id, vec![range]).await.expect("it is erased");
+        eraser.erase(state.id, vec![range], Vec::new()).await.expect("it is erased");
         *last = "\0".repeat(last.len());
     }
 

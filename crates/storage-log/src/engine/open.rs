@@ -40,6 +40,7 @@ const MIN_COMPACTED_SEGMENTS: u64 = 64;
 
 /// The result of opening a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct OpenReport {
     /// Number of streams.
     pub streams: usize,

@@ -47,11 +47,7 @@ enum Erased {
 
 #[async_trait]
 impl Eraser for LogStorage {
-    async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Result<(), StorageError> {
-        self.erase_with_placeholders(id, ranges, Vec::new()).await
-    }
-
-    async fn erase_with_placeholders(
+    async fn erase(
         &self,
         id: StreamId,
         ranges: Vec<Range<u64>>,
@@ -86,8 +82,7 @@ impl Eraser for LogStorage {
     }
 
     fn revision(&self) -> Revision {
-        let revision = self.revision.get().inheriting(self.earlier_erasures);
-        revision.after_restore(self.restore.load(Ordering::Relaxed))
+        self.revision.get().after_restore(self.restore.load(Ordering::Relaxed))
     }
 }
 

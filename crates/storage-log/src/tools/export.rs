@@ -64,29 +64,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::{Record, RestoreId, StreamId, StreamState};
-use streamkeeper_storage::{CLOCK_NOTE, Chunk, NOTES_PREFIX, StorageError, Totals};
+use streamkeeper_storage::{CLOCK_NOTE, NOTES_PREFIX, StorageError, Totals};
 
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::files::history::History;
 use crate::tools::check::{Catalog, Depth, Stream, check_loaded, holes, intact, start};
-use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_OMITTED, take_blanks};
-
-/// The oldest release that must be able to import an export.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ExportTarget {
-    /// 0.1.0. Folded tables become ordinary streams, in which dropped changes are `null`.
-    V0_1_0,
-    /// 0.1.1. It reads folded tables, but only in an export of version 1.
-    V0_1_1,
-    /// This release.
-    #[default]
-    Current,
-    /// 0.1.2 to 0.1.4. Like the older ones, they need blanks in the place of the messages that a
-    /// source has dropped between the ranges of its forks.
-    V0_1_4,
-}
+use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_OMITTED};
 
 /// The totals of an export, without the server's notes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -101,6 +85,7 @@ pub struct ExportReport {
 
 /// A failed export. Any output written so far is incomplete.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ExportError {
     /// The log cannot be read.
     #[error(transparent)]
@@ -137,34 +122,12 @@ pub fn export(
     output: &mut impl Write,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<ExportReport, ExportError> {
-    export_for(ExportTarget::Current, dir, prefix, output, progress)
-}
-
-/// Runs [`export`] so that an older release can import the result.
-pub fn export_for(
-    release: ExportTarget,
-    dir: &Path,
-    prefix: &str,
-    output: &mut impl Write,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<ExportReport, ExportError> {
-    write(Arc::new(RealEnv), release, dir, prefix, output, progress)
+    export_in(Arc::new(RealEnv), dir, prefix, output, progress)
 }
 
 /// Runs [`export`] on another file system.
 pub fn export_in(
     env: Arc<dyn Env>,
-    dir: &Path,
-    prefix: &str,
-    output: &mut impl Write,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<ExportReport, ExportError> {
-    write(env, ExportTarget::Current, dir, prefix, output, progress)
-}
-
-fn write(
-    env: Arc<dyn Env>,
-    release: ExportTarget,
     dir: &Path,
     prefix: &str,
     output: &mut impl Write,
@@ -177,24 +140,21 @@ fn write(
     }
     let (chosen, ancestors) = choose(&catalog, prefix);
     let streams = || chosen.iter().filter_map(|id| catalog.stream(*id));
-    let mut omitted_bytes = 0;
-    let mut stored_bytes = 0;
+    let mut has_omitted = false;
+    let mut bytes = 0;
     let mut needs_version_2 = false;
     for stream in streams() {
         let Some(state) = &stream.outline() else { continue };
-        omitted_bytes += omitted(stream, state).iter().map(|gap| gap.until - gap.from).sum::<u64>();
-        stored_bytes += size(&catalog, stream, state);
+        has_omitted |= !omitted(stream, state).is_empty();
+        bytes += size(&catalog, stream, state);
         needs_version_2 |= state.config.folded || state.restore_points().next().is_some();
     }
-    let may_omit = release == ExportTarget::Current;
-    let bytes = stored_bytes + if may_omit { 0 } else { omitted_bytes };
-    let has_version_2 = matches!(release, ExportTarget::Current | ExportTarget::V0_1_4);
     // An import has no history, so streams without an append since the last restore note it here.
     let history = History::for_use(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
     let restore = history.restore.map(RestoreId::new);
     let is_newer = restore.is_some() || needs_version_2;
-    let version = if is_newer && has_version_2 { 2 } else { 1 };
-    let version = if may_omit && omitted_bytes > 0 { WITH_OMITTED } else { version };
+    let version = if is_newer { 2 } else { 1 };
+    let version = if has_omitted { WITH_OMITTED } else { version };
     let mut writer = ExportWriter::new(output, version, chosen.len() as u64, bytes)?;
     let mut done = 0;
     let mut totals = Totals::default();
@@ -205,17 +165,14 @@ fn write(
         if !omitted(stream, stored).is_empty() {
             trim_if_deleted(&mut state);
         }
-        state.config.folded &= release != ExportTarget::V0_1_0;
-        if !has_version_2 {
-            state.forget_restores();
-        } else if let Some(restore) = restore {
+        if let Some(restore) = restore {
             state.note_restore(restore);
         }
         let damaged = stream.marked().map(str::to_owned);
-        let omitted = if may_omit { omitted(stream, stored) } else { Vec::new() };
+        let omitted = omitted(stream, stored);
         writer.stream(&Exported { name: name.clone(), state, damaged, gaps, omitted })?;
         let done_before = done;
-        let read = read(&catalog, stream, stored, !may_omit, |chunk| {
+        let read = catalog.read(stream.ranges.iter(), (start(stored), stored.tail), |chunk| {
             done += chunk.batch.size();
             progress(done, bytes);
             writer.messages(&chunk).map_err(Stopped::Write)
@@ -240,24 +197,6 @@ fn trim_if_deleted(state: &mut StreamState) {
     if state.soft_deleted && state.earliest < state.tail && is_start_kept {
         state.apply(&Record::Truncated { before: state.tail, messages: state.messages });
     }
-}
-
-/// Reads the messages of a stream, with or without blanks for those that it omits.
-fn read(
-    catalog: &Catalog,
-    stream: &Stream,
-    state: &StreamState,
-    with_blanks: bool,
-    mut take: impl FnMut(Chunk) -> Result<(), Stopped>,
-) -> Result<(), Stopped> {
-    let ranges = || stream.ranges.iter();
-    let mut at = start(state);
-    for mut gap in omitted(stream, state).into_iter().filter(|_| with_blanks) {
-        catalog.read(ranges(), (at, gap.from), &mut take)?;
-        at = gap.until;
-        std::iter::from_fn(|| take_blanks(&mut gap)).try_for_each(&mut take)?;
-    }
-    catalog.read(ranges(), (at, state.tail), take)
 }
 
 /// The messages that a stream omits, from its first kept one on.

@@ -48,31 +48,28 @@ pub struct ImportReport {
     pub replaced: Option<PathBuf>,
 }
 
+/// The part of an import that is running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ImportPhase {
+    /// The messages are written.
+    Writing,
+    /// The new log is verified.
+    Checking,
+}
+
 /// Imports an export into a directory. The directory is created if it does not exist, and must be
 /// empty except for `lost+found`. With `replace` it may hold a log, which is moved beside the
-/// directory, or into a directory inside of it if it is a mount point. Reports the progress: bytes
-/// of messages done, and bytes in total.
+/// directory, or into a directory inside of it if it is a mount point. Reports the progress of
+/// each phase: bytes done, and bytes in total.
 pub fn import(
     input: &mut dyn BufRead,
     dir: &Path,
     replace: bool,
-    progress: &mut dyn FnMut(u64, u64),
-) -> Result<ImportReport, ImportError> {
-    import_with_check_progress(input, dir, replace, progress, &mut |_, _| {})
-}
-
-/// Runs [`import`], and reports the progress of its final check to `checking`.
-#[doc(hidden)]
-pub fn import_with_check_progress(
-    input: &mut dyn BufRead,
-    dir: &Path,
-    replace: bool,
-    progress: &mut dyn FnMut(u64, u64),
-    checking: &mut dyn FnMut(u64, u64),
+    progress: &mut dyn FnMut(ImportPhase, (u64, u64)),
 ) -> Result<ImportReport, ImportError> {
     let made = make_parents(dir).map_err(ImportError::Write)?;
     let dir = absolute(dir).map_err(ImportError::Write)?;
-    let imported = import_into(input, &dir, replace, progress, checking);
+    let imported = import_into(input, &dir, replace, progress);
     if imported.is_err() {
         // Removes only empty directories, the deepest first.
         made.iter().for_each(|parent| drop(fs::remove_dir(parent)));
@@ -84,13 +81,12 @@ fn import_into(
     input: &mut dyn BufRead,
     dir: &Path,
     replace: bool,
-    progress: &mut dyn FnMut(u64, u64),
-    checking: &mut dyn FnMut(u64, u64),
+    progress: &mut dyn FnMut(ImportPhase, (u64, u64)),
 ) -> Result<ImportReport, ImportError> {
     let target = Target::of(dir, replace)?;
     discard(&target.staging)?;
     let env: Arc<dyn Env> = Arc::new(RealEnv);
-    let staged = stage::stage(&env, input, &target.staging, progress, checking);
+    let staged = stage::stage(&env, input, &target.staging, progress);
     let put = staged.and_then(|report| {
         let replaced = target.put().map_err(ImportError::Write)?;
         Ok(ImportReport { replaced, ..report })
@@ -184,7 +180,7 @@ pub(crate) fn import_in(
     input: &mut dyn BufRead,
     dir: &Path,
 ) -> Result<ImportReport, ImportError> {
-    stage::stage(env, input, dir, &mut |_, _| {}, &mut |_, _| {})
+    stage::stage(env, input, dir, &mut |_, _| {})
 }
 
 /// Resolves the links in the path of a directory. The directory may be missing, its parent not.

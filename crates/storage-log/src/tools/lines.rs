@@ -18,7 +18,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub(crate) use self::blanks::take_blanks;
+use self::blanks::take_blanks;
 pub use self::reader::ExportReader;
 pub(crate) use self::reader::Piece;
 pub use self::stream::Exported;

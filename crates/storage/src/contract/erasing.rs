@@ -17,14 +17,14 @@ pub async fn erasing_changes_only_the_given_messages(storage: &impl Storage) {
     assert_eq!(writer.text(0, ALL, ALL).await, "onetwothreefour");
     let before = eraser.revision();
 
-    eraser.erase(writer.id, vec![3..4, 11..15]).await.expect("the messages are erased");
+    eraser.erase(writer.id, vec![3..4, 11..15], Vec::new()).await.expect("the messages are erased");
     writer.append("five").await;
     let text = writer.text(0, ALL, ALL).await.replace('\0', " ");
     assert_eq!(text, "one   three    five");
     assert_eq!(other.text(0, ALL, ALL).await, "onetwothreefour");
     writer.assert_loads().await;
     assert!(eraser.revision().is_stable() && eraser.revision() != before);
-    assert_eq!(eraser.erase(fresh_id(), Vec::new()).await, Err(StorageError::NotFound));
+    assert_eq!(eraser.erase(fresh_id(), Vec::new(), Vec::new()).await, Err(StorageError::NotFound));
 }
 
 /// A deleted stream that is kept for a fork can be erased by its id.
@@ -37,7 +37,7 @@ pub async fn a_soft_deleted_stream_can_be_erased(storage: &impl Storage) {
     writer.write(Record::ForkAdded { fork: fresh_id(), keeps: 0 }).await;
     writer.write(Record::SoftDeleted).await;
 
-    eraser.erase(writer.id, vec![0..1, 6..11]).await.expect("the messages are erased");
+    eraser.erase(writer.id, vec![0..1, 6..11], Vec::new()).await.expect("the messages are erased");
     assert_eq!(writer.text(0, ALL, ALL).await.replace('\0', " "), "   two     ");
     writer.assert_loads().await;
 }

@@ -1,6 +1,5 @@
 //! Monitoring: the supervision tree, the streams as processes, and the quarantine.
 
-mod clock;
 mod crashes;
 pub(super) mod details;
 pub(super) mod disk_usage;
@@ -39,12 +38,6 @@ impl Streamkeeper {
             streams: self.system.registry.slots.count(),
             root,
         }
-    }
-
-    /// Describes the restart policy of a stream in one line, such as
-    /// `5 restarts in 60s, then quarantine`. The stream need not exist.
-    pub fn describe_policy(&self, name: &StreamName) -> String {
-        self.system.registry.describe_policy(name)
     }
 
     /// Returns a page of the streams as processes: those that are up, restarting or quarantined,

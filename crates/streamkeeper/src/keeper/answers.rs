@@ -53,7 +53,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// | the model fails or panics, or an event exceeds 8 MiB | readers receive the events so far, then `failed`. The cause is logged |
 /// | the model's stream ends with an unfinished event, or with text that is not an event | that text is dropped; readers receive `failed` |
 /// | you call `begin_drain`, or `serve_until` begins to stop | the answer and its readers continue. `serve_until` waits for them until its deadline |
-/// | you call `end_live_reads`, or that deadline passes | connected readers receive `unavailable`, or `interrupted` if the shutdown reaches them first |
+/// | that deadline passes | connected readers receive `unavailable`, or `interrupted` if the shutdown reaches them first |
 /// | the stream is quarantined | the model's stream is dropped; connected readers receive `unavailable` after 60 s |
 /// | you call `shutdown` | the answer ends as `interrupted` |
 /// | the process is killed | if streams are stored on disk, the next reader receives the text so far, then `interrupted` after 20 s |

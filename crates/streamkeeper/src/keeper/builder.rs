@@ -17,8 +17,9 @@ use self::storage::{ChosenStorage, HasStorage};
 use super::Streamkeeper;
 use crate::registry::Policies;
 use crate::runtime::{ClockOptions, PrefixStorages, Runtime, SystemConfig};
+use crate::server::{ForkSources, SubscribedStreams};
 use crate::tree::{Owner, Starter, System};
-use crate::{Clock, ForkSources, StartError, SteadyClock, SubscribedStreams, Webhooks};
+use crate::{Clock, StartError, SteadyClock, Webhooks};
 
 /// The configuration of a system. Created by [`Streamkeeper::builder`].
 ///
@@ -93,7 +94,7 @@ impl<S> Builder<S> {
     /// ```
     ///
     /// A fork must be in the storage of its source; otherwise its creation fails with
-    /// [`NotGranted`](crate::protocol::stream::CreateRejection::NotGranted). If a storage contains
+    /// [`OtherStorage`](crate::protocol::stream::CreateRejection::OtherStorage). If a storage contains
     /// streams that the prefixes assign to another one, the start fails with
     /// [`StartError::HiddenStreams`].
     ///
@@ -175,8 +176,8 @@ impl<S> Builder<S> {
     /// The policy gets the stream's name as the incident's child. It is asked about crashes only: a
     /// stream that was deleted or has expired is not restarted.
     ///
-    /// The default delays of a stream are shortened under any policy, as by `FittedDelays`. To
-    /// prevent that, wrap the policy in `ExactDelays`.
+    /// The default delays of a stream are shortened under any policy, as by `FittedDelays`. A
+    /// backoff that you set applies as it is.
     ///
     /// [`StandardPolicy::transient`]: streamkeeper_supervisor::StandardPolicy::transient
     pub fn policy(mut self, policy: impl RestartPolicy) -> Self {
@@ -224,7 +225,7 @@ impl<S> Builder<S> {
     ///
     /// Each crash of one of its children counts, and so does each escalation of a stream's policy.
     /// Above the limit the system [ends](Streamkeeper::stopped). A
-    /// [requested kill](Streamkeeper::kill_node) of such a child does not count.
+    /// [requested kill](crate::server::ServerExt::kill_node) of such a child does not count.
     pub fn system_intensity(mut self, max_restarts: u32, period: Duration) -> Self {
         self.settings.policies.system_intensity = Intensity::new(max_restarts, period);
         self

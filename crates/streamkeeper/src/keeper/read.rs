@@ -175,16 +175,12 @@ impl Streamkeeper {
         Ok(Metadata::of(&live))
     }
 
-    /// Whether the task of a stream is running.
-    #[doc(hidden)]
-    pub fn has_task(&self, name: &StreamName) -> bool {
-        self.system.registry.running(name).is_some()
-    }
-
-    /// The stored state of a producer; `None` if it is unknown or cannot be read. Asks the actor
-    /// first, because the storage would decode all producers of the stream.
-    #[doc(hidden)]
-    pub async fn find_producer(&self, name: &StreamName, id: &ProducerId) -> Option<ProducerState> {
+    /// See [`ServerExt::find_producer`](crate::server::ServerExt::find_producer).
+    pub(crate) async fn find_producer(
+        &self,
+        name: &StreamName,
+        id: &ProducerId,
+    ) -> Option<ProducerState> {
         let question = |reply| stream::Message::FindProducer { id: id.clone(), reply };
         if let Ok(handle) = self.system.registry.open(name).await
             && let Some(answer) = handle.ask(question).await

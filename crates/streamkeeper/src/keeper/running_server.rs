@@ -4,7 +4,6 @@ use crate::Streamkeeper;
 
 /// A running HTTP server of a system. Projections and the readers of answers continue while one
 /// exists.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct RunningServer {
     keeper: Streamkeeper,
@@ -18,7 +17,7 @@ impl RunningServer {
         Self { keeper: keeper.clone(), has_finished: false }
     }
 
-    /// Waits until no answer is being written, or the application has ended the live reads.
+    /// Waits until no answer is being written, or the last server has finished.
     pub async fn answers_ended(&self) {
         let runtime = &self.keeper.system.runtime;
         tokio::select! {
@@ -28,7 +27,7 @@ impl RunningServer {
         }
     }
 
-    /// [Ends the live reads](Streamkeeper::end_live_reads), as soon as no other server runs.
+    /// Ends live reads, projections and the readers of answers, as soon as no other server runs.
     pub fn finish(mut self) {
         self.has_finished = true;
     }

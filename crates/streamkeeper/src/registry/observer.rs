@@ -58,15 +58,13 @@ impl Registry {
                 self.suspend(key);
             }
             // The slot ends with its claim, when the supervisor drops the child spec.
-            ChildEvent::Stopped { .. } => {
-                if self.slots.leave(key) {
-                    // The stream still expires without an actor, and retention still applies.
-                    // After an escalation, the startup scan finds all streams.
-                    if !self.is_escalating.load(Ordering::Acquire) {
-                        self.rescan(name.clone());
-                    }
-                    self.decided(key, CrashVerdict::Stop, SupervisionEvent::Stopped { name });
+            ChildEvent::Stopped { .. } if self.slots.leave(key) => {
+                // The stream still expires without an actor, and retention still applies.
+                // After an escalation, the startup scan finds all streams.
+                if !self.is_escalating.load(Ordering::Acquire) {
+                    self.rescan(name.clone());
                 }
+                self.decided(key, CrashVerdict::Stop, SupervisionEvent::Stopped { name });
             }
             ChildEvent::Escalated { reason, .. } => {
                 self.is_escalating.store(true, Ordering::Release);
@@ -74,6 +72,7 @@ impl Registry {
                 let event = SupervisionEvent::Escalated { name, reason: reason.clone() };
                 self.decided(key, CrashVerdict::Escalate, event);
             }
+            _ => {}
         }
     }
 

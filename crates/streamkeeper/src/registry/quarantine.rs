@@ -36,7 +36,7 @@ impl Registry {
             Err(LiftError::NotFound | LiftError::NotQuarantined) => Ok(false),
             // The stream was deleted meanwhile, or belongs to another system.
             Err(LiftError::Start(ChildStartError::Ignored)) => Ok(true),
-            Err(LiftError::Start(_)) => Err(self.runtime.refusal()),
+            Err(_) => Err(self.runtime.refusal()),
         }
     }
 

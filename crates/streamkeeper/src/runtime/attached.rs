@@ -349,19 +349,13 @@ impl Storage for AttachedStorage {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl Eraser for AttachedStorage {
-    async fn erase(&self, id: StreamId, ranges: Vec<ops::Range<u64>>) -> Outcome<()> {
-        let erase =
-            async { self.get()?.eraser().ok_or(StorageError::Fenced)?.erase(id, ranges).await };
-        self.call("erase", erase).await
-    }
-
     async fn erase_ended(&self, name: &StreamName) -> Outcome<bool> {
         let erase =
             async { self.get()?.eraser().ok_or(StorageError::Fenced)?.erase_ended(name).await };
         self.call("erase_ended", erase).await
     }
 
-    async fn erase_with_placeholders(
+    async fn erase(
         &self,
         id: StreamId,
         ranges: Vec<ops::Range<u64>>,
@@ -370,7 +364,7 @@ impl Eraser for AttachedStorage {
         let erase = async {
             let storage = self.get()?;
             let eraser = storage.eraser().ok_or(StorageError::Fenced)?;
-            eraser.erase_with_placeholders(id, ranges, placeholders).await
+            eraser.erase(id, ranges, placeholders).await
         };
         self.call("erase", erase).await
     }

@@ -77,7 +77,7 @@ settings! {
         /// Time for which a request waits for a stream that is being restarted. Default: 5 s.
         pub restart_patience: Duration = Duration::from_secs(5),
         /// Time for which a producer's append after a sequence gap waits for an earlier one that
-        /// was announced (see [`Streamkeeper::announce`](crate::Streamkeeper::announce)). If none
+        /// was announced (see [`ServerExt::announce`](crate::server::ServerExt::announce)). If none
         /// was, a gap is rejected at once. For a request that came through a server it is rejected
         /// after some 50 ms, because an earlier append may be on its way but not announced yet.
         /// Zero: a gap is always rejected at once. Default: 5 s.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use streamkeeper_protocol::ProducerId;
 use streamkeeper_protocol::stream::{
-    Append, Cut, ExtendedCreate, Fork, ForkGrant, ForkRejection, ProducerState, RetentionPlan,
-    StreamId, StreamState,
+    Append, Create, Cut, Fork, ForkGrant, ForkRejection, ProducerState, RetentionPlan, StreamId,
+    StreamState,
 };
 use streamkeeper_storage::StorageError;
 
@@ -20,11 +20,7 @@ use crate::trace_parent::TraceContext;
 /// A message to a stream's actor. A request carries its reply and its permits.
 pub(crate) enum Message {
     /// Creates the stream, or confirms that it matches the description.
-    Create {
-        creation: Box<ExtendedCreate>,
-        permits: Permits,
-        reply: Reply<Result<Created, CreateError>>,
-    },
+    Create { creation: Box<Create>, permits: Permits, reply: Reply<Result<Created, CreateError>> },
     /// Appends messages, closes the stream, or both. `bound` restricts this to one incarnation.
     Append {
         append: Arc<Append>,

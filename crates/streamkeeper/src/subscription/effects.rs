@@ -200,8 +200,7 @@ impl State {
         let call = async move {
             let token = webhooks.issue_token(&scope, expires_at);
             let body = Bytes::from(attempt.body(&id, &token));
-            let outcome = match webhooks.deliver_traced(&attempt.url, body, trace.as_deref()).await
-            {
+            let outcome = match webhooks.deliver(&attempt.url, body, trace.as_deref()).await {
                 WebhookOutcome::Done => DeliveryOutcome::Done,
                 WebhookOutcome::Accepted => DeliveryOutcome::Accepted,
                 WebhookOutcome::Failed(why) => {

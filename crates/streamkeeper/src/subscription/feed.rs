@@ -12,7 +12,7 @@ use super::interest::Interest;
 use super::pattern_index::{Interested, PatternIndex};
 use super::remote_streams::WantedStreams;
 use super::tail_updates::TailUpdates;
-use crate::trace_parent::{TraceContext, TraceParent};
+use crate::trace_parent::TraceContext;
 
 /// Reports the tails of this system's streams to another system, whose subscriptions follow them.
 /// Keeps only the latest tail of each stream. Ends when it is dropped.
@@ -62,16 +62,7 @@ impl TailFeed {
 
     /// Waits for changed streams and returns at most `limit` of them, with the trace of the last
     /// request that changed one, if it is known. Cancel safe.
-    pub async fn next(&self, limit: usize) -> (Vec<(StreamName, Seen)>, Option<TraceParent>) {
-        let (news, trace) = self.next_traced(limit).await;
-        (news, trace.map(|trace| trace.parent))
-    }
-
-    /// Like [`next`](Self::next), with the whole context of the trace.
-    pub async fn next_traced(
-        &self,
-        limit: usize,
-    ) -> (Vec<(StreamName, Seen)>, Option<Arc<TraceContext>>) {
+    pub async fn next(&self, limit: usize) -> (Vec<(StreamName, Seen)>, Option<Arc<TraceContext>>) {
         self.updates.next(limit).await
     }
 

@@ -8,7 +8,7 @@ use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::SubscriptionId;
 
-use crate::trace_parent::{TraceContext, TraceParent};
+use crate::trace_parent::TraceContext;
 
 /// Maximum lifetime of a token. It normally ends with its wake.
 pub const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
@@ -22,20 +22,10 @@ pub trait Webhooks: Send + Sync + 'static {
 
     /// Signs the body (PROTOCOL.md section 7.1) and posts it. The implementation must limit the
     /// time and the size of the response. The future is dropped if the wake ends earlier. `trace`
-    /// is that of the append that caused the wake, if it is known; it is sent in the header
-    /// `traceparent`.
-    async fn deliver(&self, url: &str, body: Bytes, trace: Option<TraceParent>) -> WebhookOutcome;
-
-    /// Like [`deliver`](Self::deliver), with the whole trace context. By default it calls that
-    /// method, which loses the random flag and `tracestate`.
-    async fn deliver_traced(
-        &self,
-        url: &str,
-        body: Bytes,
-        trace: Option<&TraceContext>,
-    ) -> WebhookOutcome {
-        self.deliver(url, body, trace.map(|trace| trace.parent)).await
-    }
+    /// is that of the append that caused the wake, if it is known; it is sent in the headers
+    /// `traceparent` and `tracestate`.
+    async fn deliver(&self, url: &str, body: Bytes, trace: Option<&TraceContext>)
+    -> WebhookOutcome;
 
     /// Issues a bearer token that proves the scope until it expires.
     fn issue_token(&self, scope: &TokenScope, expires_at: Timestamp) -> String;
@@ -95,6 +85,7 @@ pub enum TokenPurpose {
 
 /// The reason why a token is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum TokenError {
     /// The token was not issued by this service.
     #[error("the token is not valid")]

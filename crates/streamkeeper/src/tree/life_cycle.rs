@@ -158,11 +158,11 @@ impl System {
         let streams = self.registry.shutdown(left()).await;
         let tasks = self.runtime.tasks.close(left()).await;
         top.shutdown(left()).await;
-        ShutdownReport {
-            drained: streams.drained + subscriptions.drained,
-            stopped: [streams.stopped, subscriptions.stopped].concat(),
-            killed: [streams.killed, subscriptions.killed, writes.killed, tasks.killed].concat(),
-        }
+        let mut report = streams;
+        report.drained += subscriptions.drained;
+        report.stopped.extend(subscriptions.stopped);
+        report.killed.extend([subscriptions.killed, writes.killed, tasks.killed].concat());
+        report
     }
 }
 

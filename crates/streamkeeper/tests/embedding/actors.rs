@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{ChildSpec, StandardPolicy};
 use streamkeeper::{
     Listener, ListenerStatus, Offset, PendingUpdate, ReadError, ReadFrom, Streamkeeper, Update,

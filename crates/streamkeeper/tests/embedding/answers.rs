@@ -8,6 +8,7 @@ use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::Value;
+use streamkeeper::server::RunningServer;
 use streamkeeper::storage::StorageError;
 use streamkeeper::{AnswerError, AnswerEvents, Answers, ContentType, CreateRequest};
 use streamkeeper_testkit::spawn;
@@ -243,7 +244,7 @@ async fn a_reader_waits_quietly_during_a_drain_and_ends_with_the_live_reads() {
     model.unbounded_send(Ok("data: 1\n\n")).unwrap();
     sleep(SECOND).await;
 
-    keeper.end_live_reads();
+    RunningServer::new(&keeper).finish();
     assert_ends(&timeout(SECOND, client).await.unwrap().unwrap(), "unavailable");
 }
 

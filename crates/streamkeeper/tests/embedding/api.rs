@@ -6,7 +6,7 @@ use futures::StreamExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent as ActorEvent};
 use serde::{Deserialize, Serialize};
 use streamkeeper::protocol::stream::AppendRejection;
-use streamkeeper::server::ServerExt;
+use streamkeeper::server::{RunningServer, ServerExt};
 use streamkeeper::{
     AppendError, AppendRequest, ContentType, CreateRequest, InvalidName, Listener, ListenerStatus,
     MemoryStorage, Metadata, Offset, ReadError, ReadFrom, Retention, StreamName, Streamkeeper,
@@ -137,7 +137,7 @@ async fn a_writer_who_waits_for_room_is_let_in_when_a_permit_is_given_back() {
     assert!(futures::poll!(waiting.as_mut()).is_pending());
     keeper.begin_drain();
     assert!(futures::poll!(waiting.as_mut()).is_pending(), "a running request can still finish");
-    keeper.end_live_reads();
+    RunningServer::new(&keeper).finish();
     assert_eq!(waiting.await, Err(Unavailable::ShuttingDown.into()));
 }
 
@@ -197,7 +197,7 @@ async fn a_log_in_a_directory_is_found_again() {
 async fn a_guard_that_is_dropped_ends_the_system() {
     let keeper = memory().await;
     keeper.create("a", CreateRequest::text()).await.unwrap();
-    let mut follower = keeper.follow("a", ReadFrom::Start, 9).await.unwrap();
+    let mut follower = keeper.pages("a", ReadFrom::Start, 9).await.unwrap();
     follower.next().await.unwrap();
     keeper.shutdown_guard(Duration::from_secs(5)).disarm();
     keeper.append("a", AppendRequest::text("still up")).await.unwrap();

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use streamkeeper::protocol::stream::StreamState;
+use streamkeeper::server::{ClockOptions, Notes, ServerExt, StoredNotes};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper::{
-    AppendRequest, ClockOptions, CreateRequest, MemoryStorage, Notes, Retention, RetentionRule,
-    SteadyClock, StoredNotes, StreamName, Streamkeeper, Timestamp,
+    AppendRequest, CreateRequest, MemoryStorage, Retention, RetentionRule, SteadyClock, StreamName,
+    Streamkeeper, Timestamp,
 };
 use streamkeeper_testkit_embedded::TestClock;
 use tokio::time::sleep;

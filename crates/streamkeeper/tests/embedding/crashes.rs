@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{AppendError, CreateError, ReadError, ReadFrom, Streamkeeper, Unavailable};
 use streamkeeper_storage::StorageError;
@@ -112,7 +113,7 @@ async fn siblings_do_not_notice() {
     // The other stream has a commit in flight, a long-poll and a follower during the crashes.
     let mut calls = Calls::new();
     calls.add(append(&keeper, &lucky, message("a"))).await;
-    let mut subscription = keeper.follow(&lucky, ReadFrom::Now, ALL).await.unwrap();
+    let mut subscription = keeper.pages(&lucky, ReadFrom::Now, ALL).await.unwrap();
     subscription.next().await.unwrap();
     let waiter = spawn({
         let keeper = keeper.clone();

@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
+use streamkeeper::Timestamp;
+use streamkeeper::server::{Notes, StoredNotes};
 use streamkeeper::storage::StorageError;
 use streamkeeper::storage_log::{LogOptions, LogStorage, Repair, check};
-use streamkeeper::{Notes, StoredNotes, Timestamp};
 
 const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 const JOURNAL: &str = "journal/0000000000000000.journal";

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage::StorageError;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{
@@ -62,7 +63,7 @@ async fn a_stream_in_use_stays_active() {
         let s = waited.clone();
         async move { keeper.read_live(&s, ReadFrom::Start, ALL, 100 * SECOND).await }
     });
-    let mut following = keeper.follow(&followed, ReadFrom::Start, ALL).await.unwrap();
+    let mut following = keeper.pages(&followed, ReadFrom::Start, ALL).await.unwrap();
     for _ in 0..40 {
         sleep(SECOND).await;
         keeper.append(&written, message("x")).await.unwrap();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt, StreamExt, poll};
+use streamkeeper::server::{RunningServer, ServerExt};
 use streamkeeper::supervisor::{
     ChildSpec, DynamicSupervisor, NoObserver, Shutdown, StandardPolicy,
 };
@@ -36,11 +37,11 @@ async fn a_loop_around_a_call_that_no_longer_waits_lets_other_tasks_run() {
     for is_shut_down in [false, true] {
         let (keeper, _supervisor, progress) = start().await;
         keeper.create("s/1", stream()).await.unwrap();
-        let mut follower = keeper.follow("s/1", ReadFrom::Now, ALL).await.unwrap();
+        let mut follower = keeper.pages("s/1", ReadFrom::Now, ALL).await.unwrap();
         let mut group = keeper.group();
         group.watch("s/");
         let live = keeper.append_live("s/1", LiveAppendRequest::default()).await.unwrap();
-        keeper.end_live_reads();
+        RunningServer::new(&keeper).finish();
         if is_shut_down {
             keeper.shutdown(SECOND).await;
         }
@@ -51,7 +52,7 @@ async fn a_loop_around_a_call_that_no_longer_waits_lets_other_tasks_run() {
         };
         for (call, calls) in [
             ("read_live", repeat(|| keeper.read_live("s/1", ReadFrom::Now, ALL, HOUR))),
-            ("follow", repeat(|| keeper.follow("s/1", ReadFrom::Now, ALL))),
+            ("follow", repeat(|| keeper.pages("s/1", ReadFrom::Now, ALL))),
             ("Follower::next", repeat(async || follower.next().await)),
             ("GroupFollower::next", repeat(async || group.next().await)),
             ("listen", repeat(listen)),
@@ -75,7 +76,7 @@ async fn a_waiting_long_poll_ends_at_once_and_a_new_one_pauses_only_without_data
     let mut waiting = pin!(keeper.read_live("s", ReadFrom::Now, ALL, HOUR));
     assert!(poll!(&mut waiting).is_pending());
     let began = Instant::now();
-    keeper.end_live_reads();
+    RunningServer::new(&keeper).finish();
     assert!(waiting.await.unwrap().chunks.is_empty());
     assert_eq!(texts(&keeper.read_live("s", ReadFrom::Start, ALL, HOUR).await.unwrap()), ["a"]);
     assert_eq!(began.elapsed(), Duration::ZERO);
@@ -117,6 +118,6 @@ async fn a_projection_continues_during_a_drain_and_ends_with_the_live_reads() {
     keeper.begin_drain();
     assert!(group.next().await.is_none());
     project("s/1").await.unwrap();
-    keeper.end_live_reads();
+    RunningServer::new(&keeper).finish();
     assert!(matches!(project("s/2").await, Err(ProgressError::Ended)));
 }

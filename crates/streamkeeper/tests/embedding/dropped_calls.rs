@@ -117,7 +117,7 @@ async fn cancelling_a_live_read_is_harmless() {
             let waits = keeper.read_live(&s, ReadFrom::Now, ALL, hour);
             assert!(!leave_after(polls, waits).await);
             let follows = async {
-                let mut subscription = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+                let mut subscription = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
                 loop {
                     subscription.next().await.unwrap().unwrap();
                 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{ReadFrom, Retention, Streamkeeper, SystemConfig};
 use tokio::time::{sleep, timeout};

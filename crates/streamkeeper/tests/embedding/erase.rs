@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage::Revision;
 use streamkeeper::{CreateRequest, EraseError, EraseRequest, ReadFrom, Streamkeeper};
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::executor::block_on;
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage_log::{LogOptions, LogStorage};
 use streamkeeper::{ReadFrom, Streamkeeper, SystemConfig, Unavailable};
 use streamkeeper_testkit::{DEADLINE, Log};

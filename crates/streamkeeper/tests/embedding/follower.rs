@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use streamkeeper::{Follower, Offset, ReadError, ReadFrom};
+use streamkeeper::server::{Follower, RunningServer, ServerExt};
+use streamkeeper::{Offset, ReadError, ReadFrom};
 use streamkeeper_testkit::spawn;
 
 use crate::kit::*;
@@ -30,13 +31,13 @@ async fn the_first_page_comes_at_once() {
         (ReadFrom::At(Offset::new(3)), 3, ""),
         (ReadFrom::At(Offset::new(99)), 3, ""),
     ] {
-        let mut subscription = keeper.follow(&s, from, ALL).await.unwrap();
+        let mut subscription = keeper.pages(&s, from, ALL).await.unwrap();
         assert_eq!(subscription.next_offset().position(), begin);
         let page = subscription.next().await.unwrap().unwrap();
         assert_eq!((texts(&page).concat().as_str(), page.up_to_date), (expected, true));
         assert_eq!(subscription.next_offset().position(), 3);
     }
-    let absent = keeper.follow(name("absent"), ReadFrom::Now, ALL).await;
+    let absent = keeper.pages(name("absent"), ReadFrom::Now, ALL).await;
     assert_eq!(absent.unwrap_err(), ReadError::NotFound);
 }
 
@@ -49,8 +50,8 @@ async fn a_slow_subscriber_catches_up_and_ends_with_all_data() {
     let keeper = builder.start().await.unwrap();
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
-    let mut small = keeper.follow(&s, ReadFrom::Start, 3).await.unwrap();
-    let mut large = keeper.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+    let mut small = keeper.pages(&s, ReadFrom::Start, 3).await.unwrap();
+    let mut large = keeper.pages(&s, ReadFrom::Start, ALL).await.unwrap();
     let mut expected = String::new();
     for i in 0..500 {
         let body = format!("{i};");
@@ -73,14 +74,14 @@ async fn a_close_without_messages_is_delivered_and_ends_it() {
     let keeper = keeper(&storage).await;
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
-    let mut subscription = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+    let mut subscription = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
     assert!(!subscription.next().await.unwrap().unwrap().closed);
     keeper.append(&s, closing()).await.unwrap();
     let last = subscription.next().await.unwrap().unwrap();
     assert!(last.closed && last.chunks.is_empty());
     assert!(subscription.next().await.unwrap().is_none());
     // A follower that starts later sees the closure in its first page.
-    let mut late = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+    let mut late = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
     assert!(late.next().await.unwrap().unwrap().closed);
     assert!(late.next().await.unwrap().is_none());
 }
@@ -95,8 +96,8 @@ async fn a_deletion_fails_it() {
         if forked {
             keeper.create(name("fork"), fork_of(&s)).await.unwrap();
         }
-        let mut waiting = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
-        let mut late = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+        let mut waiting = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
+        let mut late = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
         waiting.next().await.unwrap();
         late.next().await.unwrap();
         let waiting = spawn(async move { waiting.next().await });
@@ -117,7 +118,7 @@ async fn another_incarnation_of_the_name_is_not_followed() {
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
     keeper.append(&s, message("old")).await.unwrap();
-    let mut subscription = keeper.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+    let mut subscription = keeper.pages(&s, ReadFrom::Start, ALL).await.unwrap();
     assert_eq!(texts(&subscription.next().await.unwrap().unwrap()), ["old"]);
     keeper.delete(&s).await.unwrap();
     keeper.create(&s, stream()).await.unwrap();
@@ -125,7 +126,7 @@ async fn another_incarnation_of_the_name_is_not_followed() {
     for _ in 0..2 {
         assert_eq!(subscription.next().await.unwrap_err(), ReadError::NotFound);
     }
-    let mut new = keeper.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+    let mut new = keeper.pages(&s, ReadFrom::Start, ALL).await.unwrap();
     assert_eq!(texts(&new.next().await.unwrap().unwrap()), ["another's"]);
 }
 
@@ -135,7 +136,7 @@ async fn it_is_cancel_safe() {
     let keeper = keeper(&storage).await;
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
-    let mut subscription = keeper.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+    let mut subscription = keeper.pages(&s, ReadFrom::Start, ALL).await.unwrap();
     let mut all = String::new();
     let mut expected = String::new();
     for i in 0..100 {
@@ -170,12 +171,12 @@ async fn no_subscriber_misses_that_live_reads_end() {
             let keeper = keeper.clone();
             let s = s.clone();
             readers.spawn(async move {
-                let mut subscription = keeper.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+                let mut subscription = keeper.pages(&s, ReadFrom::Start, ALL).await.unwrap();
                 read_remaining(&mut subscription).await
             });
         }
         keeper.append(&s, message("abc")).await.unwrap();
-        keeper.end_live_reads();
+        RunningServer::new(&keeper).finish();
         let all = tokio::time::timeout(Duration::from_secs(30), readers.join_all()).await;
         let all = all.expect("every subscriber ends");
         assert!(all.iter().all(|result| matches!(result.as_deref(), Ok("" | "abc"))), "{all:?}");

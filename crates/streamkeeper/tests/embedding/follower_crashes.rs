@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_storage::StorageError;
@@ -37,7 +38,7 @@ fn trouble(seed: u64) -> impl FnMut(&streamkeeper_storage::Entry) -> Fault + Sen
 async fn follow(keeper: Streamkeeper, s: StreamName, seed: u64) -> String {
     let mut rng = StdRng::seed_from_u64(seed);
     let max_bytes = if rng.random() { 16 } else { ALL };
-    let mut subscription = keeper.follow(&s, ReadFrom::Start, max_bytes).await.unwrap();
+    let mut subscription = keeper.pages(&s, ReadFrom::Start, max_bytes).await.unwrap();
     let mut all = String::new();
     while let Some(page) = subscription.next().await.unwrap() {
         assert_eq!(page.start.position(), all.len() as u64, "no gap and no repetition");

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
+use streamkeeper::server::{GroupFollower, GroupUpdate, ServerExt};
 use streamkeeper::storage::StorageError;
-use streamkeeper::{GroupFollower, GroupUpdate, ReadFrom, Streamkeeper};
+use streamkeeper::{ReadFrom, Streamkeeper};
 use tokio::time::timeout;
 
 use crate::kit::*;

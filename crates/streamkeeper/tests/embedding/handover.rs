@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use streamkeeper::server::{ForkPoint, ForkReference, ForkSources, ServerExt};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper::{
-    AppendError, CreateError, ForkFrom, ForkPoint, ForkReference, ForkSources, ReadError, ReadFrom,
-    StreamName, Streamkeeper, SupervisionEvent, SystemConfig, Unavailable,
+    AppendError, CreateError, ForkFrom, ReadError, ReadFrom, StreamName, Streamkeeper,
+    SupervisionEvent, SystemConfig, Unavailable,
 };
 use streamkeeper_protocol::stream::{Fork, StreamId, StreamState};
 
@@ -80,7 +81,7 @@ async fn writers_get_their_answers_and_readers_continue_at_the_next_owner() {
     for name in [&s, &stays] {
         a.create(name, stream()).await.unwrap();
     }
-    let mut following = a.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+    let mut following = a.pages(&s, ReadFrom::Start, ALL).await.unwrap();
     following.next().await.unwrap();
     let mut polls = Calls::new();
     let keeper = a.clone();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::RunningServer;
 use streamkeeper::storage::StorageError;
 use streamkeeper::{
     CreateRequest, LiveAppendError, LiveAppendRequest, LiveWriter, ReadFrom, Streamkeeper,
@@ -86,7 +87,7 @@ async fn a_finished_append_takes_no_more_data() {
 #[tokio::test(start_paused = true)]
 async fn a_live_append_starts_after_live_reads_have_ended() {
     let keeper = keeper(&Scripted::new()).await;
-    keeper.end_live_reads();
+    RunningServer::new(&keeper).finish();
     let mut writer = writer(&keeper, stream()).await;
     writer.write_all(b"one").await.unwrap();
     writer.shutdown().await.unwrap();
@@ -125,7 +126,7 @@ async fn a_raw_reader_does_not_report_the_end_after_an_error() {
             keeper.delete("s").await.unwrap();
             keeper.create("s", CreateRequest::text().body("another").closed()).await.unwrap();
         } else {
-            keeper.end_live_reads();
+            RunningServer::new(&keeper).finish();
         }
         let mut text = Vec::new();
         for _ in 0..3 {

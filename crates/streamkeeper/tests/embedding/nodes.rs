@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::{StreamExt, future};
 use serde_json::json;
 use streamkeeper::protocol::Timestamp;
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{
     ChildState, ExitReason, Incident, OnExhausted, RestartPolicy, StandardPolicy, Verdict,
 };

@@ -4,9 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use streamkeeper::{
-    CreateRequest, MemoryStorage, NumberedOffset, ReadError, ReadFrom, Streamkeeper,
-};
+use streamkeeper::server::NumberedOffset;
+use streamkeeper::{CreateRequest, MemoryStorage, ReadError, ReadFrom, Streamkeeper};
 use streamkeeper_testkit_embedded::faulty::Method;
 
 use crate::kit::*;

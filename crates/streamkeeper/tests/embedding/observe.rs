@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use serde_json::json;
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Backoff, ChildState, StandardPolicy};
 use streamkeeper::{
     ReadFrom, StreamActivity, StreamName, StreamProcess, Streamkeeper, SupervisionEvent,
@@ -54,7 +55,7 @@ async fn a_stream_reports_its_waiters_and_its_pending_commits() {
     assert_eq!((idle.mailbox, idle.pending_commits, idle.waiters, idle.followers), (0, 0, 0, 0));
     assert_eq!((idle.bytes, idle.restarts, idle.last_crash), (Some(3), 0, None));
 
-    let subscription = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+    let subscription = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
     let waiting = {
         let keeper = keeper.clone();
         let s = s.clone();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage::StorageError;
 use streamkeeper::{AppendError, ReadFrom, SupervisionEvent, Unavailable};
 use streamkeeper_testkit::spawn;
@@ -101,7 +102,7 @@ async fn what_was_written_in_it_is_shown_after_it() {
     let s = name("s");
     keeper.create(&s, stream()).await.unwrap();
     keeper.append(&s, message("a")).await.unwrap();
-    let mut follower = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+    let mut follower = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
     assert!(follower.next().await.unwrap().unwrap().chunks.is_empty());
     let waiting = {
         let keeper = keeper.clone();

@@ -6,9 +6,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{FutureExt, StreamExt};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use streamkeeper::server::RunningServer;
 use streamkeeper::storage_log::{LogOptions, LogStorage};
 use streamkeeper::supervisor::{
-    ChildSpec, ExactDelays, ExitReason, NoObserver, OnExhausted, RestartPolicy, StandardPolicy,
+    Backoff, ChildSpec, ExitReason, NoObserver, OnExhausted, RestartPolicy, StandardPolicy,
     Strategy, Supervisor, SupervisorFlags,
 };
 use streamkeeper::{Builder, ReadFrom, StartError, Streamkeeper, Unavailable, Update};
@@ -72,7 +73,7 @@ async fn live_reads_remain_ended_after_a_restart() {
     let (child, keeper) = fragile().child_spec("streams");
     let supervisor = supervise(vec![child]).await;
     keeper.create("s", stream()).await.unwrap();
-    keeper.end_live_reads();
+    RunningServer::new(&keeper).finish();
     assert!(keeper.kill("s"));
     sleep(DEADLINE).await;
     assert_eq!(supervisor.which_children().await[0].restarts, 1);
@@ -183,8 +184,10 @@ async fn each_end_of_a_parent_answers_the_accepted_appends() {
 #[tokio::test(start_paused = true)]
 async fn a_system_with_a_higher_restart_limit_returns_at_once_unless_its_delays_are_exact() {
     let tolerant = StandardPolicy::permanent().intensity(100, Duration::from_secs(60));
-    let policies: [(Arc<dyn RestartPolicy>, bool); 2] =
-        [(Arc::new(tolerant.clone()), true), (Arc::new(ExactDelays::new(tolerant)), false)];
+    let policies: [(Arc<dyn RestartPolicy>, bool); 2] = [
+        (Arc::new(tolerant.clone()), true),
+        (Arc::new(tolerant.backoff(Backoff::default())), false),
+    ];
     for (policy, is_prompt) in policies {
         let (mut child, keeper) = fragile().child_spec("streams");
         child.policy = policy;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::RunningServer;
 use streamkeeper::supervisor::{
     Backoff, Incident, Intensity, RestartPolicy, StandardPolicy, Verdict,
 };
@@ -131,7 +132,7 @@ async fn a_quarantine_also_ends_after_live_reads_have_ended() {
     let keeper = builder.start().await.unwrap();
     keeper.create("s", stream()).await.unwrap();
     kill(&keeper).await;
-    keeper.end_live_reads();
+    RunningServer::new(&keeper).finish();
     tokio::time::sleep(2 * MINUTE).await;
     keeper.append("s", message("x")).await.unwrap();
 }

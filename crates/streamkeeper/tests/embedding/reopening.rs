@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
 use streamkeeper::protocol::stream::StreamState;
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError, async_trait};
 use streamkeeper::storage_log::{LogOptions, LogStorage, OpenError};
 use streamkeeper::supervisor::{
@@ -97,7 +98,7 @@ async fn a_shutdown_frees_the_directory_while_handles_are_left() {
     for with_log in ways {
         let dir = tempdir().unwrap();
         let keeper = start(with_log(Streamkeeper::builder(), dir.path())).await;
-        let mut follower = keeper.follow("s", ReadFrom::Start, ALL).await.unwrap();
+        let mut follower = keeper.pages("s", ReadFrom::Start, ALL).await.unwrap();
         follower.next().await.unwrap().unwrap();
         let mut live = keeper.append_live("s", LiveAppendRequest::default()).await.unwrap();
 
@@ -213,7 +214,7 @@ async fn an_escalation_frees_the_directory_and_is_the_error_of_all_calls() {
     let policy = StandardPolicy::transient().intensity(0, DEADLINE);
     let policy = policy.on_exhausted(OnExhausted::Escalate);
     let keeper = start(Streamkeeper::builder().log(dir.path()).policy(policy)).await;
-    let mut follower = keeper.follow("s", ReadFrom::Start, ALL).await.unwrap();
+    let mut follower = keeper.pages("s", ReadFrom::Start, ALL).await.unwrap();
     follower.next().await.unwrap();
     let mut listener = keeper.listener();
     listener.listen("s", ReadFrom::Start);

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{Offset, Page, ReadError, ReadFrom, StreamName, Streamkeeper, SystemConfig};
 use streamkeeper_protocol::stream::Trimmed;
 use streamkeeper_testkit::spawn;
@@ -130,15 +131,15 @@ async fn a_subscription_that_fell_behind_receives_the_earliest_offset() {
         let keeper = keeper_with(&storage, &TestClock::at(0), limits).await;
         keeper.create(&s, keeping(2)).await.unwrap();
         append_all(&keeper, &s, (0..5).map(|i| format!("{i};"))).await;
-        let mut behind = keeper.follow(&s, ReadFrom::Start, 2).await.unwrap();
-        let mut ahead = keeper.follow(&s, ReadFrom::Now, 2).await.unwrap();
+        let mut behind = keeper.pages(&s, ReadFrom::Start, 2).await.unwrap();
+        let mut ahead = keeper.pages(&s, ReadFrom::Now, 2).await.unwrap();
         assert_eq!(texts(&behind.next().await.unwrap().unwrap()), ["0;"]);
         assert!(ahead.next().await.unwrap().unwrap().chunks.is_empty());
         compacted(&keeper).await;
         assert_eq!(behind.next().await.unwrap_err(), trimmed(6));
         append_all(&keeper, &s, ["5;".into()]).await;
         assert_eq!(texts(&ahead.next().await.unwrap().unwrap()), ["5;"]);
-        let mut again = keeper.follow(&s, at(6), ALL).await.unwrap();
+        let mut again = keeper.pages(&s, at(6), ALL).await.unwrap();
         assert_eq!(texts(&again.next().await.unwrap().unwrap()), ["3;", "4;", "5;"]);
     }
 }
@@ -151,7 +152,7 @@ async fn follow(keeper: Streamkeeper, s: StreamName, max_bytes: u64) -> (u64, u6
     let mut cuts = 0;
     let mut from = ReadFrom::Start;
     'anew: loop {
-        let subscription = keeper.follow(&s, from, max_bytes).await;
+        let subscription = keeper.pages(&s, from, max_bytes).await;
         let mut after_a_cut = true;
         let mut subscription = match subscription {
             Ok(subscription) => subscription,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{
     AppendRequest, CreateError, CreateRequest, Expiry, ReadError, Retention, RetentionRule,
     RuleEffect, Streamkeeper, SystemConfig, Timestamp,

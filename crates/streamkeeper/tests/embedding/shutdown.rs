@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{
     AppendError, CreateError, DeleteError, ReadError, ReadFrom, Streamkeeper, SupervisionEvent,
@@ -85,8 +86,8 @@ async fn waiters_get_what_there_is_and_subscribers_end() {
         let hour = Duration::from_secs(3600);
         spawn(async move { keeper.read_live(&s, ReadFrom::Now, ALL, hour).await })
     };
-    let mut waiting_subscriber = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
-    let mut idle_subscriber = keeper.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+    let mut waiting_subscriber = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
+    let mut idle_subscriber = keeper.pages(&s, ReadFrom::Start, ALL).await.unwrap();
     assert!(waiting_subscriber.next().await.unwrap().unwrap().chunks.is_empty());
     let ended = spawn(async move { waiting_subscriber.next().await });
     settle().await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use streamkeeper::protocol::stream::{CreateRejection, StreamState};
 use streamkeeper::protocol::subscription::ClaimRequest;
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError, async_trait};
 use streamkeeper::storage_log::{LogOptions, LogStorage};
 use streamkeeper::{
@@ -123,7 +124,7 @@ async fn a_fork_works_within_a_storage_and_is_refused_across_storages() {
         keeper.create(source, stream().body(source)).await.unwrap();
         keeper.create(inside, fork_of(&name(source))).await.unwrap();
         let refusal = keeper.create(outside, fork_of(&name(source))).await.unwrap_err();
-        assert_eq!(refusal, CreateRejection::NotGranted.into());
+        assert_eq!(refusal, CreateRejection::OtherStorage.into());
         assert!(refusal.to_string().contains("same storage") && !refusal.is_retryable());
         assert_eq!(keeper.metadata(source).await.unwrap().fork_count, 1);
     }

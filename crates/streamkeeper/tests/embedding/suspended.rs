@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Incident, RestartPolicy, Verdict};
 use streamkeeper::{
     AppendError, CreateRequest, DeleteError, EraseRequest, ReadError, ReadFrom, StreamName,
@@ -62,7 +63,7 @@ impl Fixture {
 async fn follow(
     Fixture { keeper, s, .. }: &Fixture,
 ) -> tokio::task::JoinHandle<Result<String, ReadError>> {
-    let mut follower = keeper.follow(s, ReadFrom::Start, 1).await.unwrap();
+    let mut follower = keeper.pages(s, ReadFrom::Start, 1).await.unwrap();
     spawn(async move {
         let mut text = String::new();
         while let Some(page) = follower.next().await? {

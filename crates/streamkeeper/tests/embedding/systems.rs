@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{CreateRequest, ReadError, ReadFrom, Streamkeeper};
 
 use crate::kit::*;
@@ -34,7 +35,7 @@ async fn one_crashes_and_stops_while_the_other_continues() {
     let s = name("s");
     a.create(&s, stream()).await.unwrap();
     b.create(&s, stream()).await.unwrap();
-    let mut subscription = b.follow(&s, ReadFrom::Start, ALL).await.unwrap();
+    let mut subscription = b.pages(&s, ReadFrom::Start, ALL).await.unwrap();
     subscription.next().await.unwrap();
     one.script(|_| Fault::Panic);
     for _ in 0..8 {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{
     AppendError, CreateError, CreateRequest, DeleteError, Expiry, ReadError, ReadFrom, StreamName,
     Streamkeeper, Timestamp,
@@ -52,7 +53,7 @@ async fn expired_is_absent_to_every_operation() {
                 assert_eq!(keeper.create(name("f"), fork_of(&s)).await, Err(not_found));
             }
             _ => {
-                let page = keeper.follow(&s, ReadFrom::Start, ALL).await;
+                let page = keeper.pages(&s, ReadFrom::Start, ALL).await;
                 assert_eq!(page.unwrap_err(), ReadError::NotFound);
             }
         }
@@ -71,7 +72,7 @@ async fn reads_and_writes_slide_and_metadata_does_not() {
         match use_it {
             0 => drop(keeper.read(&s, ReadFrom::Now, ALL).await.unwrap()),
             1 => drop(keeper.append(&s, message("a")).await.unwrap()),
-            2 => drop(keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap()),
+            2 => drop(keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap()),
             3 => {
                 let page = keeper.read_live(&s, ReadFrom::Now, ALL, Duration::from_millis(1)).await;
                 page.unwrap();

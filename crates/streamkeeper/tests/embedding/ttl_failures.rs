@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage::{Storage, StorageError};
 use streamkeeper::supervisor::{Incident, RestartPolicy, Verdict};
 use streamkeeper::{
@@ -272,7 +273,7 @@ async fn no_ttl_ends_while_other_systems_refuse_the_requests() {
             .await;
     system.keeper.create("s", stream().ttl(TTL)).await.unwrap();
     system.keeper.create("followed", stream().ttl(TTL)).await.unwrap();
-    let _follower = system.keeper.follow("followed", ReadFrom::Now, ALL).await.unwrap();
+    let _follower = system.keeper.pages("followed", ReadFrom::Now, ALL).await.unwrap();
     for _ in 0..30 {
         sleep(SECOND).await;
         system.keeper.note_outage();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{CreateRequest, DeleteError, Expiry, ReadError, ReadFrom, Streamkeeper};
 use streamkeeper::{StreamName, Timestamp};
 use streamkeeper_storage::StorageError;
@@ -23,7 +24,7 @@ async fn a_live_reader_is_notified_of_the_expiry() {
     keeper.create(&s, CreateRequest { expiry: ttl(10), ..stream() }).await.unwrap();
     clock.pass(5 * SECOND).await;
     // The timer that fires after five seconds finds that the stream was read, and is set again.
-    let mut subscription = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+    let mut subscription = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
     assert!(subscription.next().await.unwrap().unwrap().chunks.is_empty());
     let waiter = spawn({
         let keeper = keeper.clone();

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Backoff, OnExhausted, StandardPolicy};
 use streamkeeper::{AppendError, ReadError, Streamkeeper, Unavailable};
 use streamkeeper_storage::StorageError;

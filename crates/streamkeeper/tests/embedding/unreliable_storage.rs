@@ -11,6 +11,7 @@ use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use streamkeeper::protocol::subscription::SubscriptionId;
+use streamkeeper::server::ServerExt;
 use streamkeeper::storage::{Storage, StorageError};
 use streamkeeper::storage_log::{LogOptions, LogStorage};
 use streamkeeper::supervisor::{Backoff, Incident, RestartPolicy, StandardPolicy, Verdict};

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use streamkeeper::server::ServerExt;
 use streamkeeper::{ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_testkit::spawn;
 use tokio::task::JoinSet;
@@ -91,7 +92,7 @@ async fn followers(keeper: &Streamkeeper, s: &StreamName) -> JoinSet<(String, us
     keeper.create(s, stream()).await.unwrap();
     let mut followers = JoinSet::new();
     for _ in 0..FOLLOWERS {
-        let mut follower = keeper.follow(s, ReadFrom::Start, ALL).await.unwrap();
+        let mut follower = keeper.pages(s, ReadFrom::Start, ALL).await.unwrap();
         followers.spawn(async move {
             let mut all = String::new();
             let mut pages = 0;
@@ -130,7 +131,7 @@ async fn the_last_message_reaches_many_followers_beside_one_that_is_not_polled()
     for round in 0..10 {
         let s = name(&round.to_string());
         let followers = followers(&keeper, &s).await;
-        let mut stalled = keeper.follow(&s, ReadFrom::Now, ALL).await.unwrap();
+        let mut stalled = keeper.pages(&s, ReadFrom::Now, ALL).await.unwrap();
         stalled.next().await.unwrap();
         let mut stalled = pin!(stalled.next());
         assert!(futures::poll!(stalled.as_mut()).is_pending());

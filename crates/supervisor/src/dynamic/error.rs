@@ -5,14 +5,19 @@ use crate::ChildStartError;
 /// Error of `terminate_child`, of a [dynamic](crate::DynamicSupervisor::terminate_child) or a
 /// [static](crate::Supervisor::terminate_child) supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum TerminateError {
     /// There is no such child.
     #[error("no such child")]
     NotFound,
+    /// The supervisor is shutting down or has ended, and its children end with it.
+    #[error("the supervisor is shutting down")]
+    ShuttingDown,
 }
 
 /// Error of [`lift_quarantine`](crate::DynamicSupervisor::lift_quarantine).
 #[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
 pub enum LiftError {
     /// There is no such child.
     #[error("no such child")]
@@ -27,6 +32,7 @@ pub enum LiftError {
 
 /// Error of [`forget`](crate::DynamicSupervisor::forget).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ForgetError {
     /// There is no such child.
     #[error("no such child")]

@@ -6,12 +6,11 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::ShutdownOrder;
 use super::message::Message;
 use super::slot::Phase;
 use super::slots::Slots;
 use crate::deadline::deadline_after;
-use crate::stopping::{StopTarget, shutdown_timeout, stop_all, stop_in_turn};
+use crate::stopping::{StopTarget, stop_in_turn};
 use crate::{ChildEvent, ChildFailure, ExitReason, ShutdownReport, TaskRef};
 
 /// The common deadline of a shutdown. If `None`, only the children's own timeouts apply.
@@ -55,7 +54,7 @@ impl Slots {
         }
         let deadline = self.life_cycle.progress().and_then(|deadline| *deadline);
         let myself = self.myself.clone();
-        let stop = stop(targets, self.order, deadline);
+        let stop = stop_in_turn(targets, deadline);
         self.background.spawn_then("stop of children", stop, move |report| {
             let report = report.unwrap_or_default();
             let _ = myself.cast(Message::Closed { report });
@@ -72,7 +71,7 @@ impl Slots {
     pub(super) async fn close_now(&mut self) -> ShutdownReport {
         end_all(mem::take(&mut self.jobs)).await;
         let deadline = self.life_cycle.progress().and_then(|deadline| *deadline);
-        let report = stop(self.targets(), self.order, deadline).await;
+        let report = stop_in_turn(self.targets(), deadline).await;
         self.report_stopped();
         report
     }
@@ -115,21 +114,6 @@ fn end_all(jobs: Vec<TaskRef>) -> impl Future<Output = ()> {
     async move {
         for job in jobs {
             job.wait().await;
-        }
-    }
-}
-
-async fn stop(
-    targets: Vec<StopTarget>,
-    order: ShutdownOrder,
-    deadline: Deadline,
-) -> ShutdownReport {
-    match order {
-        ShutdownOrder::Reverse => stop_in_turn(targets, deadline).await,
-        ShutdownOrder::Concurrent => {
-            let longest = targets.iter().map(|target| shutdown_timeout(target.shutdown)).max();
-            let own = deadline_after(longest.unwrap_or_default());
-            stop_all(targets, deadline.map_or(own, |deadline| deadline.min(own))).await
         }
     }
 }

@@ -176,7 +176,7 @@ impl Player {
         };
         let intensity = Intensity::new(limit, PERIOD);
         let on_exhausted = OnExhausted::Escalate;
-        StandardPolicy { restart: node.restart, intensity, backoff, on_exhausted }
+        StandardPolicy { restart: node.restart, intensity, backoff: Some(backoff), on_exhausted }
     }
 
     fn start_supervisor(

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use ractor::Actor;
 use streamkeeper_supervisor::{
-    Backoff, ChildSpec, ChildStartError, DynamicSupervisor, NoObserver, Shutdown, ShutdownReport,
-    StandardPolicy,
+    Backoff, ChildSpec, ChildStartError, DynamicSupervisor, NoObserver, Shutdown, StandardPolicy,
 };
 use tokio::time::Instant;
 
@@ -28,7 +27,7 @@ async fn shutdown_answers_what_is_queued_and_says_goodbye() {
     send_command(&child, Command::Work(Duration::from_secs(3)));
     let queued: Vec<_> = (0..100).map(|_| ping_later(&child)).collect();
     let report = supervisor.shutdown(DEADLINE).await;
-    assert_eq!(report, ShutdownReport { drained: 1, ..Default::default() });
+    assert_eq!((report.drained, report.is_clean()), (1, true));
     assert!(report.is_clean());
     for (n, answer) in queued.into_iter().enumerate() {
         assert_eq!(answer.await.unwrap() as usize, n + 1);
@@ -63,9 +62,8 @@ async fn at_the_deadline_the_slow_are_stopped_and_the_stuck_are_killed() {
     }
     let asked = Instant::now();
     let report = supervisor.shutdown(DEADLINE).await;
-    let expected =
-        ShutdownReport { drained: 1, stopped: vec!["slow".into()], killed: vec!["stuck".into()] };
-    assert_eq!(report, expected);
+    let expected = (1, vec!["slow".into()], vec!["stuck".into()]);
+    assert_eq!((report.drained, report.stopped, report.killed), expected);
     assert!(asked.elapsed() < DEADLINE + Duration::from_secs(3));
     assert_eq!(goodbyes.load(Ordering::SeqCst), 2, "a killed child does not say goodbye");
     supervisor.stopped().await;
@@ -80,7 +78,7 @@ async fn children_leave_concurrently() {
     }
     let asked = Instant::now();
     let report = supervisor.shutdown(DEADLINE).await;
-    assert_eq!(report, ShutdownReport { drained: 1000, ..Default::default() });
+    assert_eq!((report.drained, report.is_clean()), (1000, true));
     assert!(asked.elapsed() < Duration::from_secs(6));
 }
 
@@ -99,7 +97,7 @@ async fn each_child_leaves_as_its_spec_says() {
         queued.push(ping_later(&child));
     }
     let report = supervisor.shutdown(DEADLINE).await;
-    assert_eq!(report, ShutdownReport { drained: 2, ..Default::default() });
+    assert_eq!((report.drained, report.is_clean()), (2, true));
     for answer in queued {
         assert!(answer.await.is_err(), "neither answers what is queued");
     }
@@ -125,13 +123,13 @@ async fn nothing_starts_and_nothing_comes_back_once_it_shuts_down() {
         supervisor.start_child("late", spec(eager())).await
     });
     assert!(matches!(refused, Err(ChildStartError::ShuttingDown)));
-    assert_eq!(report, ShutdownReport { drained: 1, ..Default::default() });
+    assert_eq!((report.drained, report.is_clean()), (1, true));
     supervisor.stopped().await;
     let starts = |line: &&String| line.ends_with(" started");
     assert_eq!(recorder.lines().iter().filter(starts).count(), 3);
     let gone = supervisor.start_child("later", spec(eager())).await;
     assert!(matches!(gone, Err(ChildStartError::ShuttingDown)));
-    assert_eq!(supervisor.shutdown(DEADLINE).await, ShutdownReport::default());
+    assert_eq!(supervisor.shutdown(DEADLINE).await, Default::default());
 }
 
 #[tokio::test(start_paused = true)]
@@ -154,7 +152,7 @@ async fn a_start_under_way_is_drained_if_it_ends_in_time_and_given_up_if_not() {
     tokio::task::yield_now().await;
     let report = supervisor.shutdown(DEADLINE).await;
     let killed = vec!["too late".into()];
-    assert_eq!(report, ShutdownReport { drained: 1, killed, ..Default::default() });
+    assert_eq!((report.drained, report.stopped, report.killed), (1, vec![], killed));
     let mut answers = futures::future::join_all(callers).await.into_iter().map(Result::unwrap);
     assert!(answers.next().unwrap().is_ok());
     assert!(matches!(answers.next().unwrap(), Err(ChildStartError::ShuttingDown)));

@@ -5,7 +5,6 @@ mod dynamic;
 mod introspection;
 mod one_child;
 mod overlapping;
-mod partitioned;
 mod probe;
 mod quarantine;
 mod starts;

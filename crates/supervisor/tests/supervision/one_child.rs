@@ -135,7 +135,7 @@ async fn a_shutdown_answers_the_requests_that_wait() {
         supervisor.restart_child("b"),
         supervisor.shutdown(MINUTE),
     );
-    assert_eq!(terminated, Err(TerminateError::NotFound));
+    assert_eq!(terminated, Err(TerminateError::ShuttingDown));
     assert!(matches!(restarted, Err(RestartError::Start(ChildStartError::ShuttingDown))));
     assert!(report.is_clean());
     assert_eq!(["a stopped", "b stopped"].map(|line| recorder.count(line)), [1, 1]);

@@ -179,6 +179,7 @@ impl<K: Display> Observer<K> for Recorder {
             ChildEvent::Quarantined { reason, .. } => format!("quarantined: {reason}"),
             ChildEvent::Stopped { .. } => "stopped".to_owned(),
             ChildEvent::Escalated { reason, .. } => format!("escalated: {reason}"),
+            _ => panic!("an unknown kind of event"),
         };
         self.0.send_modify(|log| {
             log.lines.push(format!("{key} {what}"));

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use streamkeeper_supervisor::{
     Backoff, ChildRef, ChildSpec, ChildStartError, ChildState, DynamicSupervisor, Intensity,
-    OnExhausted, RestartPolicy, ShutdownReport, StandardPolicy, Strategy, Supervisor,
-    SupervisorFlags,
+    OnExhausted, RestartPolicy, StandardPolicy, Strategy, Supervisor, SupervisorFlags,
 };
 
 use crate::probe::{Command, Recorder, eager, flaky, named, ping, ping_later, send_command, spec};
@@ -43,7 +42,7 @@ async fn children_start_in_order_and_stop_in_reverse() {
     assert_eq!(states, ["a", "b", "c"].map(|id| (id.to_owned(), ChildState::Running)));
     let queued = ping_later(&recorder.started("b", 1).await);
     let report = supervisor.shutdown(DEADLINE).await;
-    assert_eq!(report, ShutdownReport { drained: 3, ..Default::default() });
+    assert_eq!((report.drained, report.is_clean()), (3, true));
     assert_eq!(queued.await.unwrap(), 1);
     supervisor.stopped().await;
     let ends = |line: &String| line.ends_with("shutdown");
@@ -267,7 +266,7 @@ async fn shutdown_kills_a_stuck_child_and_calls_off_a_restart() {
     recorder.seen("waiting exited: killed", 1).await;
     let report = supervisor.shutdown(DEADLINE).await;
     let killed = vec!["stuck".into()];
-    assert_eq!(report, ShutdownReport { drained: 1, killed, ..Default::default() });
+    assert_eq!((report.drained, report.stopped, report.killed), (1, vec![], killed));
     supervisor.stopped().await;
 }
 

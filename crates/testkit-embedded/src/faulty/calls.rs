@@ -220,17 +220,13 @@ impl Storage for FaultyStorage {
 
 #[async_trait]
 impl Eraser for FaultyStorage {
-    async fn erase(&self, id: StreamId, ranges: Vec<ops::Range<u64>>) -> Outcome<()> {
-        self.erase_with_placeholders(id, ranges, Vec::new()).await
-    }
-
-    async fn erase_with_placeholders(
+    async fn erase(
         &self,
         id: StreamId,
         ranges: Vec<ops::Range<u64>>,
         placeholders: Vec<u64>,
     ) -> Outcome<()> {
-        self.backend_eraser().await?.erase_with_placeholders(id, ranges, placeholders).await
+        self.backend_eraser().await?.erase(id, ranges, placeholders).await
     }
 
     async fn erase_ended(&self, name: &StreamName) -> Outcome<bool> {

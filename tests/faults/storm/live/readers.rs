@@ -6,6 +6,7 @@ use std::time::Duration;
 use crc32c::crc32c_append;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use streamkeeper::server::ServerExt;
 use streamkeeper::{Offset, Page, ReadError, ReadFrom, Unavailable};
 use tokio::time::{sleep, timeout};
 
@@ -100,7 +101,7 @@ impl Reader {
 
     async fn subscribe(&mut self) -> Result<(), ReadError> {
         let name = &self.storm.streams[self.stream].1;
-        let mut subscription = self.storm.keeper.follow(name, self.from(), PAGE).await?;
+        let mut subscription = self.storm.keeper.pages(name, self.from(), PAGE).await?;
         let pages = self.rng.random_range(1..2_000);
         for _ in 0..pages {
             // `next` is cancel safe: nothing is lost if a wait times out.

@@ -215,5 +215,6 @@ fn classify(fate: Fate, why: &Unavailable) -> (WriteOutcome, bool) {
         Unavailable::Overloaded | Unavailable::ShuttingDown | Unavailable::Stopped => {
             panic!("{fate:?}: {why}")
         }
+        other => panic!("unexpected: {other:?}"),
     }
 }

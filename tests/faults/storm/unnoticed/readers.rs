@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use streamkeeper::{GroupUpdate, Page, ReadFrom, StreamName};
+use streamkeeper::server::{GroupUpdate, ServerExt};
+use streamkeeper::{Page, ReadFrom, StreamName};
 use streamkeeper_testkit::{Connection, OffsetToken};
 use tokio::time::sleep;
 
@@ -73,7 +74,7 @@ async fn raw(system: &ServedSystem, name: &StreamName, lines: &mut Lines) {
 }
 
 async fn follower(system: &ServedSystem, name: &StreamName, lines: &mut Lines) {
-    let mut follower = system.keeper.follow(name, ReadFrom::Start, 64).await.unwrap();
+    let mut follower = system.keeper.pages(name, ReadFrom::Start, 64).await.unwrap();
     while let Some(page) = follower.next().await.unwrap() {
         add_page(lines, &page);
     }

@@ -136,12 +136,9 @@ fn only_an_export_with_a_folded_table_has_version_2() {
     let run = |arguments: &[&str]| succeeded(server.command(arguments).current_dir(home.path()));
     fs::write(home.path().join("all.jsonl"), STORED).expect("it is written");
     run(&["log", "import", "all.jsonl", "data"]);
-    for (flags, version, is_folded) in [
-        (["--prefix", "table"], 2, true),
-        (["--prefix", "text"], 1, false),
-        (["--for", "0.1.1"], 1, true),
-        (["--for", "0.1.0"], 1, false),
-    ] {
+    for (flags, version, is_folded) in
+        [(["--prefix", "table"], 2, true), (["--prefix", "text"], 1, false)]
+    {
         let export = run(&[&["log", "export", "data"], &flags[..]].concat());
         let header = format!("{{\"format\":\"streamkeeper-export\",\"version\":{version},");
         assert!(export.starts_with(&header), "{flags:?}: {export}");

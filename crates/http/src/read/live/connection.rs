@@ -12,8 +12,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use streamkeeper::server::{Reservation, ServerExt};
-use streamkeeper::{Follower, Page, StreamName, Unavailable};
+use streamkeeper::server::{Follower, Reservation, ServerExt};
+use streamkeeper::{Page, StreamName, Unavailable};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::LiveReaderSlot;

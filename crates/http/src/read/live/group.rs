@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use axum::response::Response;
 use streamkeeper::protocol::stream::Incarnation;
-use streamkeeper::{GroupUpdate, Offset, Page, StreamName};
+use streamkeeper::server::GroupUpdate;
+use streamkeeper::{Offset, Page, StreamName};
 use tokio::time::{Instant, timeout_at};
 
 use self::event::{Event, Status};

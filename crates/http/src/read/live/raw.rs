@@ -10,7 +10,8 @@ use http::header::{
     HeaderValue, IF_RANGE, RANGE, UPGRADE,
 };
 use http::{StatusCode, Version};
-use streamkeeper::{Follower, Metadata, Offset, ReadError, ReadFrom, StreamName};
+use streamkeeper::server::{Follower, ServerExt};
+use streamkeeper::{Metadata, Offset, ReadError, ReadFrom, StreamName};
 
 use super::connection::{Connection, End, LivePage, Source};
 use crate::fairness::budget::{Form, SMALL_BYTES};
@@ -53,9 +54,9 @@ pub(in crate::read) async fn handle(
     }
     check(&target, &query, &stream)?;
     let mut connection = Connection::open(api, &target, Some(name), query.projection.clone())?;
-    let revision = connection.renderer.revision.of_raw_reads();
+    let revision = connection.renderer.revision.get();
     let keeper = connection.renderer.reader(Form::Raw);
-    let mut follower = keeper.follow(name, query.from(), SMALL_BYTES).await?;
+    let mut follower = keeper.pages(name, query.from(), SMALL_BYTES).await?;
     if follower.id() != stream.id {
         // It was deleted and created again meanwhile.
         return Err(ReadError::NotFound.into());
@@ -81,7 +82,7 @@ pub(in crate::read) async fn handle(
     if range.is_some()
         && let Some(offset) = follower.next().await?.map(|page| page.offset(position))
     {
-        follower = keeper.follow(name, offset, SMALL_BYTES).await?;
+        follower = keeper.pages(name, offset, SMALL_BYTES).await?;
     }
     // A read begins with a whole message, of which the client may have a part.
     let skipped = position.saturating_sub(follower.next_offset().position());

@@ -8,8 +8,8 @@ use std::time::Duration;
 use axum::response::Response;
 use bytes::Bytes;
 use http::HeaderValue;
-use streamkeeper::server::ServerExt;
-use streamkeeper::{Follower, Offset, Page, StreamName};
+use streamkeeper::server::{Follower, ServerExt};
+use streamkeeper::{Offset, Page, StreamName};
 use streamkeeper_protocol::Cursor;
 use streamkeeper_protocol::sse::{
     Control, SseEncoding, control_event, control_event_after, incomplete_utf8_suffix,
@@ -47,7 +47,7 @@ pub(in crate::read) async fn handle(
     drop(target);
     // History is sent in small pages, each of which is encoded in one turn.
     let most = api.options.live_page_bytes().min(SMALL_BYTES);
-    let mut follower = connection.renderer.reader(Form::Events).follow(name, from, most).await?;
+    let mut follower = connection.renderer.reader(Form::Events).pages(name, from, most).await?;
     connection.renderer.check(follower.content_type())?;
     let first = connection.read(&mut follower).await?;
     let began = first.page.start;

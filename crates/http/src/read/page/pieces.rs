@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use streamkeeper::server::Reservation;
-use streamkeeper::{Page, PageReader, SharedChunk};
+use streamkeeper::server::{PageReader, Reservation};
+use streamkeeper::{Page, SharedChunk};
 use streamkeeper_storage::FilePart;
 use streamkeeper_storage::memory::MEDIUM_BYTES;
 use tokio::task::JoinSet;

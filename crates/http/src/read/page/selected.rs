@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::OptionFuture;
-use streamkeeper::server::{ReadAccount, Stamp};
-use streamkeeper::{Page, PageReader, ReadFrom, StreamName, Streamkeeper};
+use streamkeeper::server::{PageReader, ReadAccount, ServerExt, Stamp};
+use streamkeeper::{Page, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_protocol::{Fold, json};
 use tokio::time::Instant;
 

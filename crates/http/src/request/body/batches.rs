@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use parking_lot::Mutex;
+use streamkeeper::server::ServerExt;
 use streamkeeper_protocol::ProducerId;
 use tokio::sync::watch;
 

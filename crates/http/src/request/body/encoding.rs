@@ -13,7 +13,7 @@ use futures::FutureExt;
 use http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, HeaderMap, TRANSFER_ENCODING,
 };
-use streamkeeper::Permit;
+use streamkeeper::server::Permit;
 use tokio::sync::Semaphore;
 
 use self::readers::{BrotliReader, ZstdReader, gzip};

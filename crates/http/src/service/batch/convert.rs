@@ -1,7 +1,8 @@
 //! Converts an entry of a batch to an append, and the answer of its stream to a result.
 
 use http::StatusCode;
-use streamkeeper::{AppendRequest, ContentType, Metadata, Permit, Producer, StreamId};
+use streamkeeper::server::Permit;
+use streamkeeper::{AppendRequest, ContentType, Metadata, Producer, StreamId};
 use streamkeeper_protocol::batch_request::{BatchEntry, EntryProducer, EntryResult};
 use streamkeeper_protocol::header::{InvalidProducer, MAX_PRODUCER_NUMBER};
 use streamkeeper_protocol::{ProducerId, header_name};
@@ -33,7 +34,7 @@ pub(super) fn append(entry: BatchEntry, permit: Permit) -> Result<ParsedAppend, 
         producer: entry.producer.as_ref().map(producer).transpose()?,
         seq: seq.map(post::parse_seq).transpose()?,
         close: entry.close,
-        trace_context: RequestContext::current().and_then(|context| context.trace_context()),
+        trace: RequestContext::current().and_then(|context| context.trace_context()),
         body: entry.into_data().into(),
         ..AppendRequest::default()
     };

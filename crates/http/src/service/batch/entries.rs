@@ -6,8 +6,8 @@ use std::time::Duration;
 use axum::body::to_bytes;
 use axum::response::Response;
 use http::request::Parts;
-use streamkeeper::server::ServerExt;
-use streamkeeper::{Permit, REQUEST_OVERHEAD, ReadError, StreamName};
+use streamkeeper::server::{Permit, ServerExt};
+use streamkeeper::{REQUEST_OVERHEAD, ReadError, StreamName};
 use streamkeeper_protocol::batch_request::{BatchEntry, EntryResult};
 
 use super::heads;

@@ -6,6 +6,7 @@ use std::pin::pin;
 use futures::StreamExt;
 use futures::future::{Either, join, join_all, select};
 use futures::stream::FuturesUnordered;
+use streamkeeper::server::ServerExt;
 use streamkeeper::{Metadata, ReadError, StreamName, Unavailable};
 use streamkeeper_protocol::batch_request::EntryResult;
 use tokio::task::unconstrained;

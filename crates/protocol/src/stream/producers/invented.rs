@@ -24,7 +24,7 @@ pub(super) const MAX_EPOCH_LEAD: u64 = 365 * 24 * 60 * 60 * 1000;
 
 const TEMPORARY_PREFIX: &str = "sk-temporary-";
 const SUBSCRIPTION_PREFIX: &str = "sk-subscription-";
-/// `streamkeeper append` up to 0.1.4 uses this prefix, always with epoch 0.
+/// Stored streams have such producers of `streamkeeper append`, always with epoch 0.
 const COMMAND_PREFIX: &str = "cli-";
 
 impl ProducerId {

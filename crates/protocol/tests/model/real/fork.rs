@@ -92,6 +92,7 @@ impl Real {
                 words(match error {
                     SubOffsetRejection::Misaligned => "misaligned",
                     SubOffsetRejection::Overshoot => "overshoot",
+                    other => panic!("unexpected: {other:?}"),
                 })
             })?;
         }
@@ -104,6 +105,7 @@ impl Real {
                 ForkRejection::Stale(_) => "stale",
                 ForkRejection::TooDeep => "too deep",
                 ForkRejection::ContentTypeMismatch { .. } => "other type",
+                other => panic!("unexpected: {other:?}"),
             })
         })
     }

@@ -30,7 +30,7 @@ fn only_pending_streams_fill_a_subscription_and_it_catches_up() {
     assert!(tracker.backlog().is_full && !tracker.can_catch_up());
     let description = tracker.describe(&id, &LinkPage::default());
     assert_eq!(description.status, Status::Failed);
-    let body = description.to_json_with_backlog(None, tracker.backlog());
+    let body = description.to_json(None, tracker.backlog());
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&body).unwrap()["full"], true);
 
     let now = Timestamp::from_millis(0);

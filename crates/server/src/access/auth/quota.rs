@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use streamkeeper::protocol::PrefixMap;
 use streamkeeper::protocol::header_name;
 use streamkeeper::protocol::subscription::SubscriptionId;
+use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::TaskScope;
 use streamkeeper::{Producer, Streamkeeper, SubscriptionError};
 use streamkeeper_http::{Access, Action, Denied, Reservation, Resource};

@@ -9,6 +9,7 @@ use http::StatusCode;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json as value};
+use streamkeeper::server::ServerExt;
 use streamkeeper_auth::keys::{IssuedKey, NewKey};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyFileError};
 

@@ -11,6 +11,7 @@ use http::StatusCode;
 use serde::Serialize;
 use serde_json::json as value;
 use streamkeeper::StreamProcess;
+use streamkeeper::server::ServerExt;
 use streamkeeper_observer::{Act, ProcessOrder, ProcessQuery};
 
 use super::command::{CommandKind, StreamCommand};

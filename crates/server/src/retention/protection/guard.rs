@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use streamkeeper::protocol::stream::RetentionRules;
+use streamkeeper::server::{Notes, log_ended_protections};
 use streamkeeper::storage::{RULES_NOTE, StorageError};
-use streamkeeper::{Notes, RetentionRule, Streamkeeper, Timestamp, log_ended_protections};
+use streamkeeper::{RetentionRule, Streamkeeper, Timestamp};
 use tokio::time::{Instant, timeout};
 
 use super::RuleOrigin;

@@ -7,7 +7,8 @@ use bytesize::ByteSize;
 use parking_lot::Mutex;
 use serde::Serialize;
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::{ReadError, RetentionRule, RuleEffect, SETTING_EVENT, Streamkeeper, Timestamp};
+use streamkeeper::server::{SETTING_EVENT, ServerExt};
+use streamkeeper::{ReadError, RetentionRule, RuleEffect, Streamkeeper, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 

@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use streamkeeper::SETTING_EVENT;
+use streamkeeper::server::SETTING_EVENT;
 use tokio::time::Instant;
 use tracing::callsite::Identifier;
 use tracing::field::{Field, Visit};

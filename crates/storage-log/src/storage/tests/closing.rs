@@ -23,7 +23,7 @@ async fn a_closed_log_frees_its_directory_and_refuses_calls() {
     let range = Range { name: None, id, from: 0, until: u64::MAX, max_bytes: u64::MAX };
     assert!(log.find_in_files(&range).is_empty());
     assert_eq!(log.read(range).await, Err(closed));
-    assert!(log.erase(id, vec![0..1, 2..3]).await.is_err());
+    assert!(log.erase(id, vec![0..1, 2..3], Vec::new()).await.is_err());
     assert!(log.health().writable().is_err() && log.follow(0).is_none());
     log.seal_for_follower();
     log.settle();

@@ -110,7 +110,7 @@ async fn no_file_keeps_an_erased_message() {
         let env = SimEnv::new(number);
         let (log, _) = filled(&env, 80).await;
         most_copies = most_copies.max(copies(&env, number));
-        log.erase(Written::ID, vec![position(number)]).await.unwrap();
+        log.erase(Written::ID, vec![position(number)], Vec::new()).await.unwrap();
         assert_eq!(copies(&env, number), 0, "message {number}");
         assert_eq!(Written::messages(&log).await, expected(80, &[number]));
         let revision = log.revision();
@@ -131,7 +131,7 @@ async fn an_erasure_that_a_power_loss_interrupts_can_be_repeated() {
         let env = SimEnv::new(calls);
         let (log, _) = filled(&env, 40).await;
         env.crash_at(calls);
-        let is_done = log.erase(Written::ID, ERASED.map(position).into()).await.is_ok();
+        let is_done = log.erase(Written::ID, ERASED.map(position).into(), Vec::new()).await.is_ok();
         env.crash();
         drop(log);
 
@@ -147,7 +147,7 @@ async fn an_erasure_that_a_power_loss_interrupts_can_be_repeated() {
             assert!(calls > 10, "the erasure took only {calls} calls");
             return;
         }
-        log.erase(Written::ID, ERASED.map(position).into()).await.unwrap();
+        log.erase(Written::ID, ERASED.map(position).into(), Vec::new()).await.unwrap();
         assert_eq!(Written::messages(&log).await, expected(40, &ERASED));
         assert_eq!(ERASED.map(|number| copies(&env, number)), [0; 3], "after {calls} calls");
     }
@@ -165,7 +165,7 @@ async fn an_erasure_also_removes_what_the_stream_has_dropped() {
             drop(log);
             log = open(&env);
         }
-        log.erase(Written::ID, Vec::new()).await.unwrap();
+        log.erase(Written::ID, Vec::new(), Vec::new()).await.unwrap();
         let left: Vec<u64> = (0..count).filter(|number| copies(&env, *number) > 0).collect();
         assert_eq!(left, Vec::from_iter(dropped..count), "{dropped} of {count}");
     }
@@ -241,7 +241,7 @@ async fn an_erasure_empties_the_cache_of_blocks() {
     let cached = || log.engine.cache.stats().bytes;
     assert_eq!(Written::messages(&log).await.len(), 40);
     assert!(cached() > 0);
-    log.erase(Written::ID, vec![position(2)]).await.unwrap();
+    log.erase(Written::ID, vec![position(2)], Vec::new()).await.unwrap();
     assert_eq!(cached(), 0);
 }
 
@@ -250,11 +250,11 @@ async fn an_old_file_that_cannot_be_removed_fails_the_erasure() {
     let env = SimEnv::new(1);
     let (log, _) = filled(&env, 40).await;
     // Without the spare file, the first removal is that of the replaced segment.
-    log.erase(Written::ID, Vec::new()).await.unwrap();
+    log.erase(Written::ID, Vec::new(), Vec::new()).await.unwrap();
     env.set_rate(Syscall::Remove, 1);
-    assert!(log.erase(Written::ID, vec![position(2)]).await.is_err());
+    assert!(log.erase(Written::ID, vec![position(2)], Vec::new()).await.is_err());
     env.clear_faults();
-    log.erase(Written::ID, vec![position(2)]).await.unwrap();
+    log.erase(Written::ID, vec![position(2)], Vec::new()).await.unwrap();
     assert_eq!(copies(&env, 2), 0);
 }
 
@@ -265,7 +265,7 @@ async fn frequent_erasures_leave_few_files() {
     let mut revisions = vec![log.revision()];
     for number in 0..7 {
         stream.append(&log, message(number), 0).await;
-        log.erase(Written::ID, vec![position(number)]).await.unwrap();
+        log.erase(Written::ID, vec![position(number)], Vec::new()).await.unwrap();
         revisions.push(log.revision());
         let is_compacted = |path: &&PathBuf| path.extension().is_some_and(|kind| kind == "filed");
         assert_eq!(env.paths().iter().filter(is_compacted).count(), 1);
@@ -280,7 +280,9 @@ async fn more_erasures_than_fit_into_a_pass_are_all_executed() {
     let mut erasures = tokio::task::JoinSet::new();
     for nth in 0..super::super::erasing::MAX_REQUESTS as u64 + 10 {
         let log = log.clone();
-        erasures.spawn(async move { log.erase(Written::ID, vec![position(nth % 3 * 4)]).await });
+        erasures.spawn(async move {
+            log.erase(Written::ID, vec![position(nth % 3 * 4)], Vec::new()).await
+        });
     }
     assert!(erasures.join_all().await.iter().all(Result::is_ok));
     assert_eq!(Written::messages(&log).await, expected(20, &[0, 4, 8]));

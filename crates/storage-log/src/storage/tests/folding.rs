@@ -103,7 +103,7 @@ async fn each_erasure_of_a_folded_table_changes_the_revision_for_good() {
     table(&log, true).await.append(&log, change(0, ""), 0).await;
     for _ in 0..3 {
         let before = log.revision();
-        log.erase(Written::ID, Vec::new()).await.unwrap();
+        log.erase(Written::ID, Vec::new(), Vec::new()).await.unwrap();
         env.crash();
         drop(log);
         log = open(&env);

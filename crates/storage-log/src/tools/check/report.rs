@@ -23,6 +23,7 @@ pub enum Repair {
 
 /// The findings of a check, and the repairs made.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CheckReport {
     /// Number of streams, including soft-deleted ones, but not the server's notes.
     pub streams: u64,

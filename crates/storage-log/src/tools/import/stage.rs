@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use streamkeeper_storage::Totals;
 
-use super::{ImportError, ImportReport};
+use super::{ImportError, ImportPhase, ImportReport};
 use crate::OpenError;
 use crate::codec;
 use crate::engine::{Engine, FileBounds, LOCK, LogOptions};
@@ -23,8 +23,7 @@ pub(super) fn stage(
     env: &Arc<dyn Env>,
     input: &mut dyn BufRead,
     dir: &Path,
-    progress: &mut dyn FnMut(u64, u64),
-    checking: &mut dyn FnMut(u64, u64),
+    progress: &mut dyn FnMut(ImportPhase, (u64, u64)),
 ) -> Result<ImportReport, ImportError> {
     for folder in ["filed", "journal"] {
         env.create_dir_all(&dir.join(folder)).map_err(ImportError::Write)?;
@@ -53,7 +52,7 @@ pub(super) fn stage(
                 }
             };
             written.map_err(ImportError::Write)?;
-            progress(all_bytes, export.total_bytes());
+            progress(ImportPhase::Writing, (all_bytes, export.total_bytes()));
         }
         writer.end().map_err(ImportError::Write)?;
         totals.add(stream.name.as_str(), all_bytes - bytes_before);
@@ -74,7 +73,9 @@ pub(super) fn stage(
     }
     env.sync_dir(dir).map_err(ImportError::Write)?;
     drop(lock);
-    verify(env, dir, report.streams, checking)?;
+    verify(env, dir, report.streams, &mut |done, total| {
+        progress(ImportPhase::Checking, (done, total))
+    })?;
     Ok(report)
 }
 

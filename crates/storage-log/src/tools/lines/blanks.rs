@@ -7,7 +7,7 @@ use streamkeeper_storage::Chunk;
 use super::{Gap, LINE_BYTES};
 
 /// Returns the next blanks of a gap, and removes them from it; `None` if it is empty.
-pub(crate) fn take_blanks(gap: &mut Gap) -> Option<Chunk> {
+pub(super) fn take_blanks(gap: &mut Gap) -> Option<Chunk> {
     let position = gap.from;
     let mut bytes = Vec::new();
     let mut lengths = Vec::new();

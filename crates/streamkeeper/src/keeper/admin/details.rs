@@ -105,11 +105,6 @@ impl Streamkeeper {
         })
     }
 
-    /// Returns the number of live readers: long-polls, SSE connections, followers and listeners.
-    pub fn reader_count(&self) -> usize {
-        self.system.registry.slots.readers()
-    }
-
     /// Returns one stream as a process; `None` if it has no actor and none is expected. Queries no
     /// actor.
     pub fn process(&self, name: &StreamName) -> Option<StreamProcess> {

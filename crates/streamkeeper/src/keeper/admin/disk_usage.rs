@@ -126,9 +126,8 @@ impl Streamkeeper {
         }
     }
 
-    /// Sums up the next streams with `prefix` after the name `after`.
-    #[doc(hidden)]
-    pub async fn usage_page(
+    /// See [`ServerExt::usage_page`](crate::server::ServerExt::usage_page).
+    pub(crate) async fn usage_page(
         &self,
         prefix: &str,
         mut after: Option<StreamName>,

@@ -14,7 +14,7 @@ pub struct TreeNode {
     /// The id within its supervisor. For a stream or a compaction worker, the stream's name.
     pub id: String,
     /// The ids from below the top down to this node, joined by `/`, as
-    /// [`kill_node`](crate::Streamkeeper::kill_node) takes them. Empty for the top supervisor.
+    /// [`kill_node`](crate::server::ServerExt::kill_node) takes them. Empty for the top supervisor.
     pub path: String,
     /// The kind of work that the node does.
     pub kind: NodeKind,

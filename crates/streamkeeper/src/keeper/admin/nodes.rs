@@ -22,25 +22,8 @@ impl Streamkeeper {
         self.collect_nodes().await
     }
 
-    /// Kills a node of the supervision tree, as OTP's observer kills a process. Its supervisor then
-    /// restarts it, with the siblings that its strategy selects. Returns `false` if no node with
-    /// this [path](TreeNode::path) is running. The top supervisor cannot be killed.
-    ///
-    /// For a stream, this is [`kill`](Self::kill): the kill counts towards the limit of its policy.
-    /// Kills of other nodes count towards no limit, so they never end the system.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use streamkeeper::Streamkeeper;
-    ///
-    /// let keeper = Streamkeeper::builder().memory().start().await?;
-    /// assert!(keeper.kill_node("retention_supervisor/scheduler").await);
-    /// assert!(!keeper.kill_node("stream_supervisor/no/such/stream").await);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn kill_node(&self, path: &str) -> bool {
+    /// See [`ServerExt::kill_node`](crate::server::ServerExt::kill_node).
+    pub(crate) async fn kill_node(&self, path: &str) -> bool {
         match path.split_once('/') {
             None => match self.system.life_cycle.top() {
                 Some(top) => top.kill_child(path).await,

@@ -66,7 +66,7 @@ pub struct StreamProcess {
     pub pending_commits: usize,
     /// The number of waiting long-polls; some clients may have disconnected since.
     pub waiters: usize,
-    /// The number of followers: SSE connections, [`Follower`](crate::Follower)s and
+    /// The number of followers: SSE connections, [`Follower`](crate::server::Follower)s and
     /// [`Listener`](crate::Listener)s.
     pub followers: usize,
     /// Readable bytes, including those of a fork's source; `None` without an actor.

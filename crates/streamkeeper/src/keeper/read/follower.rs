@@ -145,25 +145,8 @@ impl Streamkeeper {
         self.read_live(name, from, max_bytes, timeout).await.map(|page| Messages::from(&page))
     }
 
-    /// Follows a stream from an offset on (section 5.8). Renews its TTL once, not with every page.
-    ///
-    /// ```
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use streamkeeper::{CreateRequest, ReadFrom, StreamName, Streamkeeper};
-    ///
-    /// let keeper = Streamkeeper::builder().memory().start().await?;
-    /// let name = StreamName::new("chat/1")?;
-    /// keeper.create(&name, CreateRequest::text().body("hello").closed()).await?;
-    /// let mut follower = keeper.follow(&name, ReadFrom::Start, 1 << 20).await?;
-    /// while let Some(page) = follower.next().await? {
-    ///     println!("{:?}, closed: {}", page.payloads(), page.closed);
-    /// }
-    /// assert!(follower.is_complete(), "a shutdown also ends the loop");
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn follow(
+    /// See [`ServerExt::pages`](crate::server::ServerExt::pages).
+    pub(crate) async fn pages(
         &self,
         name: impl IntoStreamName,
         from: impl Into<ReadFrom>,

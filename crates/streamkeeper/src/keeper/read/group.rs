@@ -98,8 +98,8 @@ enum Purpose {
 }
 
 impl Streamkeeper {
-    /// Creates a reader for many streams. It has none yet.
-    pub fn group(&self) -> GroupFollower {
+    /// See [`ServerExt::group`](crate::server::ServerExt::group).
+    pub(crate) fn group(&self) -> GroupFollower {
         GroupFollower {
             keeper: self.clone(),
             page_bytes: GROUP_PAGE_BYTES,
@@ -124,7 +124,6 @@ impl GroupFollower {
     }
 
     /// Makes a restart of the system end the group, for readers that reconnect.
-    #[doc(hidden)]
     pub fn until_restart(self) -> Self {
         Self { purpose: Purpose::Connection, ..self }
     }
@@ -277,7 +276,6 @@ impl GroupFollower {
     }
 
     /// Whether there are updates to return or streams to read, apart from later retries.
-    #[doc(hidden)]
     pub fn has_news(&self) -> bool {
         !(self.updates.is_empty() && self.turns.is_empty() && self.reads.is_empty())
     }
@@ -313,14 +311,12 @@ impl GroupFollower {
     }
 
     /// Returns the number of streams that are not known to be closed.
-    #[doc(hidden)]
     pub fn open_streams(&self) -> usize {
         self.members.values().filter(|member| !member.is_complete && !member.was_closed).count()
     }
 
     /// Returns the streams in which [`resume`](Self::resume) has found a position, and those that
     /// it could not read. Call it before [`next`](Self::next).
-    #[doc(hidden)]
     pub fn continued(&self) -> impl Iterator<Item = &StreamName> {
         let failed = self.updates.iter().filter_map(|(name, update)| match update {
             GroupUpdate::Unavailable(Unavailable::Storage(StorageError::Fenced)) => None,

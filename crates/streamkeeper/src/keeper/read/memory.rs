@@ -10,7 +10,7 @@
 //! * The page carries its [`Reservation`], so no caller can keep one without the other.
 //! * Readers of one large message share its read, its encoding and its reservation (see `shared`).
 //!
-//! The rule applies to a handle with an [account](Streamkeeper::charged_to). The reads of an
+//! The rule applies to a handle with an [account](crate::server::ServerExt::charged_to). The reads of an
 //! embedding program have none, because it may keep its pages for any time.
 
 mod shared;
@@ -26,6 +26,7 @@ use streamkeeper_storage::memory::{MemoryPermit, MemoryPool};
 use self::shared::SharedReads;
 use crate::reservation::{Encodings, Reservation};
 use crate::runtime::timers::timeout;
+use crate::server::ServerExt;
 use crate::stream::Live;
 use crate::{Page, ReadError, SharedChunk, Streamkeeper, Unavailable};
 
@@ -102,13 +103,6 @@ struct Request {
 }
 
 impl Streamkeeper {
-    /// Returns a handle whose large pages carry a [`Reservation`]. Its caller must pass each page on
-    /// or drop it before the next read.
-    #[doc(hidden)]
-    pub fn charged_to(&self, account: Arc<ReadAccount>) -> Self {
-        Self { account: Some(account), ..self.clone() }
-    }
-
     /// Reads a page that a reader will keep, within the memory of this handle's account.
     pub(super) async fn reader_page(
         &self,

@@ -15,7 +15,7 @@ use crate::{Page, ReadError, SharedChunk, Streamkeeper};
 /// A page with fewer messages than this ended because of its byte limit.
 const MANY_MESSAGES: u64 = 1024;
 
-/// A page whose messages are read on demand. Created by [`Streamkeeper::open_page`].
+/// A page whose messages are read on demand. Created by [`ServerExt::open_page`](crate::server::ServerExt::open_page).
 ///
 /// [`begin`](Self::begin) fixes the end of the page, and whether it is the last of a closed stream,
 /// from one snapshot of the stream. Later appends are not part of the page.
@@ -74,7 +74,6 @@ impl PageReader {
 
     /// Returns the page without its messages if it reaches the tail. Reads nothing, so its start is
     /// the requested position, which may be inside a message.
-    #[doc(hidden)]
     pub fn to_tail(&self) -> Option<Page> {
         let Self { live, start, .. } = self;
         let page = || Page { start: live.offset(*start), ..page_of(live, live.tail, Vec::new()) };
@@ -82,14 +81,12 @@ impl PageReader {
     }
 
     /// Returns the stamp for the messages that are read from now on.
-    #[doc(hidden)]
     pub fn stamp(&self) -> Stamp {
         self.system.stamp(&self.live)
     }
 
     /// Whether a message after the first exceeds `bytes`. Loads one message for each such number of
     /// bytes in the page. Call it before [`begin`](Self::begin).
-    #[doc(hidden)]
     pub async fn has_later_message_above(&self, bytes: u64) -> Result<bool, ReadError> {
         let storage = &*self.system.system.runtime.storage;
         let limit = self.start + self.left();
@@ -106,9 +103,8 @@ impl PageReader {
     }
 
     /// Continues with another handle of the same system, and so with its
-    /// [account](Streamkeeper::charged_to). The piece that [`begin`](Self::begin) has read is
+    /// [account](crate::server::ServerExt::charged_to). The piece that [`begin`](Self::begin) has read is
     /// dropped, and read again when it is needed.
-    #[doc(hidden)]
     pub fn continue_with(&mut self, keeper: Streamkeeper) {
         self.system = keeper;
         self.first.clear();
@@ -186,7 +182,6 @@ impl PageReader {
 
     /// Returns the locations in files of the next messages, at most about `piece_bytes`, as long as
     /// they can be sent without being read. If the result is empty, use [`next`](Self::next).
-    #[doc(hidden)]
     pub fn next_in_files(&mut self, piece_bytes: u64) -> Vec<FilePart> {
         if !self.first.is_empty() || self.at >= self.end {
             return Vec::new();
@@ -199,13 +194,11 @@ impl PageReader {
 
     /// Whether readers get all messages in this range exactly as stored, according to
     /// [`note_as_stored`](Self::note_as_stored).
-    #[doc(hidden)]
     pub fn is_as_stored(&self, positions: &Range<u64>) -> bool {
         self.live.as_stored.contains(positions)
     }
 
     /// Records for all readers of the stream that the messages in this range are sent as stored.
-    #[doc(hidden)]
     pub fn note_as_stored(&self, positions: Range<u64>) {
         self.live.as_stored.add(positions);
     }

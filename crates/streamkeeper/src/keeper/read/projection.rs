@@ -129,8 +129,8 @@ impl Streamkeeper {
     ///
     /// The events of one stream are applied in order; there is no order among streams. Streams with
     /// new events go first. The child renews no TTL, and keeps running while the system restarts.
-    /// It is transient, and ends when the system shuts down or you call
-    /// [`end_live_reads`](Self::end_live_reads). It continues during a [drain](Self::begin_drain).
+    /// It is transient, and ends when the system shuts down or `serve_until` returns. It
+    /// continues during a [drain](Self::begin_drain).
     /// Its start fails unless the [`Prefix`] ends with `/` or `*`.
     ///
     /// ```

@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use streamkeeper_protocol::{Offset, ReadFrom};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use crate::{Follower, IntoStreamName, Page, ReadError, Streamkeeper};
+use crate::server::Follower;
+use crate::{IntoStreamName, Page, ReadError, Streamkeeper};
 
 /// Size of the pages that are read from history.
 const PAGE_BYTES: u64 = 64 << 10;
@@ -42,7 +43,7 @@ impl Streamkeeper {
         name: impl IntoStreamName,
         from: impl Into<ReadFrom>,
     ) -> Result<RawReader, ReadError> {
-        let follower = self.follow(name, from, PAGE_BYTES).await?;
+        let follower = self.pages(name, from, PAGE_BYTES).await?;
         let next_offset = follower.next_offset();
         let state = State::Idle(Box::new(follower));
         Ok(RawReader { next_offset, pieces: VecDeque::new(), state })

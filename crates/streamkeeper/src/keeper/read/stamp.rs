@@ -37,13 +37,12 @@ impl Streamkeeper {
         Stamp { live: live.clone(), erasures: self.erasures(live) }
     }
 
-    /// Whether the messages that were read after a stamp may still be sent. If not, read them again.
-    ///
-    /// # Errors
-    ///
-    /// The stream was deleted, or that cannot be ruled out.
-    #[doc(hidden)]
-    pub async fn is_current(&self, name: &StreamName, stamp: &Stamp) -> Result<bool, ReadError> {
+    /// See [`ServerExt::is_current`](crate::server::ServerExt::is_current).
+    pub(crate) async fn is_current(
+        &self,
+        name: &StreamName,
+        stamp: &Stamp,
+    ) -> Result<bool, ReadError> {
         self.is_unchanged(name, &stamp.live, stamp.erasures).await
     }
 

@@ -13,6 +13,7 @@ use crate::subscription::message::{Denial, Refusal, TooManyStreams};
 
 /// Error of [`Subscriptions::create`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum CreateSubscriptionError {
     /// A subscription with this id and a different configuration exists.
     #[error("the subscription exists with a different configuration")]
@@ -33,6 +34,7 @@ pub enum CreateSubscriptionError {
 
 /// Error of reading, changing or deleting a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum SubscriptionError {
     /// The subscription does not exist.
     #[error("the subscription does not exist")]
@@ -44,6 +46,7 @@ pub enum SubscriptionError {
 
 /// Error of [`Subscriptions::add_streams`]. No stream was linked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum AddStreamsError {
     /// The subscription does not exist.
     #[error("the subscription does not exist")]
@@ -58,6 +61,7 @@ pub enum AddStreamsError {
 
 /// Error of [`Subscriptions::claim`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum ClaimError {
     /// The subscription does not exist.
     #[error("the subscription does not exist")]
@@ -72,6 +76,7 @@ pub enum ClaimError {
 
 /// Error of an ack, a callback or a release. No cursor has moved.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum AckError {
     /// The subscription does not exist.
     #[error("the subscription does not exist")]

@@ -7,18 +7,13 @@ use streamkeeper_protocol::subscription::Seen;
 
 use super::Subscriptions;
 use crate::subscription::{self, TailFeed, TailPage, WakeEvent, WantedStreams};
-use crate::{TraceContext, TraceParent, Unavailable};
+use crate::{TraceContext, Unavailable};
 
-/// For implementations of [`SubscribedStreams`](crate::SubscribedStreams).
+/// For implementations of [`SubscribedStreams`](crate::server::SubscribedStreams).
 impl Subscriptions {
     /// Notifies this system's subscriptions of a change to a stream that another system serves.
     /// `trace` belongs to the request that changed it, if it is known.
-    pub fn tell(&self, stream: &StreamName, seen: Seen, trace: Option<TraceParent>) {
-        self.tell_traced(stream, seen, TraceContext::of(None, trace).as_ref());
-    }
-
-    /// Like [`tell`](Self::tell), with the whole context of the trace.
-    pub fn tell_traced(&self, stream: &StreamName, seen: Seen, trace: Option<&Arc<TraceContext>>) {
+    pub fn tell(&self, stream: &StreamName, seen: Seen, trace: Option<&Arc<TraceContext>>) {
         self.system.notify_remote(stream, seen, trace);
     }
 

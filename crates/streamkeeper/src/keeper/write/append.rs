@@ -4,6 +4,7 @@ use streamkeeper_protocol::StreamName;
 
 use super::framing;
 use super::submit::PendingAppend;
+use crate::server::ServerExt;
 use crate::{AppendError, AppendRequest, Appended, IntoStreamName, Streamkeeper, Unavailable};
 
 impl Streamkeeper {

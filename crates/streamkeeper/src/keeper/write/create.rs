@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use streamkeeper_protocol::stream::{Create, ExtendedCreate, ForkRequest};
+use streamkeeper_protocol::stream::{Create, ForkRequest};
 use streamkeeper_protocol::{Batch, ContentType, StreamName};
 
 use super::framing;
@@ -75,25 +75,24 @@ impl Streamkeeper {
         request: CreateRequest,
         content_type: &ContentType,
         fork: Option<ForkRequest>,
-    ) -> Result<ExtendedCreate, CreateError> {
-        let mut creation = ExtendedCreate::from(Create {
+    ) -> Result<Create, CreateError> {
+        Ok(Create {
             id: self.system.runtime.next_id(),
             content_type: request.content_type,
             expiry: request.expiry,
             retention: request.retention,
             size_limit: request.size_limit,
+            folded: request.folded,
             closed: request.closed,
             batch: first_batch(&self.system.runtime, content_type, request.body).await?,
             fork,
-        });
-        creation.folded = request.folded;
-        Ok(creation)
+        })
     }
 
     pub(super) async fn create_stream(
         &self,
         name: &StreamName,
-        creation: ExtendedCreate,
+        creation: Create,
         permit: Permit,
     ) -> Result<Created, CreateError> {
         // An existing stream keeps a name that a new one may not have.
@@ -102,7 +101,7 @@ impl Streamkeeper {
         {
             return Err(invalid.into());
         }
-        let batch = creation.create.batch.as_ref();
+        let batch = creation.batch.as_ref();
         let bytes = batch.map_or(0, |batch| batch.payload().len());
         let memory = batch.map_or(0, Batch::memory);
         let mut permit = permit;

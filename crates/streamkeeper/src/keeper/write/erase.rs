@@ -19,6 +19,7 @@ use self::forks::{Source, first_own};
 pub use self::prefix::{ErasePrefix, ErasePrefixReport};
 use self::search::Search;
 use crate::runtime::MessageCache;
+use crate::server::ServerExt;
 use crate::{IntoStreamName, InvalidName, ReadError, Streamkeeper};
 
 /// The messages that [`Streamkeeper::erase`] is to erase. Positions mean the same as for reads.
@@ -255,9 +256,8 @@ impl Streamkeeper {
         }
     }
 
-    /// Like `erase_ranges`, for a stream of this system.
-    #[doc(hidden)]
-    pub async fn erase_here(
+    /// See [`ServerExt::erase_here`](crate::server::ServerExt::erase_here).
+    pub(crate) async fn erase_here(
         &self,
         name: &StreamName,
         id: StreamId,
@@ -268,22 +268,14 @@ impl Streamkeeper {
         // These messages are before the tail, so they do not enter this cache again.
         view.iter().filter_map(|view| view.live()).for_each(|live| live.recent.clear());
         let eraser = self.eraser().map_err(|_| StorageError::Fenced)?;
-        let erased = eraser.erase_with_placeholders(id, ranges, placeholders).await;
+        let erased = eraser.erase(id, ranges, placeholders).await;
         self.system.runtime.erasure_counts.add(id);
         self.clear_caches();
         erased
     }
 
-    /// Applies an erasure that another system on the storage has reported.
-    #[doc(hidden)]
-    pub fn note_erasure_elsewhere(&self) {
-        self.system.runtime.erasure_counts.add_elsewhere();
-        self.clear_caches();
-    }
-
     /// Empties the caches of messages, after an erasure by any system on the storage.
-    #[doc(hidden)]
-    pub fn clear_caches(&self) {
+    pub(crate) fn clear_caches(&self) {
         self.system.runtime.message_caches.clear(self.revision());
     }
 

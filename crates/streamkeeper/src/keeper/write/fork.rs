@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use streamkeeper_protocol::stream::CreateRejection::NotGranted;
+use streamkeeper_protocol::stream::CreateRejection::{NotGranted, OtherStorage};
 use streamkeeper_protocol::stream::{
-    ExtendedCreate, Fork, ForkGrant, ForkRejection, ForkRequest, Origin, StreamConfig, StreamId,
+    Create, Fork, ForkGrant, ForkRejection, ForkRequest, Origin, StreamConfig, StreamId,
     SubOffsetRejection, resolve_sub_offset,
 };
 use streamkeeper_protocol::{ContentType, Offset, ReadFrom, StreamName};
@@ -36,7 +36,7 @@ impl Streamkeeper {
         permit: Permit,
     ) -> Result<Created, CreateError> {
         if self.is_stored_apart(name, &from.source) {
-            return Err(NotGranted.into());
+            return Err(OtherStorage.into());
         }
         if let Some(existing) = self.confirm(name, &request, &from).await? {
             return Ok(existing);
@@ -45,10 +45,10 @@ impl Streamkeeper {
         let point = self.fork_sources().point(&from).await?;
         let creation = self.creation(request, &point.content_type, None).await?;
         let fork = Fork {
-            id: creation.create.id,
+            id: creation.id,
             source: from.source.clone(),
             source_id: point.source_id,
-            content_type: creation.create.content_type.clone(),
+            content_type: creation.content_type.clone(),
             anchor: from.offset,
             sub_offset: from.sub_offset,
             sub_bytes: point.sub_bytes,
@@ -66,13 +66,13 @@ impl Streamkeeper {
     async fn refer_and_create(
         &self,
         name: &StreamName,
-        mut creation: ExtendedCreate,
+        mut creation: Create,
         from: ForkFrom,
         fork: Fork,
         permit: Permit,
     ) -> Result<Created, CreateError> {
         let registry = &self.system.registry;
-        let id = creation.create.id;
+        let id = creation.id;
         registry.fork_begins(id);
         let source = fork.source.clone();
         let reference = self.fork_sources().refer(fork).await;
@@ -88,7 +88,7 @@ impl Streamkeeper {
                 return Err(error);
             }
         };
-        creation.create.fork = Some(fork_request(&from, Some((origin, config))));
+        creation.fork = Some(fork_request(&from, Some((origin, config))));
         let created = if is_still_here {
             self.create_stream(name, creation, permit).await
         } else {
@@ -134,8 +134,7 @@ impl Streamkeeper {
     }
 
     /// Whether two names belong to different [storages](crate::Builder::storage_for).
-    #[doc(hidden)]
-    pub fn is_stored_apart(&self, first: &StreamName, second: &StreamName) -> bool {
+    fn is_stored_apart(&self, first: &StreamName, second: &StreamName) -> bool {
         let layout = self.system.life_cycle.storage_layout();
         layout.is_some_and(|layout| layout.separates(first, second))
     }

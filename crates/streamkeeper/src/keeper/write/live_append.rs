@@ -95,7 +95,7 @@ impl Streamkeeper {
             if_match: request.if_match,
             content_type,
             closes: request.close,
-            trace: TraceContext::of(request.trace_context, request.trace),
+            trace: request.trace,
             start: tail,
             tail,
             has_begun: false,

@@ -70,7 +70,7 @@ impl Streamkeeper {
         bound: Option<StreamId>,
         permit: Permit,
     ) -> impl Future<Output = Result<PendingAppend<'a>, AppendError>> + Send + use<'a, 'n> {
-        let trace = TraceContext::of(request.trace_context.clone(), request.trace);
+        let trace = request.trace.clone();
         let permits = Permits::new(permit, request.body.len(), trace);
         match try_frame(request) {
             Ok(append) => Either::Left(ready(self.submit_framed(name, append, bound, permits))),

@@ -23,11 +23,7 @@ impl CombinedStorage {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl Eraser for CombinedStorage {
-    async fn erase(&self, id: StreamId, ranges: Vec<Range<u64>>) -> Outcome<()> {
-        self.erase_with_placeholders(id, ranges, Vec::new()).await
-    }
-
-    async fn erase_with_placeholders(
+    async fn erase(
         &self,
         id: StreamId,
         ranges: Vec<Range<u64>>,
@@ -37,7 +33,7 @@ impl Eraser for CombinedStorage {
         let placeholders = &placeholders;
         self.ask_holder(None, id, |storage| async move {
             let eraser = storage.eraser().ok_or(StorageError::NotFound)?;
-            eraser.erase_with_placeholders(id, ranges.clone(), placeholders.clone()).await
+            eraser.erase(id, ranges.clone(), placeholders.clone()).await
         })
         .await
     }

@@ -2,9 +2,9 @@
 
 use streamkeeper_protocol::Batch;
 use streamkeeper_protocol::stream::{
-    Append, AppendDecision, AppendRejection, CreateDecision, CreateRejection, ExtendedCreate, Fork,
-    ForkGrant, ProducerState, Record, StreamId, StreamState, decide_append, decide_delete,
-    decide_extended_create, decide_fork, decide_release, decide_unexpired_append,
+    Append, AppendDecision, AppendRejection, Create, CreateDecision, CreateRejection, Fork,
+    ForkGrant, ProducerState, Record, StreamId, StreamState, decide_append, decide_create,
+    decide_delete, decide_fork, decide_release, decide_unexpired_append,
 };
 use streamkeeper_supervisor::ChildFailure;
 use tokio::time::Instant;
@@ -21,12 +21,12 @@ use crate::stream::pending_reply::PendingReply;
 impl StreamActor {
     pub(super) fn create(
         &mut self,
-        creation: ExtendedCreate,
+        creation: Create,
         permits: Permits,
         reply: Reply<Result<Created, CreateError>>,
     ) -> Step {
         self.expire()?;
-        let answer = match decide_extended_create(self.pending.get(), creation, self.now()) {
+        let answer = match decide_create(self.pending.get(), creation, self.now()) {
             Ok(CreateDecision::Write(record)) => {
                 let answer = created_by(&record);
                 let reply = PendingReply::Create { reply, answer, _permits: permits };
@@ -145,7 +145,7 @@ impl StreamActor {
             Err(rejection) => {
                 match rejection {
                     AppendRejection::SizeLimit(_) => count_refusal("stream"),
-                    AppendRejection::Full => count_refusal("stream-producers"),
+                    AppendRejection::TooManyProducers => count_refusal("stream-producers"),
                     _ => {}
                 }
                 self.commits.reply_in_order(PendingReply::Append {

@@ -20,7 +20,7 @@ use streamkeeper::protocol::subscription::{
 use streamkeeper::storage::{Entry, Storage, StorageError};
 use streamkeeper::{
     AckError, AppendRequest, ClaimError, ContentType, CreateRequest, Offset, ReadFrom, SteadyClock,
-    StreamName, Streamkeeper, SystemConfig, Timestamp, TokenError, TokenScope, TraceParent,
+    StreamName, Streamkeeper, SystemConfig, Timestamp, TokenError, TokenScope, TraceContext,
     WebhookOutcome, Webhooks,
 };
 use streamkeeper_testkit::until;
@@ -72,7 +72,7 @@ impl Webhooks for Receiver {
         if url.starts_with("https://") { Ok(()) } else { Err("https only".into()) }
     }
 
-    async fn deliver(&self, url: &str, body: Bytes, _: Option<TraceParent>) -> WebhookOutcome {
+    async fn deliver(&self, url: &str, body: Bytes, _: Option<&TraceContext>) -> WebhookOutcome {
         let now = self.at_once.fetch_add(1, Ordering::SeqCst) + 1;
         self.most_at_once.fetch_max(now, Ordering::SeqCst);
         let _calling = Calling(&self.at_once);

@@ -7,10 +7,11 @@ use std::sync::{Arc, OnceLock};
 use async_trait::async_trait;
 use streamkeeper::protocol::stream::StreamState;
 use streamkeeper::protocol::subscription::{ClaimRequest, Tail};
+use streamkeeper::server::{ServerExt, SubscribedStreams, TailFeed, WakeEvent, WantedStreams};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper::{
     AppendRequest, ClaimError, CreateRequest, MemoryStorage, ReadFrom, StreamName, Streamkeeper,
-    SubscribedStreams, SubscriptionError, TailFeed, Unavailable, WakeEvent, WantedStreams,
+    SubscriptionError, Unavailable,
 };
 use streamkeeper_testkit::spawn;
 use streamkeeper_testkit::until;
@@ -100,7 +101,7 @@ impl Both {
                 loop {
                     let (news, trace) = source.next(1).await;
                     for (stream, seen) in news {
-                        subscriptions.tell(&stream, seen, trace);
+                        subscriptions.tell(&stream, seen, trace.as_ref());
                     }
                 }
             });

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
+use streamkeeper::server::{GroupFollower, ServerExt};
 use streamkeeper::storage::StorageError;
-use streamkeeper::{GroupFollower, ReadError, ReadFrom, StreamName, Unavailable};
+use streamkeeper::{ReadError, ReadFrom, StreamName, Unavailable};
 
 use super::event::{Deleted, Event, Status};
 use super::event_id::{MAX_POSITIONS, MAX_STREAMS, Position, Positions, check_count, created};

@@ -10,7 +10,7 @@ use streamkeeper_protocol::stream::Record;
 
 use crate::lines::ExportReader;
 use crate::testing::fixture::{Fixture, flip};
-use crate::{ExportTarget, Repair, check, export_for, import};
+use crate::{Repair, check, export, import};
 
 fn sample(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tools/export").join(name)
@@ -20,9 +20,9 @@ fn stored_export() -> String {
     fs::read_to_string(sample("version-3.jsonl")).unwrap()
 }
 
-fn exported(dir: &Path, release: ExportTarget) -> String {
+fn exported(dir: &Path) -> String {
     let mut lines = Vec::new();
-    export_for(release, dir, "", &mut lines, &mut |_, _| {}).unwrap();
+    export(dir, "", &mut lines, &mut |_, _| {}).unwrap();
     String::from_utf8(lines).unwrap()
 }
 
@@ -40,22 +40,15 @@ fn the_stored_segment_and_the_stored_export_have_the_same_streams() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("log");
     import(&mut stored_export().as_bytes(), &dir, false, &mut |_, _| {}).unwrap();
-    assert_eq!(exported(&dir, ExportTarget::Current), stored_export());
+    assert_eq!(exported(&dir), stored_export());
     let segment = dir.join("filed/0000000000000000-0000000000000000-0000.filed");
     fs::copy(sample("with-gap.filed"), segment).unwrap();
-    assert_eq!(exported(&dir, ExportTarget::Current), stored_export());
+    assert_eq!(exported(&dir), stored_export());
 }
 
 #[test]
-fn older_releases_and_clusters_receive_blanks_for_omitted_messages() {
-    let expected = [0, 5, 1005, 2005, 3005, 4005];
-    assert_eq!(positions(&stored_export()), expected);
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path().join("log");
-    import(&mut stored_export().as_bytes(), &dir, false, &mut |_, _| {}).unwrap();
-    let older = exported(&dir, ExportTarget::V0_1_4);
-    assert!(older.contains(r#""version":1,"streams""#) && !older.contains("omitted"), "{older}");
-    assert_eq!(positions(&older), expected);
+fn a_cluster_receives_blanks_for_omitted_messages() {
+    assert_eq!(positions(&stored_export()), [0, 5, 1005, 2005, 3005, 4005]);
 }
 
 #[test]
@@ -66,12 +59,10 @@ fn a_deleted_source_has_no_numbered_position_among_its_blanks() {
     log.append("ring", &[&large, "a", "b", "c"]);
     log.write("ring", Record::Truncated { before: 4005, messages: 2 });
     log.write("ring", Record::SoftDeleted).compact();
-    for release in [ExportTarget::Current, ExportTarget::V0_1_4] {
-        let export = exported(&log.path(), release);
-        assert_eq!(positions(&export).len(), 5);
-        let expected = r#""earliest":4008,"tail":4008,"messages":5,"dropped":5"#;
-        assert!(export.contains(expected), "{export}");
-    }
+    let export = exported(&log.path());
+    assert_eq!(positions(&export).len(), 5);
+    let expected = r#""earliest":4008,"tail":4008,"messages":5,"dropped":5"#;
+    assert!(export.contains(expected), "{export}");
 }
 
 #[test]
@@ -101,12 +92,12 @@ fn a_gap_is_no_damage_and_survives_a_repair() {
     log.write("ring", Record::Truncated { before: 4005, messages: 5 }).compact();
     let report = log.check(Repair::Nothing);
     assert_eq!((report.findings.len(), report.message_bytes), (0, 12));
-    let before = exported(&log.path(), ExportTarget::Current);
+    let before = exported(&log.path());
     assert!(before.contains(r#""omitted":[{"from":5,"until":4005,"messages":4}]"#), "{before}");
 
     let segment = &log.files("filed")[0];
     flip(segment, fs::read(segment).unwrap().len() - 30);
     let report = check(&log.path(), Repair::Mark, &mut |_, _| {}).unwrap();
     assert!(!report.findings.is_empty() && report.repaired.is_some(), "{report:?}");
-    assert_eq!(exported(&log.path(), ExportTarget::Current), before);
+    assert_eq!(exported(&log.path()), before);
 }

@@ -19,7 +19,7 @@ pub enum GroupUpdate {
     /// [closed](Page::closed).
     Page(Page),
     /// A stream exists that is watched but not in the group: it is new, or was never
-    /// [added](crate::GroupFollower::add). Reported again with each change, and after each restart
+    /// [added](crate::server::GroupFollower::add). Reported again with each change, and after each restart
     /// of the system, until it is added.
     Appeared,
     /// Retention has dropped messages that were not returned. The next page begins at this offset.

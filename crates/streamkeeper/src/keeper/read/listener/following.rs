@@ -10,9 +10,10 @@ use streamkeeper_supervisor::Backoff;
 use super::ListenerStatus;
 use crate::keeper::read::follower::WhileSuspended;
 use crate::runtime::timers::sleep;
+use crate::server::Follower;
 use crate::subscription::StreamWatch;
 use crate::tail_marks::{Tail, TailMark};
-use crate::{Follower, Message, Page, ReadError, Streamkeeper, Unavailable};
+use crate::{Message, Page, ReadError, Streamkeeper, Unavailable};
 
 /// A result of the work, applied by the listener.
 pub(super) enum Step {

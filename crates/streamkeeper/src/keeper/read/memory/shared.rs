@@ -25,6 +25,7 @@ use super::{ReadMemory, Request, Waiting, carrying};
 use crate::keeper::read::page_of;
 use crate::reservation::{Encodings, Reservation};
 use crate::runtime::timers::{sleep, timeout};
+use crate::server::ServerExt;
 use crate::stream::Live;
 use crate::{Page, ReadError, SharedChunk, Streamkeeper, Unavailable};
 

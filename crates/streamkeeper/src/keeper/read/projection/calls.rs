@@ -10,7 +10,8 @@ use super::progress::ProgressSender;
 use super::{Outcome, Projection, ProjectionError};
 use crate::keeper::read::values::add_values;
 use crate::runtime::timers::timeout;
-use crate::{GROUP_PAGE_BYTES, GroupUpdate, LoadError, Page, ReadError, Streamkeeper};
+use crate::server::{GROUP_PAGE_BYTES, GroupUpdate};
+use crate::{LoadError, Page, ReadError, Streamkeeper};
 
 /// Time for which a retry waits for its page. After that it leaves the read to the group, which can
 /// wait without delaying other streams.

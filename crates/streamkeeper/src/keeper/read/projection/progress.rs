@@ -47,7 +47,7 @@ pub enum ProgressError {
     #[error("the projection has not reached the offset in time")]
     TimedOut,
     /// The projection's supervisor has ended or has removed it, or the system shuts down, or
-    /// [`end_live_reads`](Streamkeeper::end_live_reads) was called.
+    /// `serve_until` has returned.
     #[error("the projection has ended before it reached the offset")]
     Ended,
     /// The name does not begin with the projection's prefix.

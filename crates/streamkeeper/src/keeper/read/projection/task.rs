@@ -19,7 +19,8 @@ use super::calls::{Calls, Effect};
 use super::progress::ProgressSender;
 use super::{Outcome, Projection};
 use crate::keeper::read::retries::Retries;
-use crate::{GroupFollower, GroupUpdate, LISTENER_BACKOFF, Streamkeeper};
+use crate::server::{GroupFollower, GroupUpdate};
+use crate::{LISTENER_BACKOFF, Streamkeeper};
 
 /// The time for which a start retries `open`. The task then fails, so that its supervisor learns of
 /// it. With the default limit of 5 restarts in 60 s, these failures never end the supervisor.

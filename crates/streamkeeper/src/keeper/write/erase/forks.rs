@@ -6,7 +6,8 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_storage::StorageError;
 
-use crate::{ReadError, Relative, Streamkeeper};
+use crate::server::Relative;
+use crate::{ReadError, Streamkeeper};
 
 type Found = Result<Option<Relative>, StorageError>;
 
@@ -93,9 +94,8 @@ impl Streamkeeper {
         }
     }
 
-    /// Loads an incarnation of this system.
-    #[doc(hidden)]
-    pub async fn relative_here(&self, name: Option<StreamName>, id: StreamId) -> Found {
+    /// See [`ServerExt::relative_here`](crate::server::ServerExt::relative_here).
+    pub(crate) async fn relative_here(&self, name: Option<StreamName>, id: StreamId) -> Found {
         let storage = &self.system.runtime.storage;
         let Some(name) = name.or_else(|| storage.name_of(id)) else { return Ok(None) };
         let state = storage.load_without_producers(&name).await?;

@@ -126,21 +126,6 @@ impl Streamkeeper {
         Ok(ErasePrefixReport { warning: prefix.contains('*').then(|| NO_WILDCARD.to_owned()) })
     }
 
-    /// Does [`erase_deleted_by_prefix`](Self::erase_deleted_by_prefix), and logs its warning.
-    #[deprecated(
-        since = "0.1.5",
-        note = "it cannot report that `users/ada/*` misses the account; use `erase_deleted_by_prefix`"
-    )]
-    pub async fn erase_deleted_below(
-        &self,
-        prefix: impl Into<ErasePrefix>,
-    ) -> Result<(), EraseError> {
-        if let Some(warning) = self.erase_deleted_by_prefix(prefix).await?.warning {
-            tracing::warn!("{warning}");
-        }
-        Ok(())
-    }
-
     /// Removes the expired streams below a prefix. Returns the names of the streams that still
     /// exist in the storage, and may have messages that they cannot read.
     async fn partly_deleted(&self, prefix: &str) -> Result<Vec<StreamName>, ReadError> {
