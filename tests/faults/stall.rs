@@ -27,15 +27,15 @@ async fn a_hanging_sync_is_reported_after_30_seconds_until_it_ends() {
     command.arg("--data-dir").arg(data.path());
     let server = spawn_blocking(move || Server::spawn(command)).await.unwrap().unwrap();
     let address = server.address();
-    let ask = async |path| {
-        let response = Client::new(operators).send(&Request::new("GET", path)).await.unwrap();
-        assert_eq!(response.status, 200, "no probe fails, so no container is restarted");
-        response.text()
-    };
+    let ask = async |path| Client::new(operators).send(&Request::new("GET", path)).await.unwrap();
     let reports = async || {
-        let is_listed = ask("/readyz").await.contains("storage_stalled");
-        let is_counted = ask("/metrics").await.contains("\nstreamkeeper_storage_problems 1\n");
-        [is_listed, is_counted]
+        assert_eq!(ask("/healthz").await.status, 200, "no container is restarted");
+        let ready = ask("/readyz").await;
+        let is_listed = ready.status == 503 && ready.text().contains("storage_hanging");
+        // This value raises the critical alert.
+        let is_unwritable =
+            ask("/metrics").await.text().contains("\nstreamkeeper_storage_writable 0\n");
+        [is_listed, is_unwritable]
     };
 
     let stream = Stream::create(address, "text/plain").await;

@@ -385,7 +385,7 @@ impl Storage for LogStorage {
             health = health.with(StorageProblemKind::Failed, "a thread of the log has ended");
         }
         if let Some(stall) = self.watchdog.stall() {
-            health = health.with(StorageProblemKind::Stalled, stall);
+            health = health.with(StorageProblemKind::Hanging, stall);
         }
         if let Some((kind, reason)) = &*self.compaction_problem.lock() {
             health = health.with(*kind, reason.clone());

@@ -33,8 +33,9 @@ pub enum StorageProblemKind {
     Full,
     /// A temporary shortage prevents writes.
     Shortage,
-    /// Background work fails and is retried, so the storage grows. Or commits have waited for a
-    /// long time, without failing.
+    /// Commits have waited for the disk for a long time, without failing.
+    Hanging,
+    /// Background work fails and is retried, so the storage grows.
     Stalled,
     /// Background work has stopped until the data is repaired or the storage is reopened.
     Stopped,
@@ -84,10 +85,15 @@ impl StorageProblem {
 }
 
 impl StorageProblemKind {
-    /// Whether commits fail while a backend has a problem of this kind.
+    /// Whether no commit succeeds while a backend has a problem of this kind.
     pub fn stops_writes(self) -> bool {
         match self {
-            Self::Failed | Self::Gone | Self::Fenced | Self::Full | Self::Shortage => true,
+            Self::Failed
+            | Self::Gone
+            | Self::Fenced
+            | Self::Full
+            | Self::Shortage
+            | Self::Hanging => true,
             Self::Stalled | Self::Stopped | Self::Unsynced => false,
         }
     }
@@ -100,6 +106,7 @@ impl StorageProblemKind {
             Self::Fenced => "storage_fenced",
             Self::Full => "storage_full",
             Self::Shortage => "storage_shortage",
+            Self::Hanging => "storage_hanging",
             Self::Stalled => "storage_stalled",
             Self::Stopped => "storage_stopped",
             Self::Unsynced => "storage_unsynced",
