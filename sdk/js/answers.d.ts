@@ -28,7 +28,7 @@
 export type AnswerName = string | readonly string[]
 
 /** The format of the events. It decides on the last event of an answer that does not finish. */
-export type AnswerFormat = "ai-sdk" | "openai" | "anthropic" | "ag-ui" | "plain"
+export type AnswerFormat = "ai-sdk" | "ai-sdk-tools" | "openai" | "anthropic" | "ag-ui" | "plain"
 
 /** Options of {@link createAnswers}. All times are in seconds. */
 export interface AnswersOptions {
@@ -48,7 +48,7 @@ export interface AnswersOptions {
    * Default: detected from the first event. With `ai-sdk-tools`, `useChat` sends nothing by itself
    * after a stop.
    */
-  format?: AnswerFormat | "ai-sdk-tools"
+  format?: AnswerFormat
   /**
    * Passes the application's bytes on unchanged, without ids and comments. They must be UTF-8.
    * Readers receive whole events, whole lines of NDJSON, or the chunks of plain text.
@@ -189,10 +189,6 @@ export interface Run {
    * this one.
    */
   readonly save: (messages: readonly unknown[]) => Promise<void>
-}
-
-/** The {@link Run} that {@link createAnswers} provides. */
-export interface FullRun extends Run {
   /**
    * Replaces the history with the result of `change`, and returns that. If another request writes
    * first, `change` is called again, so neither write is lost. `save` would overwrite the other
@@ -356,7 +352,7 @@ export interface StopOptions {
  * The functions for answers. They reject with {@link AnswerError}, and may be used without their
  * object.
  */
-export interface Answers<GivenRun = Run> {
+export interface Answers {
   /**
    * Records a response of server-sent events, NDJSON or plain text, and returns it for the first
    * client. The answer continues when that client leaves. An earlier answer with this name is
@@ -373,7 +369,7 @@ export interface Answers<GivenRun = Run> {
   keep(
     this: void,
     name: AnswerName,
-    answer: Response | ((run: GivenRun) => Response | Promise<Response>),
+    answer: Response | ((run: Run) => Response | Promise<Response>),
     options?: KeepOptions | ClientRequest,
   ): Promise<Response>
   /**
@@ -397,10 +393,6 @@ export interface Answers<GivenRun = Run> {
   stop(this: void, name: AnswerName, options?: StopOptions): Promise<Response>
   /** The messages that were saved last with {@link Run.save}, or none. They are not validated. */
   load<Message = unknown>(this: void, name: AnswerName): Promise<Message[]>
-}
-
-/** The result of {@link createAnswers}. A mock needs to implement only {@link Answers}. */
-export interface AllAnswers extends Answers<FullRun> {
   /**
    * `running`, `done` or the code of the last event. `null` if there is no answer. The answer of a
    * killed worker remains `running` until a reader has waited `deadAfter` for it.
@@ -414,10 +406,10 @@ export interface AllAnswers extends Answers<FullRun> {
 
 /**
  * Creates {@link Answers.keep | keep}, {@link Answers.resume | resume}, {@link Answers.stop | stop}
- * and the {@link AllAnswers | other functions} for answers. They hold no state, so each process or
+ * and the {@link Answers | other functions} for answers. They hold no state, so each process or
  * request may create its own.
  */
-export function createAnswers(options?: AnswersOptions): AllAnswers
+export function createAnswers(options?: AnswersOptions): Answers
 
 /**
  * Waits for all answers that this process writes, and ends those that are left after `timeout` (25

@@ -5,7 +5,7 @@
 
 const { dataOf } = require("./events.js")
 
-/** @typedef {import("../answers").AnswerFormat | "ai-sdk-tools"} Format */
+/** @typedef {import("../answers").AnswerFormat} Format */
 /** @typedef {keyof typeof MESSAGES} Ending */
 
 /** @type {Format[]} */

@@ -19,7 +19,7 @@ const { CONTENT_TYPE, join, whyGone } = require("./stored.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("../client/request.js").Stream} Stream */
-/** @typedef {Parameters<import("../answers").AllAnswers["keep"]>[1]} Answer */
+/** @typedef {Parameters<import("../answers").Answers["keep"]>[1]} Answer */
 /**
  * @typedef {import("../answers").KeepOptions & { name?: import("../answers").AnswerName }} Options
  */
@@ -250,7 +250,7 @@ class KeptAnswer {
     })
   }
 
-  /** @type {import("../answers").FullRun["update"]} */
+  /** @type {import("../answers").Run["update"]} */
   #update = (change) => {
     const stream = { ...this.#stream, retryMs: this.#settings.retryMs }
     const { history } = this.#settings
