@@ -190,3 +190,32 @@ test("a first question is refused if its run cannot be created, but its repetiti
   assert.deepEqual(await chat.streams(), ["history", `runs/${first.run}`])
   assert.deepEqual([lines(await chat.load()), chat.model.calls.length], [["one", "ok"], 1])
 })
+
+test("a run is opened before its model is called, and receives no empty append", async () => {
+  const chat = shared.chat()
+  for (const [earlier, id] of ["q1", "q2"].entries()) {
+    // An outage from now on must not find an empty run, which readers would end after `deadAfter`.
+    const isAppend = ({ method }) => method === "POST"
+    const held = shared.back.hold(`${chat.path}/runs/`, isAppend)
+    const { run } = await chat.post(ask(id, "one #wait"))
+    await held.arrival
+    await sleep(DELAY_MS)
+    assert.equal(chat.model.calls.length, earlier)
+    held.release()
+    await chat.release()
+    await becomes(async () => (await chat.last()).end, run)
+    const stored = await (await fetch(`${chat.stream}/runs/${run}`)).text()
+    assert.equal(stored.match(/^: streamkeeper$/gm).length, 1)
+  }
+  const isEmptyAppend = ({ method, url, headers, body }) =>
+    method === "POST" && url.includes(chat.path) && !body && !headers["stream-closed"]
+  assert.deepEqual(shared.back.requests.filter(isEmptyAppend), [])
+})
+
+test("a writer opens its run if the claim could not", async () => {
+  const chat = shared.chat()
+  const isAppend = ({ method }) => method === "POST"
+  shared.back.once(`${chat.path}/runs/`, isAppend, { status: 503, code: "unavailable" })
+  await chat.turn("q", "one")
+  await chat.shows([], ["one", "one"])
+})

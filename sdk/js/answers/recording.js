@@ -108,9 +108,9 @@ class Recording {
    * returns true, the recording is abandoned: another client has taken or ended the stream.
    *
    * @param {Incarnation} incarnation
-   * @param {{ ifMatch?: string, isOwn?: boolean, isProven?: boolean }} [condition] with `isOwn`, no
+   * @param {{ ifMatch?: string, isOwn?: boolean, isOpened?: boolean }} [condition] with `isOwn`, no
    *   other writer competes for the stream, or the model runs already. Then the check of another
-   *   answer with the same credentials counts. With `isProven`, the caller owns and has checked it
+   *   answer with the same credentials counts. With `isOpened`, the caller has appended the opener
    */
   async begin(incarnation, condition) {
     if (this.#state === "ending") {
@@ -136,8 +136,8 @@ class Recording {
       onFailure,
     })
     this.#writer = writer
-    if (condition?.isProven) writer.prove()
-    if ((condition?.isOwn || condition?.isProven) && writer.openIfProven(OPENER)) {
+    if (condition?.isOpened) writer.takeOver()
+    if (condition?.isOpened || (condition?.isOwn && writer.openIfProven(OPENER))) {
       this.incarnation = incarnation
       this.#state = "running"
       return true

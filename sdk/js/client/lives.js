@@ -61,7 +61,25 @@ class Incarnation {
    * @returns {Incarnation}
    */
   retrying(retryMs) {
-    return new Incarnation({ ...this.stream, retryMs }, this.#headers)
+    return this.#copy({ ...this.stream, retryMs }, this.offset)
+  }
+
+  /**
+   * The same incarnation after an append.
+   * @param {string} offset
+   * @returns {Incarnation}
+   */
+  at(offset) {
+    return this.#copy(this.stream, offset)
+  }
+
+  /**
+   * @param {Stream} stream
+   * @param {string} offset
+   * @returns {Incarnation}
+   */
+  #copy(stream, offset) {
+    return Object.assign(new Incarnation(stream, this.#headers), { offset })
   }
 
   async delete() {

@@ -189,6 +189,12 @@ class Writer {
     return true
   }
 
+  /** Replaces `open` if the caller has just made the first append. */
+  takeOver() {
+    this.#sentAt = performance.now()
+    this.#start()
+  }
+
   #start() {
     if (this.#incarnation.id) this.feed.open()
     this.#tickLater()

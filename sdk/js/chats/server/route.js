@@ -142,7 +142,7 @@ async function takeTurn(chat, request, handlers) {
   const fail = (/** @type {unknown} */ error) => abandon(chat, history, error)
   if (incarnation && answer) {
     const written = tracked(
-      write(chat, history, incarnation, body, answer, claim.isProven).catch(fail),
+      write(chat, history, incarnation, body, answer, claim.opened).catch(fail),
     )
     chat.answers.waitUntil?.(written)
   }

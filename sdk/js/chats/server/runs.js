@@ -2,9 +2,9 @@
 // The stream of a run: its creation, its events, its closing and its deletion.
 "use strict"
 
-const { endingOf } = require("../../answers/blocks.js")
+const { OPENER, endingOf } = require("../../answers/blocks.js")
 const { Splitter } = require("../../answers/events.js")
-const { CONTENT_TYPE, end } = require("../../answers/stored.js")
+const { CONTENT_TYPE, end, join } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
 const { GONE, create, find } = require("../../client/lives.js")
 const { attempt, request } = require("../../client/request.js")
@@ -87,14 +87,17 @@ const createRun = async (chat, id) =>
   find(chat.run(id))
 
 /**
- * Whether the key is certain to have the grant `append` for a run. The server refuses an empty
- * append as such only after it has checked the grant. Never rejects.
+ * Tries once to append the opening block to a new run. Returns the run after it, or nothing if the
+ * writer must open the run. Never rejects.
  *
  * @param {import("../../client/lives.js").Incarnation} incarnation
  */
-async function mayAppend({ stream }) {
-  const reply = await attempt(stream, { method: "POST", body: "", isFrequent: true })
-  return reply.problem === "empty_body"
+async function openRun(incarnation) {
+  const headers = { "Content-Type": CONTENT_TYPE }
+  const init = incarnation.bound({ method: "POST", headers, body: join([OPENER]) })
+  const reply = await attempt(incarnation.stream, init)
+  const offset = !(reply instanceof Error) && reply.headers.get("stream-next-offset")
+  return offset ? incarnation.at(offset) : undefined
 }
 
 /**
@@ -172,6 +175,6 @@ module.exports = {
   endRun,
   inspectRun,
   isOverdue,
-  mayAppend,
+  openRun,
   readRun,
 }

@@ -13,7 +13,7 @@ const { decideAnswers, decideStop, decideTurn } = require("../rules.js")
 const { commit } = require("./history.js")
 const { allOf, append, createLog, readLast, untilDecided } = require("./log.js")
 const { announce } = require("./new-chats.js")
-const { closeRun, createRun, deleteRun, mayAppend, readRun } = require("./runs.js")
+const { closeRun, createRun, deleteRun, openRun, readRun } = require("./runs.js")
 const { appendEnd, readSettled, reportEnd } = require("./settle.js")
 
 /** @typedef {import("./options.js").Address} Address */
@@ -61,11 +61,11 @@ class Claim {
   #createsEarly
   #writes
   /**
-   * Whether the key may append in this chat. An appended turn proves that. Creating a log does not,
-   * so the server is asked at the same time.
-   * @type {boolean | Promise<boolean>}
+   * The run after its opening block, which is appended together with the turn. That block proves
+   * the grant `append`, and tells readers that the run has a writer.
+   * @type {Promise<Incarnation | undefined> | undefined}
    */
-  isProven = false
+  opened
 
   /**
    * @param {Address} chat
@@ -92,7 +92,7 @@ class Claim {
       if (!outcome.incarnation) await this.#undo()
       return outcome
     } catch (error) {
-      // If the turn is stored, its empty run ends as interrupted.
+      // If the turn is stored, its run ends as interrupted.
       if (!this.#mayBeStored) await this.#undo()
       throw error
     }
@@ -119,11 +119,10 @@ class Claim {
     // The writer's time begins now, however long `admit` has taken.
     turn.at = Date.now()
     if (!this.#incarnation) return undefined
-    if (!history && this.#writes) this.isProven = mayAppend(this.#incarnation)
+    if (this.#writes) this.opened ??= openRun(this.#incarnation)
     const tail = await this.#append(history, turn)
     if (!tail) return undefined
-    if (history) this.isProven = true
-    else announce(chat.log)
+    if (!history) announce(chat.log)
     const bytes = (history?.bytes ?? 0) + JSON.stringify(turn).length
     return this.#won({ ...state, ...tail, bytes, readAt: 0 })
   }

@@ -18,6 +18,7 @@ const { sourceOf, withMetadataOf } = require("./source.js")
 
 /** @typedef {import("./options.js").Address} Address */
 /** @typedef {import("./history.js").History} History */
+/** @typedef {import("../../client/lives.js").Incarnation} Incarnation */
 /** @typedef {import("../records.js").Turn} Turn */
 /** @typedef {import("../index").ChatAnswer<any>} Answer */
 
@@ -26,13 +27,13 @@ const { sourceOf, withMetadataOf } = require("./source.js")
  *
  * @param {Address} address
  * @param {History} history whose last record is the turn
- * @param {import("../../client/lives.js").Incarnation} incarnation of the run
+ * @param {Incarnation} incarnation of the run
  * @param {Record<string, unknown>} body
  * @param {Answer} answer
- * @param {boolean | Promise<boolean>} [proof] whether the model need not wait for the first append.
- *   A job has none, because only that append shows that no other job has taken the run
+ * @param {Promise<Incarnation | undefined>} [opening] the run, if its claim has opened it.
+ *   Otherwise the model waits for the first append, which shows that no other job has taken the run
  */
-async function write(address, history, incarnation, body, answer, proof) {
+async function write(address, history, incarnation, body, answer, opening) {
   const turn = /** @type {Turn} */ (history.last)
   const { retryMs } = address.answers
   const chat = duringRun(addressOf(address, address.name, retryMs), turn)
@@ -52,8 +53,9 @@ async function write(address, history, incarnation, body, answer, proof) {
     return block
   }
   const recording = new Recording({ ...chat.answers, onError }, { name: chat.name, map })
-  const start = { isProven: await proof }
-  if (!(await recording.begin(incarnation.retrying(retryMs), start))) return null
+  const opened = await opening
+  const stream = (opened ?? incarnation).retrying(retryMs)
+  if (!(await recording.begin(stream, { isOpened: Boolean(opened) }))) return null
 
   // The application may change its messages.
   const prompt = promptOf(chat.format, history.messages, turn)

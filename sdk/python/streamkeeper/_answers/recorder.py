@@ -81,15 +81,18 @@ class Recorder:
             self._untrack = running.track(self.shut_down, is_job=is_job)
 
     async def begin(
-        self, incarnation: Incarnation, *, is_own: bool = False, is_proven: bool = False
+        self, incarnation: Incarnation, *, is_own: bool = False, is_opened: bool = False
     ) -> None:
         """Claims the stream by a first append. Aborts the answer if the stream is closed or taken.
 
         With `is_own`, no model waits for the result of that append. It then only checks the
-        credential. The caller may have done that already (`is_proven`), or another answer.
+        credential, which another answer may have done already. With `is_opened`, the caller has
+        made that append.
         """
         producer = Producer(incarnation, self.id, HEARTBEAT)
-        if not (is_own and producer.open_if_proven(OPENING, is_proven)):
+        if is_opened:
+            producer.take_over()
+        elif not (is_own and producer.open_if_proven(OPENING)):
             await self._open(producer)
         self.incarnation = incarnation
         self._producer = producer

@@ -116,17 +116,21 @@ class Producer:
                     self._note_silence(message)
                 self._schedule()
 
-    def open_if_proven(self, message: bytes, is_proven: bool = False) -> bool:
-        """If the credential is known to work, to the caller or from other writers, queues a first
-        message that goes with the next one, or with a tick.
+    def open_if_proven(self, message: bytes) -> bool:
+        """If other writers have shown that the credential works, queues a first message that goes
+        with the next one, or with a tick.
         """
-        if not (is_proven or (self._batcher and self._batcher.is_proven)):
+        if not (self._batcher and self._batcher.is_proven):
             return False
         self._queue.append(message)
         self._queued_bytes += len(message)
+        self.take_over()
+        return True
+
+    def take_over(self) -> None:
+        """Begins without an append that the model waits for."""
         self._first_event = 0
         self._is_awaited = False
-        return True
 
     def progress(self) -> asyncio.Future[None]:
         """Completes when the next append is stored, or cannot be."""

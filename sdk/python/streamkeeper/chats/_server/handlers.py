@@ -105,7 +105,8 @@ async def _write(
     claim: Claim,
 ) -> None:
     try:
-        await write(chat, history, run, job, answer, is_proven=await claim.is_proven())
+        opened = await claim.opened()
+        await write(chat, history, opened or run, job, answer, is_opened=bool(opened))
     except AnswerError as error:
         await abandon(chat, history, error)
 

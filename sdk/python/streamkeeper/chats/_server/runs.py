@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import time
+from dataclasses import replace
 from datetime import datetime, timezone
 from typing import Any, Iterable, Literal
 
-from ..._answers.events import CONTENT_TYPE, Splitter, ending_of, last_event
+from ..._answers.events import CONTENT_TYPE, OPENING, Splitter, ending_of, last_event
 from ..._client.errors import AnswerError
 from ..._client.stream import MISSING, Incarnation, Page
 from .._json import is_deeper, parse
@@ -110,15 +111,18 @@ async def create_run(chat: Address, id: str) -> Incarnation | None:
     return await stream.create(CONTENT_TYPE, chat.settings.run_ttl) or await find(stream)
 
 
-async def may_append(run: Incarnation) -> bool:
-    """Whether the key is certain to have the grant `append` for a run. The server refuses an empty
-    append as such only after it has checked the grant.
+async def open_run(run: Incarnation) -> Incarnation | None:
+    """Tries once to append the opening block to a new run. Returns the run after it, or `None` if
+    the writer must open the run.
     """
+    headers = {"content-type": CONTENT_TYPE}
     try:
-        reply = await run.stream.request("POST", 0, accept=(400,))
+        reply = await run.stream.request(
+            "POST", 0, headers=headers, incarnation=run.id, body=OPENING
+        )
     except AnswerError:
-        return False
-    return bool(reply.member("code") == "empty_body")
+        return None
+    return replace(run, offset=reply.headers["stream-next-offset"])
 
 
 async def delete_run(chat: Address, id: str | None) -> None:

@@ -26,7 +26,7 @@ from .cache import History
 from .history import commit, known_messages
 from .log import LAST, Log, all_of, append, create_log, find, read_log, until_decided
 from .new_chats import announce
-from .runs import close_run, create_run, delete_run, may_append, now, read_run
+from .runs import close_run, create_run, delete_run, now, open_run, read_run
 from .settle import Current, Settled, append_end, read_settled, report_end
 
 Admit = Callable[[Record, List[Message]], Awaitable[Optional[Message]]]
@@ -82,21 +82,20 @@ class Claim:
         question of a tab that has seen no turn is rarely refused, unless by `admit`.
         """
         self._writes = writes
-        self._has_appended = False
-        self._check: asyncio.Task[bool] | None = None
+        self._opening: asyncio.Task[Incarnation | None] | None = None
 
-    async def is_proven(self) -> bool:
-        """Whether the key may append in this chat. An appended turn proves that. Creating a log
-        does not, so the server is asked at the same time.
+    async def opened(self) -> Incarnation | None:
+        """The run after its opening block, which is appended together with the turn. That block
+        proves the grant `append`, and tells readers that the run has a writer.
         """
-        return self._has_appended or bool(self._check and await self._check)
+        return await self._opening if self._opening else None
 
     async def take(self) -> Outcome:
         """Stores the turn, or finds an equal one."""
         try:
             outcome = await until_decided(self._chat.log, self._attempt)
         except Exception:
-            # If the turn is stored, its empty run ends as interrupted.
+            # If the turn is stored, its run ends as interrupted.
             if not self._may_be_stored:
                 await self._undo()
             raise
@@ -121,13 +120,11 @@ class Claim:
         await all_of(creation or self._create_run(), delete_run(chat, run_of(before.last)))
         # The writer's time begins now, however long `admit` has taken.
         turn["at"] = now()
-        if self._run and self._writes and not history:
-            self._check = spawn(may_append(self._run))
+        if self._run and self._writes and not self._opening:
+            self._opening = spawn(open_run(self._run))
         if not self._run or not (tail := await self._append(history, turn)):
             return None
-        if history:
-            self._has_appended = True
-        else:
+        if not history:
             announce(Log(tail, [turn]), self._run)
         size = (history.size if history else 0) + len(serialize(turn))
         return self._won(History(tail, state, size, 0))

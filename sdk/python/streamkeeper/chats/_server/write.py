@@ -41,19 +41,18 @@ async def write(
     answer: Answer,
     *,
     is_job: bool = False,
-    is_proven: bool = False,
+    is_opened: bool = False,
 ) -> Ending | None:
     """Returns the ending when that is in the log, or `None` if the run was taken or has ended.
 
-    The last record of `history` is the turn. With `is_proven`, the caller has claimed the
-    run, and knows that the key may append in this chat.
+    The last record of `history` is the turn. With `is_opened`, its claim has opened the run.
+    Otherwise the model waits for the first append, which shows that no other job has taken the run.
     """
     turn = history.last
     chat = chat.during(turn)
     model: asyncio.Task[None] | None = None
     recorder = Recorder(run.stream, lambda: model and model.cancel())
-    # A job has no proof: only its first append shows that no other job has taken the run.
-    await recorder.begin(run, is_own=is_proven, is_proven=is_proven)
+    await recorder.begin(run, is_opened=is_opened)
     if recorder.is_aborted:
         await recorder.close()
         return None
