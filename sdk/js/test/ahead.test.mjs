@@ -240,13 +240,13 @@ test("delete stops an answer, and removes it with its history", async () => {
 })
 
 test("resumable-stream sends STREAM_AUTH only to the server of STREAM_URL", async (context) => {
-  const front = await proxy(context, server, (_, response) => response.writeHead(404).end())
+  const front = await proxy(context, server)
   const url = `${front.url}/v1/stream`
   const before = process.env
   process.env = { STREAM_URL: url, STREAM_AUTH: "key" }
   const contexts = [undefined, { url }].map((options) => createResumableStreamContext(options))
   process.env = before
-  for (const streams of contexts) await streams.hasExistingStream("a")
+  for (const streams of contexts) await streams.hasExistingStream("missing")
   const keys = front.requests.map(({ headers }) => headers.authorization)
   assert.deepEqual(keys, ["Bearer key", undefined])
 })
