@@ -152,6 +152,22 @@ test("lost responses to the POST, the claim, the first append and the end lose n
   assert.deepEqual([chat.model.calls.length, tab.state().located], [2, 1])
 })
 
+test("a tab at the writer's worker reports that the server is away", async (t) => {
+  const chat = app.chat()
+  const tab = await openTab(t, chat, { profile: "impatient" })
+  tab.ask("one #wait two")
+  await sees(tab, "one")
+  await app.server.kill()
+  try {
+    // The writer gives up only after 60 s.
+    await becomes(async () => (await tab.state()).connection, "reconnecting", 30_000)
+  } finally {
+    await app.server.start()
+  }
+  await chat.release()
+  await chat.shows([tab], ["one #wait two", "one two"])
+})
+
 test("an answer survives a restart of the server", async (t) => {
   const chat = app.chat()
   const tabs = [await openTab(t, chat), await openTab(t, chat, { worker: 1 })]

@@ -1,6 +1,6 @@
 import { useChat } from "@ai-sdk/react"
 import { lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen } from "ai"
-import { useEffect, useMemo, useState } from "react"
+import { useEffect, useMemo, useRef, useState } from "react"
 import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { api, chatUrl } from "./api.js"
 import { Message, TextForm } from "./message.jsx"
@@ -37,7 +37,14 @@ export function Chat({ id, title, onChange, onMenu }) {
     )
   }
 
-  const ask = (text) => chat.sendMessage({ text })
+  const scroller = useRef()
+  function ask(text) {
+    // In a reversed column, 0 is the end.
+    scroller.current.scrollTop = 0
+    chat.sendMessage({ text })
+  }
+  // Stop takes the place of Send, so it would receive the second half of a double click.
+  const stop = ({ detail }) => detail < 2 && chat.stop()
   // A continuation keeps the results of tools. A regeneration would call them again.
   const retry = () =>
     messages.at(-1).parts.some((part) => part.toolCallId) ? chat.sendMessage() : chat.regenerate()
@@ -59,7 +66,7 @@ export function Chat({ id, title, onChange, onMenu }) {
           {CONNECTIONS[connection]}
         </span>
       </header>
-      <div className="scroller">
+      <div className="scroller" ref={scroller}>
         <div role="log" aria-busy={isBusy}>
           {!messages.length && connection === "live" && <Welcome onAsk={ask} />}
           {messages.map((message) => (
@@ -71,7 +78,11 @@ export function Chat({ id, title, onChange, onMenu }) {
               onRemove={() => remove(message)}
             />
           ))}
-          {isBusy && <p className="writing">Writing…</p>}
+          {isBusy && (
+            <p className="writing">
+              {connection === "reconnecting" ? "Waiting for the server…" : "Writing…"}
+            </p>
+          )}
           {ending === "stopped" && <p className="notice">Stopped</p>}
           <Failure
             error={chat.error}
@@ -83,7 +94,7 @@ export function Chat({ id, title, onChange, onMenu }) {
       </div>
       <TextForm label="Your message" isBusy={isBusy} onSubmit={ask}>
         {isBusy && (
-          <button type="button" onClick={chat.stop}>
+          <button type="button" onClick={stop}>
             Stop
           </button>
         )}

@@ -10,6 +10,9 @@ const CALL_STATES = {
 
 const show = (value) => (typeof value === "string" ? value : JSON.stringify(value))
 
+/** Save can appear in the place of Edit, and would receive the second half of a double click. */
+const ignoreSecondClick = (event) => event.detail > 1 && event.preventDefault()
+
 /** Why an answer is not complete. `markEnding` writes this metadata. */
 function noticeOf(metadata, isLast) {
   // Chats that an earlier version of this example has stored have `isFinished`.
@@ -31,20 +34,24 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
   const notice = !(isLast && isBusy) && noticeOf(metadata, isLast)
 
   if (isEditing) {
+    const hasLaterTurns = chat.messages.findLast(({ role }) => role === "user").id !== id
     return (
-      <TextForm
-        label="Edited message"
-        text={parts.map((part) => part.text).join("")}
-        isBusy={isBusy}
-        onSubmit={save}
-      >
-        <button type="button" onClick={() => setEditing(false)}>
-          Cancel
-        </button>
-        <button className="primary" disabled={isBusy}>
-          Save
-        </button>
-      </TextForm>
+      <>
+        <TextForm
+          label="Edited message"
+          text={parts.map((part) => part.text).join("")}
+          isBusy={isBusy}
+          onSubmit={save}
+        >
+          <button type="button" onClick={() => setEditing(false)}>
+            Cancel
+          </button>
+          <button className="primary" disabled={isBusy} onClick={ignoreSecondClick}>
+            Save
+          </button>
+        </TextForm>
+        {hasLaterTurns && <p className="notice">Saving removes all later questions and answers.</p>}
+      </>
     )
   }
   return (

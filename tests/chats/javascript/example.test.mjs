@@ -62,6 +62,13 @@ async function bothShow(text, picture) {
   await canvas.close()
 }
 
+/** Sets the time for each word, so that a test can act before the answer ends. */
+async function restartWithPace(ms) {
+  await app.kill()
+  app.options.env.PACE = ms
+  await app.start()
+}
+
 async function newChat() {
   await laptop.getByText("+ New chat").click()
   await laptop.getByText("How can I help?").waitFor()
@@ -84,6 +91,54 @@ test("SIGTERM lets the answer finish, and the devices reconnect", async () => {
   await app.start()
   await bothShow("for every tab.")
   assert.equal(await laptop.getByRole("alert").count(), 0)
+})
+
+test("a double click on Send does not stop the answer, and a question scrolls into view", async () => {
+  await restartWithPace(150)
+  await phone.getByLabel("Your message").fill("Again\n".repeat(30))
+  const question = phone.getByRole("article").first()
+  await question.scrollIntoViewIfNeeded()
+  await phone.getByRole("button", { name: "Send" }).hover()
+  await phone.mouse.down()
+  await phone.mouse.up()
+  await phone.getByRole("button", { name: "Stop" }).hover()
+  await phone.mouse.down({ clickCount: 2 })
+  await phone.mouse.up({ clickCount: 2 })
+  await phone.getByRole("article").nth(3).getByText("for every tab.").waitFor()
+
+  await phone.getByRole("button", { name: "Send" }).waitFor()
+  await question.scrollIntoViewIfNeeded()
+  const scrollTop = () => phone.locator(".scroller").evaluate((element) => element.scrollTop)
+  assert.ok((await scrollTop()) < 0)
+  await ask(phone, "Think")
+  await bothShow("I have thought about it.")
+  assert.equal(await scrollTop(), 0)
+})
+
+test("only the edit of an earlier question warns of the later turns", async () => {
+  const warning = "Saving removes all later questions and answers."
+  await click(laptop, "Edit")
+  await laptop.getByLabel("Edited message").waitFor()
+  assert.equal(await laptop.getByText(warning).count(), 0)
+  await click(laptop, "Cancel")
+  for (const page of [laptop, phone])
+    await page.getByRole("button", { name: "Edit", exact: true }).first().click()
+  await phone.getByRole("button", { name: "Save" }).hover()
+  await phone.mouse.down({ clickCount: 2 })
+  await phone.mouse.up({ clickCount: 2 })
+  await bothShow(warning, "edit")
+})
+
+test("both devices show that the server is away during an answer", async () => {
+  await newChat()
+  await ask(laptop, "What happens if I reload?")
+  await laptop.getByText("A script").waitFor()
+  await server.kill()
+  for (const page of [laptop, phone]) await page.getByText("Waiting for the server…").waitFor()
+  assert.equal(await phone.getByRole("status").innerText(), "Reconnecting…")
+  await server.start()
+  await bothShow("for every tab.")
+  await restartWithPace(variables.PACE)
 })
 
 test("reasoning is folded on both devices, and remains after a reload", async () => {
@@ -116,7 +171,7 @@ test("a message can be erased and edited, an answer stopped, and a chat renamed 
   await laptop.getByText("sendEmail").waitFor({ state: "detached" })
   await app.kill()
   await bothShow("Reconnecting", "reconnecting")
-  variables.PACE = 1000
+  app.options.env.PACE = 1000
   await app.start()
   await click(laptop, "Edit")
   await laptop.getByLabel("Edited message").fill("Something else")

@@ -6,6 +6,7 @@
 const { isMissing } = require("../../answers/stored.js")
 const { AnswerError } = require("../../client/error.js")
 const { follow } = require("../../client/follow.js")
+const { find } = require("../../client/lives.js")
 const { Outlet } = require("../../client/outlet.js")
 const { afterDrain } = require("../../client/running.js")
 const { clip, forTab } = require("../deltas.js")
@@ -33,6 +34,12 @@ const IDLE_MS = 25_000
  * load to a busy worker.
  */
 const SETTLE_MS = 1000
+
+/** Heartbeats without data in a run, after which the server may be away. */
+const SILENT_HEARTBEATS = 1.2
+
+/** Time for which the check of the server is repeated. */
+const CHECK_MS = 1000
 
 const HEADERS = {
   "Content-Type": "text/event-stream; charset=utf-8",
@@ -63,6 +70,8 @@ class Feed {
    * @type {string | undefined}
    */
   #followed
+  /** The time of the newest data of the run in progress, or of the last check of the server. */
+  #heardAt = 0
   #isEnded = false
   /** Ends the current wait. */
   #wait = new AbortController()
@@ -86,6 +95,7 @@ class Feed {
       this.#wait.abort()
     }
     const timer = setTimeout(end, this.#chat.followMs)
+    const checks = setInterval(() => this.#checkServer().catch(end), heartbeatMs)
     outlet.signal.addEventListener("abort", end)
     // After a clean end the tab would use its connection again, and a server that waits for that
     // would never exit.
@@ -100,10 +110,22 @@ class Feed {
       )
       .finally(() => {
         clearTimeout(timer)
+        clearInterval(checks)
         leave()
         outlet.close()
       })
     return new Response(outlet.body, { headers: HEADERS })
+  }
+
+  /**
+   * Rejects if a run is silent because the server is away. The response then ends, and the tab's next
+   * request reports the cause. Otherwise it would look live for as long as the writer retries.
+   */
+  async #checkServer() {
+    const silentMs = performance.now() - this.#heardAt
+    if (!isTurn(this.#last) || silentMs < SILENT_HEARTBEATS * this.#chat.answers.heartbeatMs) return
+    this.#heardAt = performance.now()
+    await find({ ...this.#chat.log, retryMs: CHECK_MS })
   }
 
   async #start() {
@@ -231,6 +253,7 @@ class Feed {
    */
   async #sendEvents(run, turn, send) {
     const onText = (/** @type {string} */ text) => {
+      this.#heardAt = performance.now()
       run.push(text)
       const events = run.events.slice(this.#sent)
       this.#sent += events.length

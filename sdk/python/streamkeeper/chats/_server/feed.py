@@ -36,6 +36,10 @@ _SETTLE_SECONDS = 1.0
 """Time for the writer of a closed run to append its end, before each follower tries. Less adds load
 to a busy one.
 """
+_SILENT_HEARTBEATS = 1.2
+"""Heartbeats without data in a run, after which the server may be away."""
+_CHECK_SECONDS = 1.0
+"""Time for which the check of the server is repeated."""
 
 
 class Feed:
@@ -50,6 +54,8 @@ class Feed:
         """Events of the run in progress that the tab has."""
         self._followed: str | None = None
         """The run whose events this response has sent up to the end."""
+        self._heard_at = 0.0
+        """The time of the newest data of the run, or of the last check of the server."""
 
     async def open(self, seconds: float) -> Callable[[Deliver], Awaitable[None]]:
         """Reads the first frame at once, so that a failure has a status. The body ends after
@@ -74,10 +80,26 @@ class Feed:
                     if frames.done() or time.monotonic() >= deadline or uvicorn.is_exiting():
                         return
                     await deliver(HEARTBEAT)
+                    if await self._is_server_away():
+                        return
             finally:
                 frames.cancel()
 
         return run
+
+    async def _is_server_away(self) -> bool:
+        """Finds out why a run is silent. If the response ends, the tab's next request reports the
+        cause. Otherwise it would look live for as long as the writer retries.
+        """
+        silence = time.monotonic() - self._heard_at
+        if not is_turn(self._last) or silence < _SILENT_HEARTBEATS * self._chat.options.heartbeat:
+            return False
+        self._heard_at = time.monotonic()
+        try:
+            await self._chat.log.find(_CHECK_SECONDS)
+        except AnswerError:
+            return True
+        return False
 
     def _report(self, error: Exception) -> None:
         # The tab connects again, and that request reports a server that is still unreachable.
@@ -194,6 +216,7 @@ class Feed:
         """Sends events until the run ends, if the tab waits. False if the run's offset is gone."""
 
         async def on_data(data: bytes) -> None:
+            self._heard_at = time.monotonic()
             run.push(data)
             if texts := run.texts[self._sent :]:
                 self._sent += len(texts)
