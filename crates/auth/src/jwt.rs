@@ -100,7 +100,8 @@ impl TokenKeys {
         struct Set {
             keys: Vec<Value>,
         }
-        let set: Set = serde_json::from_slice(streamkeeper_protocol::json::without_mark(json))?;
+        let (text, ..) = encoding_rs::UTF_8.decode(json);
+        let set: Set = serde_json::from_str(&text)?;
         let keys = set.keys.into_iter().map(with_known_algorithm);
         let keys = keys.filter_map(|key| serde_json::from_value(key).ok());
         Ok(Self::of(&JwkSet { keys: keys.collect() }))

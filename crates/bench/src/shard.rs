@@ -76,7 +76,7 @@ async fn measure(megabytes: usize, options: &cli::Shard) -> io::Result<Vec<(&'st
     for operation in OPERATIONS {
         site.empty_caches()?;
         let age = (filled.elapsed() + EXPIRY).as_secs();
-        let rule = format!("--retention-rule=delete-after={age}s:{}", name_on(0, "expiry"));
+        let rule = format!("--retention-rule=delete-after={age}s:{}*", name_on(0, "expiry"));
         let flags = [rule.as_str(), "--retention-interval=8s"];
         let before = site.megabytes_read();
         site.start_node(if operation == "expiry" { &flags } else { &[] }).await?;

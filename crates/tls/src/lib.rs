@@ -1,5 +1,4 @@
-//! Certificates for TLS: the trusted roots of outgoing connections, and PEM files whose errors name
-//! the actual content.
+//! Certificates for TLS: the trusted roots of outgoing connections, and PEM files.
 //!
 //! ```no_run
 //! use std::path::Path;
@@ -10,12 +9,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-mod pem;
-
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore};
 
@@ -36,7 +34,10 @@ pub struct PemError {
 ///
 /// The file cannot be read, or has no certificate in PEM format.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    read(path, pem::certificates)
+    read(path, "`-----BEGIN CERTIFICATE-----`", |text| {
+        let all = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>()?;
+        if all.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(all) }
+    })
 }
 
 /// Reads the first private key of a PEM file.
@@ -45,7 +46,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemErro
 ///
 /// The file cannot be read, or has no private key in PEM format, or only an encrypted one.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
-    read(path, pem::private_key)
+    read(path, "an unencrypted private key", PrivateKeyDer::from_pem_slice)
 }
 
 /// Reads the certificates of a PEM file as the only trusted ones.
@@ -91,10 +92,17 @@ pub fn client_config(roots: RootCertStore) -> Result<ClientConfig, Error> {
     Ok(config.with_root_certificates(roots).with_no_client_auth())
 }
 
-fn read<T>(path: &Path, parse: impl Fn(&[u8]) -> Result<T, String>) -> Result<T, PemError> {
-    let file = fs::read(path).map_err(|error: io::Error| error.to_string());
-    let parsed = file.and_then(|file| parse(&file));
-    parsed.map_err(|reason| PemError { path: path.to_owned(), reason })
+fn read<T>(
+    path: &Path,
+    expected: &str,
+    parse: impl Fn(&[u8]) -> Result<T, pem::Error>,
+) -> Result<T, PemError> {
+    let failed = |reason| PemError { path: path.to_owned(), reason };
+    let file = fs::read(path).map_err(|error| failed(error.to_string()))?;
+    // The parser would skip a first block that follows a byte order mark.
+    let (text, ..) = encoding_rs::UTF_8.decode(&file);
+    parse(text.as_bytes())
+        .map_err(|error| failed(format!("expected a PEM file with {expected}: {error}")))
 }
 
 #[cfg(test)]
@@ -102,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_name_the_file_and_its_content() {
+    fn errors_name_the_file_and_the_expected_content() {
         let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a pair");
         let folder = tempfile::tempdir().expect("a folder");
         let file = |name: &str, content: &str| {
@@ -115,13 +123,30 @@ mod tests {
         assert_eq!(roots_in(&file("ca.pem", &cert)).expect("roots").len(), 1);
         let damaged = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         for (path, word) in [
-            (file("key.pem", &key), "swapped"),
-            (file("empty.pem", ""), "empty"),
+            (file("key.pem", &key), "BEGIN CERTIFICATE"),
+            (file("empty.pem", ""), "BEGIN CERTIFICATE"),
             (file("damaged.pem", damaged), "damaged"),
             (folder.path().join("missing.pem"), "No such file"),
         ] {
             let error = roots_in(&path).expect_err("no roots").to_string();
             assert!(error.contains(&*path.to_string_lossy()) && error.contains(word), "{error}");
+        }
+        let encrypted = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
+        let error = private_key(&file("encrypted.pem", &encrypted)).expect_err("no key");
+        assert!(error.reason.contains("unencrypted"), "{error}");
+    }
+
+    #[test]
+    fn a_byte_order_mark_hides_no_certificate() {
+        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a pair");
+        let cert = made.cert.pem();
+        let text = format!("\u{feff}{cert}{cert}{}", made.signing_key.serialize_pem());
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for bytes in [text.as_bytes(), &utf16] {
+            fs::write(&file, bytes).expect("written");
+            assert_eq!(certificates(file.path()).expect("a chain").len(), 2);
+            assert!(private_key(file.path()).is_ok());
         }
     }
 }

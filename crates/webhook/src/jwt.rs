@@ -1,48 +1,32 @@
 //! JSON Web Tokens with HMAC-SHA-256 (PROTOCOL.md section 12.9).
-//!
-//! There is one algorithm. The header is compared with a constant, not parsed, so a token cannot
-//! choose how it is verified.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hmac;
+use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// `{"alg":"HS256","typ":"JWT"}`.
-const HEADER: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9";
-
-/// Maximum length of a token in bytes. Ours are far shorter.
-const MAX_TOKEN_BYTES: usize = 4096;
-
 /// Encodes and signs claims.
 pub(crate) fn sign(key: &[u8], claims: &impl Serialize) -> String {
-    let claims = serde_json::to_vec(claims).unwrap_or_default();
-    let signed = format!("{HEADER}.{}", URL_SAFE_NO_PAD.encode(claims));
-    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), signed.as_bytes());
-    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(tag))
+    let key = EncodingKey::from_secret(key);
+    jsonwebtoken::encode(&Header::new(Algorithm::HS256), claims, &key).unwrap_or_default()
 }
 
 /// Returns the claims of a token if its signature matches. The caller checks whether it has
-/// expired.
+/// expired, because the library would read the system's clock.
 pub(crate) fn verify<C: DeserializeOwned>(key: &[u8], token: &str) -> Option<C> {
-    if token.len() > MAX_TOKEN_BYTES {
-        return None;
-    }
-    let (signed, tag) = token.rsplit_once('.')?;
-    let (header, claims) = signed.split_once('.')?;
-    if header != HEADER {
-        return None;
-    }
-    let tag = URL_SAFE_NO_PAD.decode(tag).ok()?;
-    hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, key), signed.as_bytes(), &tag).ok()?;
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
+    let mut validation = Validation::new(Algorithm::HS256);
+    validation.validate_exp = false;
+    validation.required_spec_claims.clear();
+    let token = jsonwebtoken::decode(token, &DecodingKey::from_secret(key), &validation);
+    Some(token.ok()?.claims)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use base64::Engine;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
     use serde_json::{Value, json};
+
+    use super::*;
 
     #[test]
     fn a_token_is_a_jwt() {
@@ -51,7 +35,7 @@ mod tests {
             panic!("{token}")
         };
         let decode = |part| String::from_utf8(URL_SAFE_NO_PAD.decode(part).unwrap()).unwrap();
-        assert_eq!(decode(header), r#"{"alg":"HS256","typ":"JWT"}"#);
+        assert_eq!(decode(header), r#"{"typ":"JWT","alg":"HS256"}"#);
         assert_eq!(decode(claims), r#"{"sub":"s"}"#);
         assert_eq!(verify::<Value>(b"key", &token), Some(json!({"sub": "s"})));
     }
@@ -74,7 +58,7 @@ mod tests {
             format!("{token}="),
             format!(" {token}"),
             sign(b"another key", &json!({"sub": "s"})),
-            format!("{token}{}", "A".repeat(MAX_TOKEN_BYTES)),
+            format!("{token}{}", "A".repeat(4096)),
         ] {
             assert_eq!(verify::<Value>(b"key", &forged), None, "{forged}");
         }

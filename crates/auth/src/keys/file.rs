@@ -205,15 +205,20 @@ impl KeyFile {
     /// The text is not a key file, or a newer version wrote it.
     pub fn parse(path: &Path, bytes: &[u8]) -> Result<Self, KeyFileError> {
         let path = path.to_owned();
-        // Editors on Windows put a byte order mark before the text.
-        let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+        let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
+        if has_errors {
+            let source =
+                io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8: save it as UTF-8");
+            return Err(KeyFileError::Io { path, source });
+        }
         // This comes first, because a newer version may have other members.
-        match serde_json::from_slice(bytes) {
+        match serde_json::from_str(&text) {
             Ok(Numbered { version }) if version > VERSION => {
                 Err(KeyFileError::Version { path, version })
             }
-            _ => serde_json::from_slice(bytes)
-                .map_err(|source| KeyFileError::Format { path, source }),
+            _ => {
+                serde_json::from_str(&text).map_err(|source| KeyFileError::Format { path, source })
+            }
         }
     }
 }

@@ -243,7 +243,7 @@ fn a_rule_below_a_hidden_hold_removes_only_what_its_own_limits_demand() {
     let mut machine = Machine::with_hold();
     machine.ask("PUT", "cases/12", "a");
     machine.ask("POST", "cases/12", "b");
-    machine.restart(&["--config", "rules.toml", "--retention-rule", "max-messages=1:cases/1"], &[]);
+    machine.restart(&["--config", "rules.toml", "--retention-rule", "max-messages=1:cases/1*"], &[]);
     ask(&machine.admin, "POST /v1/admin/retention", "");
     assert!(ask(machine.url(), "GET /v1/stream/cases/12", "").1.ends_with("\r\n\r\nb"));
     assert_eq!(machine.ask("GET", "cases/1", ""), 200);
@@ -279,7 +279,7 @@ fn a_preview_takes_more_rules_than_fit_into_a_url() {
         machine.ask("POST", name, "b");
     }
     // They sort between the rule and its exemption.
-    let others = (0..200).map(|n| format!("max-age=1d:logs/{}/{n}", "m".repeat(400)));
+    let others = (0..200).map(|n| format!("max-age=1d:logs/{}/{n}/", "m".repeat(400)));
     let mut all: Vec<String> = others.collect();
     all.extend(["max-messages=1:logs/", "own-limits=keep:logs/z/"].map(String::from));
     machine.write(&format!("retention-rule = {}", json!(all)));

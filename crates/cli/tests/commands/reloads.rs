@@ -73,7 +73,11 @@ fn an_operator_previews_a_rule_reloads_it_and_sees_its_limits() {
     );
     assert_fails(&operated.run(&["retention", "show", "logs/b"]), 3, "logs/b");
 
-    for wrong in [r#"["max-age=1s:other", "max-age=1"]"#, r#""max-age=1s:a max-bytes=1:a""#] {
+    for wrong in [
+        r#"["max-age=1s:other/", "max-age=1"]"#,
+        r#""max-age=1s:a/ max-bytes=1:a/""#,
+        r#""max-age=1s:log""#,
+    ] {
         let report = server.reload(&format!("retention-rule = {wrong}"));
         assert!(report.contains(r#"{"reloaded":[]"#) && report.contains("--retention-rule"));
     }

@@ -114,9 +114,9 @@ mod tests {
             ("SETTING:a/", false),
             ("a/,SETTING:b/", false),
             ("a/*/b", false),
-            ("SETTING/a:b", true),
+            ("SETTING/a:b/", true),
             ("a,b/", true),
-            ("a:b", true),
+            ("a:b*", true),
         ] {
             let text = |setting| format!("{setting}:{}", prefix.replace("SETTING", setting));
             let accepted = [

@@ -84,18 +84,16 @@ pub fn parse(text: &str) -> Result<RetentionRule, InvalidRetentionRule> {
 fn rule_of(text: &str) -> Result<RetentionRule, Mistake> {
     let given = Prefixed::parse(text, &KEYS)?;
     let prefix = &given.prefix;
+    let written = text.split_once(':').map_or("", |(_, written)| bare(written));
     // Only a lone star means all streams: `/` and `/*` are what `$UNSET/` and `$UNSET/*` expand to.
-    let rule = if text.split_once(':').is_some_and(|(_, written)| bare(written) == "*") {
-        Some(RetentionRule::for_all_streams())
-    } else {
-        RetentionRule::for_prefix(&format!("{prefix}*"))
-            .ok()
-            .filter(|_| !prefix.is_empty() && !prefix.contains(char::is_whitespace))
-    };
-    let mut rule = rule.ok_or_else(|| Mistake::new(text, NO_PREFIX))?;
+    if (prefix.is_empty() && written != "*") || prefix.contains(char::is_whitespace) {
+        return Err(Mistake::new(text, NO_PREFIX));
+    }
     if let Some(reason) = likely_mistake(prefix) {
         return Err(Mistake::new(text, reason));
     }
+    let rule = RetentionRule::for_prefix(written.trim_start_matches('/'));
+    let mut rule = rule.map_err(|error| Mistake::new(text, error.to_string()))?;
     given.apply(|key, value| set(&mut rule, key, value))?;
     Ok(rule)
 }
@@ -190,7 +188,7 @@ mod tests {
 
     #[test]
     fn quotes_line_ends_and_empty_entries_are_ignored() {
-        let list = "\"max-age=60s:/a/*  max-bytes=1KiB:b\"\r\n";
+        let list = "\"max-age=60s:/a/*  max-bytes=1KiB:b*\"\r\n";
         assert_eq!(rules(list), ["max-age=1m:a/", "max-bytes=1KiB:b*"]);
         assert_eq!(rules(" "), [""; 0]);
     }
@@ -200,6 +198,7 @@ mod tests {
         for (text, reason) in [
             ("max-age=1d", "or :* for all streams"),
             ("max-age=1d:", "or * for all streams"),
+            ("max-age=1d:log", "write `log/` for the names below it, or `log*`"),
             ("max-age=1d:/", "or * for all streams"),
             ("max-age=1d:/*", "or * for all streams"),
             ("max-age=1d:a/*/b", "expected the beginning of stream names"),
@@ -211,15 +210,15 @@ mod tests {
             ("own-limits=keep:a/,b/", "expected one prefix"),
             ("own-limits=keep:my%20logs/", "without percent-encoding"),
             (":logs/", "``: expected NAME=VALUE"),
-            ("age=1d:a", "`age=1d`: expected one of max-age, max-messages"),
-            ("max-age=30:a", "`max-age=30`: expected a time"),
-            ("max-age=0s:a", "expected a time from 1ms"),
-            ("delete-after=101y:a", "expected a time from 1ms to 100y"),
-            ("max-messages=0:a", "expected a number from 1"),
-            ("max-bytes=-1:a", "expected a size"),
-            ("max-bytes=0:a", "expected a size"),
-            ("own-limits=true:a", "expected keep or replace"),
-            ("max-age=1d,max-age=2d:a", "`max-age=2d`: it is given twice"),
+            ("age=1d:a/", "`age=1d`: expected one of max-age, max-messages"),
+            ("max-age=30:a/", "`max-age=30`: expected a time"),
+            ("max-age=0s:a/", "expected a time from 1ms"),
+            ("delete-after=101y:a/", "expected a time from 1ms to 100y"),
+            ("max-messages=0:a/", "expected a number from 1"),
+            ("max-bytes=-1:a/", "expected a size"),
+            ("max-bytes=0:a/", "expected a size"),
+            ("own-limits=true:a/", "expected keep or replace"),
+            ("max-age=1d,max-age=2d:a/", "`max-age=2d`: it is given twice"),
         ] {
             let message = text.parse::<RetentionRuleList>().expect_err(text).to_string();
             assert!(message.contains(reason) && message.contains("SETTINGS:PREFIX"), "{message}");

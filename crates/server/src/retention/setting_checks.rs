@@ -132,7 +132,7 @@ async fn endangered_wake_streams(keeper: &Streamkeeper) -> BTreeSet<String> {
         {
             warnings.insert(format!(
                 "--retention-rule {rule} deletes the wake stream {wake_stream} when it is idle, and \
-                 its workers then stop; exempt it with own-limits=keep:{wake_stream}"
+                 its workers then stop; exempt it with own-limits=keep:{wake_stream}*"
             ));
         }
     }

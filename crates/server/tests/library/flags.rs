@@ -62,8 +62,17 @@ const ROWS: &[Row] = &[
     ),
     (
         "--retention-rule",
-        &["", "max-age=1ms:*", "max-messages=1,max-bytes=1:a  delete-after=100y:b "],
-        &["0", "a/", "max-age=1d", "max-age=1d:/", "max-age=101y:a", "max-bytes=0:a", "rows=1:a"],
+        &["", "max-age=1ms:*", "max-messages=1,max-bytes=1:a/  delete-after=100y:b* "],
+        &[
+            "0",
+            "a/",
+            "max-age=1d",
+            "max-age=1d:/",
+            "max-age=1d:a",
+            "max-age=101y:a/",
+            "max-bytes=0:a/",
+            "rows=1:a",
+        ],
     ),
     ("--max-request-rate", &["1", "10000000"], &["", "0", "10000001", HUGE, "-1", "some"]),
     (
