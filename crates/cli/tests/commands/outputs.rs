@@ -8,8 +8,8 @@ use crate::kit::client::succeeded;
 /// Checks that a command prints an object with these members.
 fn prints(server: &Server, line: &str, members: &Value) {
     let line: Vec<_> = line.split(' ').chain(["--output", "json"]).collect();
-    let printed: Value = serde_json::from_str(&server.does(&line)).unwrap();
-    for (name, value) in members.as_object().unwrap() {
+    let printed: Value = serde_json::from_str(&server.does(&line)).expect("JSON");
+    for (name, value) in members.as_object().expect("an object") {
         assert_eq!(&printed[name], value, "{line:?}: {printed}");
     }
 }
