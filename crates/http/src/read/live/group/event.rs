@@ -9,7 +9,7 @@ use streamkeeper_protocol::json;
 use streamkeeper_protocol::sse::SseEncoding;
 
 use super::event_id::Positions;
-use crate::read::live::sse::charset::{DataEncoding, to_char};
+use crate::read::live::sse::charset::{DataEncoding, latin1_text};
 
 /// The text before the updates of an event.
 const BEGINNING: &[u8] = b"data:{\"updates\":[";
@@ -167,9 +167,7 @@ pub(super) fn messages(page: &Page) -> Vec<u8> {
         DataEncoding::Protocol(SseEncoding::Json) => {
             [&b",\"messages\":"[..], &json::wrap_to_vec(&stored)].concat()
         }
-        DataEncoding::Latin1 => {
-            member("text", Some(String::from_iter(stored.concat().iter().map(to_char))))
-        }
+        DataEncoding::Latin1 => member("text", Some(latin1_text(&stored))),
         DataEncoding::Protocol(encoding) => {
             let whole =
                 if let [only] = &stored[..] { only.clone() } else { stored.concat().into() };

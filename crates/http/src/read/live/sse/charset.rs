@@ -27,15 +27,6 @@ pub(super) fn accepts_base64(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The characters of windows-1252 from 0x80 to 0x9f. On the web, `charset=iso-8859-1` means
-/// windows-1252 (WHATWG Encoding).
-const WINDOWS_1252: [char; 32] = [
-    '\u{20ac}', '\u{81}', '\u{201a}', '\u{192}', '\u{201e}', '\u{2026}', '\u{2020}', '\u{2021}',
-    '\u{2c6}', '\u{2030}', '\u{160}', '\u{2039}', '\u{152}', '\u{8d}', '\u{17d}', '\u{8f}',
-    '\u{90}', '\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}', '\u{2022}', '\u{2013}', '\u{2014}',
-    '\u{2dc}', '\u{2122}', '\u{161}', '\u{203a}', '\u{153}', '\u{9d}', '\u{17e}', '\u{178}',
-];
-
 impl DataEncoding {
     /// The encoding for a content type.
     pub(in crate::read) fn of(content_type: &ContentType) -> Self {
@@ -64,20 +55,15 @@ impl DataEncoding {
     pub(super) fn event(self, chunks: &[Bytes]) -> Bytes {
         match self {
             Self::Protocol(encoding) => data_event(encoding, chunks),
-            Self::Latin1 => {
-                let text: String =
-                    chunks.iter().flat_map(|chunk| chunk.iter()).map(to_char).collect();
-                data_event(SseEncoding::Text, &[Bytes::from(text)])
-            }
+            Self::Latin1 => data_event(SseEncoding::Text, &[latin1_text(chunks).into()]),
         }
     }
 }
 
-pub(in crate::read) fn to_char(byte: &u8) -> char {
-    match byte {
-        0x80..=0x9f => WINDOWS_1252[usize::from(byte - 0x80)],
-        _ => char::from(*byte),
-    }
+/// Decodes [`DataEncoding::Latin1`]. On the web, `charset=iso-8859-1` means windows-1252 (WHATWG
+/// Encoding).
+pub(in crate::read) fn latin1_text(chunks: &[Bytes]) -> String {
+    encoding_rs::WINDOWS_1252.decode_without_bom_handling(&chunks.concat()).0.into_owned()
 }
 
 #[cfg(test)]
