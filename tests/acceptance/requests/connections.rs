@@ -23,6 +23,19 @@ async fn a_connection_serves_many_requests() {
 }
 
 #[tokio::test]
+async fn a_request_for_an_upgrade_is_answered_as_an_ordinary_one() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    stream.append("x").await;
+    let mut connection = Connection::open(stream.address).await;
+    for protocol in ["websocket", "h2c"] {
+        let upgrade = stream.get("").header("Connection", "Upgrade").header("Upgrade", protocol);
+        assert_eq!(connection.send(&upgrade).await.expect(200).text(), "x");
+    }
+    connection.send(&stream.post("y")).await.expect(204);
+}
+
+#[tokio::test]
 async fn a_connection_that_stays_open_announces_its_idle_time() {
     let server = Shared::with(&[]);
     let stream = Stream::create(server.address(), "text/plain").await;

@@ -260,6 +260,17 @@ async fn producer_headers_come_together_and_whole() {
 }
 
 #[tokio::test]
+async fn the_condition_of_an_append_is_an_offset_and_excludes_a_producer() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    let malformed = stream.post("x").header("If-Match", "the end");
+    stream.send(&malformed).await.expect_problem(400, "invalid_if_match");
+    let both = stream.post("x").header("If-Match", stream.tail().await).producer("p", 0, 0);
+    stream.send(&both).await.expect_problem(400, "if_match_with_producer");
+    assert_eq!(stream.text().await, "");
+}
+
+#[tokio::test]
 async fn fork_headers_are_checked_before_anything_is_held() {
     let server = Shared::with(LONG_TIMEOUTS);
     let source = Stream::create(server.address(), "text/plain").await;

@@ -129,7 +129,8 @@ impl<'a> Cell<'a> {
     pub(super) fn sign(&self, call: Call, pins: bool, expires_at: Timestamp) -> Call {
         let (path, query) = call.target.split_once('?').unwrap_or((&call.target, ""));
         let pinned = call.headers.iter().filter(|(name, _)| pins && name.starts_with("stream-"));
-        let pinned = pinned.map(|(name, value)| format!("ds-header-{name}={value}"));
+        let pinned =
+            pinned.map(|(name, value)| format!("ds-header-{name}={value}").replace(' ', "%20"));
         let query = pinned.chain([query.to_owned()]).filter(|part| !part.is_empty());
         let query = query.collect::<Vec<_>>().join("&");
         let method = if call.method == "HEAD" { "GET" } else { call.method };

@@ -133,6 +133,25 @@ async fn a_key_is_valid_from_the_answer_on_until_it_is_revoked() {
 }
 
 #[tokio::test]
+async fn operators_restart_a_node_of_the_tree_and_ask_about_retention() {
+    let server = open().await;
+    for (method, path, status) in [
+        ("DELETE", "/tree/retention_supervisor/scheduler", 204),
+        ("DELETE", "/tree/no_such_node", 409),
+        ("GET", "/retention-rules", 200),
+        ("GET", "/retention-preview?rule=max-messages%3D1:chat/", 200),
+        ("GET", "/retention-preview?rule=max-messages%3D1:chat/&replace=true", 200),
+        ("GET", "/retention/chat/1", 200),
+        ("GET", "/retention/missing", 404),
+        ("DELETE", "/retention-protections", 200),
+    ] {
+        assert_eq!(change(&server, method, path, None).await.0, status, "{method} {path}");
+    }
+    let (status, refused) = change(&server, "GET", "/backup", None).await;
+    assert_eq!((status, &refused["code"]), (409, &json!("not_on_disk")));
+}
+
+#[tokio::test]
 async fn invalid_requests_are_rejected_with_a_code() {
     let server = open().await;
     for path in ["/processes?sort=size", "/processes?skip=-1", "/processes?limt=1"] {

@@ -65,7 +65,8 @@ pub(in crate::matrix) async fn origins(seed: u64) -> RuleServer {
         };
         cell.check("other origin", &*answer.header("access-control-allow-origin"), "");
         cell.check("after refusals", cell.snapshot().await, before);
-        readable(&cell, &cell.send(&cell.anonymous().header("origin", ORIGIN)).await);
+        let refused = cell.anonymous().bearer("sk_x").header("origin", ORIGIN);
+        readable(&cell, &cell.send(&refused).await);
         readable(&cell, &cell.succeeds("listed", &cell.call().header("origin", ORIGIN)).await);
     }
     server
