@@ -2,7 +2,7 @@
 
 use divan::{AllocProfiler, Bencher, black_box};
 use http::{HeaderMap, HeaderValue};
-use streamkeeper_http::RequestContext;
+use streamkeeper_http::server::RequestContext;
 
 #[global_allocator]
 static ALLOCATIONS: AllocProfiler = AllocProfiler::system();

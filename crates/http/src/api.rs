@@ -12,6 +12,7 @@ use crate::read::DerivedCache;
 use crate::request::body::ArrivingPool;
 use crate::request::cors::CorsPolicy;
 use crate::request::name_prefix::NamePrefixes;
+use crate::server::cache_bytes;
 use crate::write::live::LiveAppends;
 use crate::{AllowedHosts, Authorizer, CacheVisibility, HttpConfig, LiveReaderLimits, Problem};
 
@@ -62,8 +63,6 @@ pub(crate) struct Api {
     /// The same streams and limits without restrictions of access, for `Client::embedded`. `None`
     /// in that state itself.
     pub(crate) trusted: Option<Arc<Api>>,
-    /// Distinguishes this service from others in `Stream-Route`.
-    pub(crate) id: Arc<OnceLock<u64>>,
 }
 
 impl Api {
@@ -74,7 +73,7 @@ impl Api {
             kind: AccessKind::Open,
             program: Program::Application,
             budget: Budget::new(config.outgoing_bytes, config.outgoing_patience),
-            cache: DerivedCache::new(config.cache_bytes(), &keeper),
+            cache: DerivedCache::new(cache_bytes(config.outgoing_bytes), &keeper),
             arriving: Arc::new(ArrivingPool::new(config.max_arriving_bytes)),
             live_readers: LiveReaderLimits::new(&config),
             live_appends: Arc::new(LiveAppends::new(&config)),
@@ -82,7 +81,6 @@ impl Api {
             late_authorizer: Arc::default(),
             names: NamePrefixes::default(),
             trusted: None,
-            id: Arc::default(),
             keeper,
         };
         Self {

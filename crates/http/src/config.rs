@@ -144,13 +144,6 @@ impl HttpConfig {
         self
     }
 
-    /// Size of the cache of bytes that responses share, such as compressed blocks and folded
-    /// tables: a quarter of [`outgoing_bytes`](Self#structfield.outgoing_bytes).
-    #[doc(hidden)]
-    pub fn cache_bytes(&self) -> u64 {
-        self.outgoing_bytes as u64 / 4
-    }
-
     /// Maximum number of message bytes in a response to a live read.
     pub(crate) fn live_page_bytes(&self) -> u64 {
         self.page_bytes.min(MAX_LIVE_PAGE_BYTES)

@@ -57,7 +57,6 @@ headers! {
         STREAM_FOLD = name::STREAM_FOLD,
         STREAM_INCARNATION = name::STREAM_INCARNATION,
         STREAM_BATCH_NAME = name::STREAM_BATCH_NAME,
-        STREAM_ROUTE = "stream-route",
         STREAM_LIVE = name::STREAM_LIVE,
         STREAM_APPEND = name::STREAM_APPEND,
         // The fields of draft-ietf-httpapi-ratelimit-headers.
@@ -155,7 +154,6 @@ pub(crate) fn value(text: impl ToString) -> HeaderValue {
 
 /// Adds names to the `Vary` header of a response. It stays one line, because some caches, such as
 /// nginx before 1.23, read only the last one.
-#[doc(hidden)]
 pub fn add_vary(headers: &mut HeaderMap, names: &'static str) {
     let all = match headers.get(VARY).and_then(|known| known.to_str().ok()) {
         Some(known) => value(format_args!("{known}, {names}")),

@@ -60,28 +60,11 @@ mod tests;
 mod write;
 
 use api::Api;
+use server::{Closure, LiveEnd, LiveReaderLimits, Operation, RequestContext};
 
 pub use access::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
-#[doc(hidden)]
-pub use header::add_vary;
 pub use problem::Problem;
-pub use read::live::LiveReaderLimits;
-pub use read::page::{FileCopy, FilePage, PagePiece, PagePieces};
 pub use request::body::ConnectionBodies;
-#[doc(hidden)]
-pub use request::cors::CorsPolicy;
-#[doc(hidden)]
-pub use request::live_end::LiveEnd;
-#[doc(hidden)]
-pub use request::operation::{Closure, Operation};
-pub use request_context::{RequestContext, RequestId};
-#[doc(hidden)]
-pub use service::{BatchRouter, EntryResults, StreamEntries};
-pub use service::{Located, ResponseFuture, StreamService, not_found};
-#[doc(hidden)]
-pub use serving::SHUTDOWN_GRACE;
+pub use service::{ResponseFuture, StreamService};
 pub use serving::serve_until;
-#[doc(hidden)]
-pub use streamkeeper_scheduling::OthersFirst;
-pub use write::live::LiveAppended;

@@ -44,7 +44,7 @@ struct CurrentRequest {
 ///
 /// ```
 /// use http::HeaderMap;
-/// use streamkeeper_http::RequestContext;
+/// use streamkeeper_http::server::RequestContext;
 ///
 /// let context = RequestContext::of(&HeaderMap::new(), 7);
 /// let id = context.enter(|| RequestContext::current().map(|context| context.id().to_string()));

@@ -7,6 +7,26 @@ use streamkeeper::Streamkeeper;
 use crate::api::{AccessKind, Program};
 use crate::{HttpConfig, StreamService};
 
+pub use crate::header::add_vary;
+pub use crate::read::live::LiveReaderLimits;
+pub use crate::read::page::{FileCopy, FilePage, PagePiece, PagePieces};
+pub use crate::request::cors::CorsPolicy;
+pub use crate::request::live_end::LiveEnd;
+pub use crate::request::operation::{Closure, Operation};
+pub use crate::request_context::{RequestContext, RequestId};
+pub use crate::service::{
+    BatchRouter, EntryResults, Internals, Located, StreamEntries, follows_streams, merge_followed,
+    not_found,
+};
+pub use crate::serving::SHUTDOWN_GRACE;
+pub use crate::write::live::LiveAppended;
+pub use streamkeeper_scheduling::OthersFirst;
+
+/// Size of the cache of bytes that responses share, such as compressed blocks and folded tables.
+pub fn cache_bytes(outgoing_bytes: usize) -> u64 {
+    outgoing_bytes as u64 / 4
+}
+
 /// Creates the service of the binary, whose refusals name flags.
 pub fn service(keeper: Streamkeeper, config: HttpConfig, is_confined: bool) -> StreamService {
     let kind = if is_confined { AccessKind::Confined } else { AccessKind::Open };

@@ -13,9 +13,9 @@
 //! kinds       constructs the service for a kind of access
 //! dispatch    the path of every request, from its head to its handler
 //! mount       finds where the stream's name begins in the URL
-//! probe       tells a client that looks for the base path how its URL was read
 //! route       determines the operation and its destination: a stream, a listing, a subscription
 //! authorize   checks the permissions that the operation needs
+//! internals   the limits and checks that the server uses beside the service
 //! locate      finds the stream of a request for a cluster, before any handler runs
 //! batch       appends to many streams in one request
 //! ```
@@ -50,10 +50,10 @@
 mod authorize;
 mod batch;
 mod dispatch;
+mod internals;
 mod kinds;
 mod locate;
 mod mount;
-mod probe;
 mod response_future;
 mod route;
 
@@ -64,20 +64,16 @@ use std::task::{Context, Poll};
 use axum::Router;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http::header::ORIGIN;
-use http::request::Parts;
 use http_body::Body;
-use streamkeeper::server::ServerExt;
 use tower::Service;
 
 use self::mount::Mount;
-use crate::request::authorization::Authorization;
 use crate::request::cors::CorsPolicy;
-use crate::request::host::Addressing;
-use crate::{Action, Api, Authorizer, LiveReaderLimits, Problem, Resource};
+use crate::{Api, Problem};
 
 pub use self::batch::{BatchRouter, EntryResults, StreamEntries};
-pub use self::locate::Located;
+pub use self::internals::Internals;
+pub use self::locate::{Located, follows_streams, merge_followed};
 pub use self::response_future::ResponseFuture;
 
 /// The Durable Streams protocol over a [`Streamkeeper`](streamkeeper::Streamkeeper), as a
@@ -130,41 +126,6 @@ impl StreamService {
         Self { mount: Mount::at(path), ..self }
     }
 
-    /// Gives a running service and all of its clones an authorizer, unless they have one.
-    #[doc(hidden)]
-    pub fn ensure_authorizer(&self, authorizer: impl Authorizer) {
-        self.api.late_authorizer.get_or_init(|| Arc::new(authorizer));
-    }
-
-    /// Bytes that responses hold for their clients now, out of
-    /// [`outgoing_bytes`](crate::HttpConfig::outgoing_bytes).
-    pub fn outgoing_bytes(&self) -> usize {
-        self.api.budget.reserved()
-    }
-
-    /// Bytes that pending requests hold.
-    #[doc(hidden)]
-    pub fn pending_bytes(&self) -> usize {
-        self.api.keeper.pending_bytes()
-    }
-
-    /// Number of open live appends.
-    #[doc(hidden)]
-    pub fn live_appends(&self) -> usize {
-        self.api.live_appends.open()
-    }
-
-    /// Number of open live reads.
-    #[doc(hidden)]
-    pub fn live_readers(&self) -> usize {
-        self.api.live_readers.open()
-    }
-
-    /// The limits of live readers, which can be changed at runtime.
-    pub fn live_reader_limits(&self) -> LiveReaderLimits {
-        self.api.live_readers.clone()
-    }
-
     /// A router to merge, with the routes of the path given to [`at`](Self::at).
     pub fn routes<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
         let path = match &self.mount {
@@ -177,68 +138,10 @@ impl StreamService {
         if path.is_empty() { router } else { router.route_service(&path, self) }
     }
 
-    /// Changes the size of the cache of shared bytes, and reports its use.
+    /// The methods that only the server and the cluster use.
     #[doc(hidden)]
-    pub fn set_cache_bytes(&self, bytes: u64) {
-        let used = self.api.cache.resize(bytes);
-        metrics::gauge!("streamkeeper_response_cache_bytes").set(used as f64);
-    }
-
-    /// Whether a path is the mount or below it.
-    pub fn has(&self, path: &str) -> bool {
-        self.mount.length(path).is_some()
-    }
-
-    /// Checks whether a request addresses this server, for a page beside the streams.
-    ///
-    /// # Errors
-    ///
-    /// The error that a request to a stream would get.
-    pub fn addressed(&self, request: &Parts) -> Result<(), Problem> {
-        dispatch::admit(&self.api, request, Addressing::of(&request.headers))
-    }
-
-    /// The access that web pages have to the response to a request.
-    #[doc(hidden)]
-    pub fn cors(&self, request: &Parts) -> CorsPolicy {
-        self.api.cors(request, request.headers.get(ORIGIN)).unwrap_or(CorsPolicy::NoOrigin)
-    }
-
-    /// Identifies the sender of a request for a page, once for all calls of [`check`](Self::check).
-    /// Returns its [name prefix](crate::Caller::name_prefix).
-    #[doc(hidden)]
-    pub async fn identify(&self, request: &mut Parts) -> Result<String, Problem> {
-        let authorization = self.sender(request).await?;
-        let prefix = authorization.name_prefix().to_owned();
-        request.extensions.insert(authorization);
-        Ok(prefix)
-    }
-
-    async fn sender(&self, request: &Parts) -> Result<Authorization, Problem> {
-        match (request.extensions.get::<Authorization>(), self.api.authorizer()) {
-            (None, Some(asked)) => Authorization::authenticate(asked.clone(), request).await,
-            (known, _) => Ok(known.cloned().unwrap_or_default()),
-        }
-    }
-
-    /// Checks a request for a page beside the streams: it must address this server, and the
-    /// authorizer must allow the action.
-    ///
-    /// # Errors
-    ///
-    /// The error that the request would get.
-    pub async fn check(
-        &self,
-        request: &Parts,
-        action: Action,
-        resource: Resource<'_>,
-    ) -> Result<(), Problem> {
-        self.addressed(request)?;
-        let mut sender = self.sender(request).await?;
-        // The page of an identified visitor needs `Read`. Other actions only select what it shows.
-        sender.is_filter =
-            action != Action::Read && request.extensions.get::<Authorization>().is_some();
-        Ok(sender.authorize(action, resource, request).await?)
+    pub fn internals(&self) -> Internals<'_> {
+        Internals { api: &self.api, mount: &self.mount }
     }
 }
 

@@ -43,7 +43,7 @@ const OBSERVER: &str = "/observer";
 pub(crate) async fn not_found_for_clients(uri: Uri) -> Response {
     let below = uri.path().strip_prefix(OBSERVER);
     if !below.is_some_and(|below| below.is_empty() || below.starts_with('/')) {
-        return streamkeeper_http::not_found().await;
+        return streamkeeper_http::server::not_found().await;
     }
     let detail = "the observer is not on this port, but on that of --admin-listen: start the server \
                   with --admin-listen 127.0.0.1:4438, and open /observer/ there";

@@ -200,7 +200,7 @@ async fn round(seed: u64) {
             readers.push((target.clone(), spawn(read(service.clone(), target, stall))));
         }
         sleep(Duration::from_millis([0, 30, 100, 600][random.random_range(0..4)])).await;
-        was_full |= service.outgoing_bytes() >= 3 * LARGE;
+        was_full |= service.internals().outgoing_bytes() >= 3 * LARGE;
         writer.change(stream).await;
     }
 
@@ -218,7 +218,7 @@ async fn round(seed: u64) {
     }
     assert!(was_full && removed_later > 10, "seed {seed} has tried too little");
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(service.outgoing_bytes(), 0, "seed {seed}");
+    assert_eq!(service.internals().outgoing_bytes(), 0, "seed {seed}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -60,13 +60,13 @@ async fn readers_at_the_tail_share_one_copy_in_every_mode() {
             spawn(async move { receive_photo(get(&streams, &target).await.into_body()).await })
         };
         let readers = Vec::from_iter((0..10).map(reader));
-        eventually("all wait", async || streams.live_readers() == 10).await;
+        eventually("all wait", async || streams.internals().live_readers() == 10).await;
         stream.append(photo()).await;
         let held = futures::future::try_join_all(readers).await.unwrap();
-        let bytes = streams.outgoing_bytes();
+        let bytes = streams.internals().outgoing_bytes();
         assert!((SIZE..3 * SIZE).contains(&bytes), "{mode}: {bytes}");
         drop(held);
-        eventually("the memory returns", async || streams.outgoing_bytes() == 0).await;
+        eventually("the memory returns", async || streams.internals().outgoing_bytes() == 0).await;
     }
 }
 
@@ -81,7 +81,7 @@ async fn a_live_reader_waits_for_its_turn_while_small_messages_and_erasures_pass
     let target = |stream: &Stream, query| format!("{}?{query}", stream.path);
     let first = get(&streams, &target(&photos[0], "offset=-1&live=sse")).await;
     let stalled = receive_photo(first.into_body()).await;
-    let held = streams.outgoing_bytes();
+    let held = streams.internals().outgoing_bytes();
     let waiting = get(&streams, &target(&photos[1], "offset=-1&live=sse")).await;
     assert_eq!(waiting.status(), 200);
     let waiting = spawn(receive_photo(waiting.into_body()));
@@ -102,10 +102,10 @@ async fn a_live_reader_waits_for_its_turn_while_small_messages_and_erasures_pass
     let Ok(erased) = within("the erasure", streams.serve(erase)).await;
     assert_eq!(erased.status(), 200);
 
-    assert!(!waiting.is_finished() && streams.outgoing_bytes() == held);
+    assert!(!waiting.is_finished() && streams.internals().outgoing_bytes() == held);
     drop(stalled);
     drop(waiting.await.unwrap());
-    eventually("the memory returns", async || streams.outgoing_bytes() == 0).await;
+    eventually("the memory returns", async || streams.internals().outgoing_bytes() == 0).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +128,7 @@ async fn a_stalled_reader_holds_one_copy_of_one_message_in_every_mode() {
                 frames.extend(body.frame().await.unwrap().unwrap().into_data());
             }
             sleep(Duration::from_secs(1)).await;
-            let bytes = streams.outgoing_bytes();
+            let bytes = streams.internals().outgoing_bytes();
             assert!((SIZE..SIZE + 1000).contains(&bytes), "{query}: {bytes}");
         }
     }
@@ -186,9 +186,9 @@ async fn a_large_listing_holds_memory_until_it_is_received() {
         server.keeper.create(name.as_str(), CreateRequest::text()).await.unwrap();
     }
     let listing = get(&streams, &format!("{MOUNT}?limit=100")).await;
-    let bytes = streams.outgoing_bytes();
+    let bytes = streams.internals().outgoing_bytes();
     assert_eq!(listing.into_body().collect().await.unwrap().to_bytes().len(), bytes);
-    assert_eq!(streams.outgoing_bytes(), 0);
+    assert_eq!(streams.internals().outgoing_bytes(), 0);
 }
 
 #[tokio::test]

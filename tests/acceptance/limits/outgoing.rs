@@ -103,7 +103,7 @@ async fn stalled_readers_leave_room_for_other_reads() {
         assert_eq!(response.status(), 200, "{query} beside {} others", stalled.len());
         stalled.push(response);
     }
-    assert!(streams.outgoing_bytes() <= 4 << 20);
+    assert!(streams.internals().outgoing_bytes() <= 4 << 20);
 }
 
 #[tokio::test]
@@ -118,6 +118,6 @@ async fn a_body_that_is_no_longer_polled_keeps_only_the_memory_of_one_piece() {
     let Ok(response) = streams.serve(request.body(String::new()).unwrap()).await;
     let mut body = response.into_body();
     while body.frame().now_or_never().flatten().is_some() {}
-    let holds_a_piece = async || (1..2 << 20).contains(&streams.outgoing_bytes());
+    let holds_a_piece = async || (1..2 << 20).contains(&streams.internals().outgoing_bytes());
     eventually("the reservation shrinks", holds_a_piece).await;
 }

@@ -90,18 +90,3 @@ async fn a_listing_may_be_turned_off() {
     let extensions = stream.head().await;
     assert!(!extensions.header("stream-extensions").unwrap().contains("listing"));
 }
-
-#[tokio::test]
-async fn the_probe_for_a_base_path_shows_how_its_url_was_read() {
-    let server = Setup::default().start().await;
-    let route = |response: &Response| {
-        let (id, rest) = response.header("stream-route").unwrap().split_once(' ').unwrap();
-        (id.to_owned(), rest.to_owned())
-    };
-    let (id, base) = route(&list(&server, "?limit=0").await);
-    assert_eq!(base, "/v1/stream/ /");
-    let folder = list(&server, "/a%20b/c/?limit=0").await;
-    assert_eq!(folder.status, 404);
-    assert_eq!(route(&folder), (id.clone(), "/v1/stream/ /a%20b/c/".to_owned()));
-    assert_eq!(list(&server, "?limit=1").await.header("stream-route"), None);
-}

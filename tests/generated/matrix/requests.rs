@@ -4,7 +4,7 @@
 //! streams, and `{S}` the id of its subscription. The stream `{N}/a` has the messages [`STORED`].
 
 use http::{HeaderMap, HeaderName};
-use streamkeeper_http::{Closure, Operation};
+use streamkeeper_http::server::{Closure, Operation};
 
 /// The messages of `{N}/a`: two rows of a table.
 pub(super) const STORED: &str = concat!(

@@ -31,7 +31,6 @@ const NOTHING_WRITTEN: &[&str] = &[
     "storage_conflict",
     "storage_fenced",
     "no_owner",
-    "node_too_old",
     "too_many_hops",
     "storage_not_ready",
     "stream_limit_reached",

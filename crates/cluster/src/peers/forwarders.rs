@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue};
 use parking_lot::Mutex;
-use streamkeeper_http::LiveEnd;
+use streamkeeper_http::server::LiveEnd;
 
 use crate::peers::arrival::Arrival;
 

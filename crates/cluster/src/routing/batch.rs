@@ -14,7 +14,8 @@ use http::request::Parts;
 use http::{HeaderValue, Request, StatusCode};
 use serde::Serialize;
 use streamkeeper::protocol::batch_request::{BatchEntry, BatchResponse, EntryResult, MAX_ENTRIES};
-use streamkeeper_http::{BatchRouter, EntryResults, Problem, StreamEntries, StreamService};
+use streamkeeper_http::server::{BatchRouter, EntryResults, StreamEntries};
+use streamkeeper_http::{Problem, StreamService};
 use tokio::time::{Instant, sleep};
 
 use crate::Cluster;

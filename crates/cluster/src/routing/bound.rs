@@ -6,7 +6,8 @@ use http::Request;
 use http::header::EXPECT;
 use http::request::Parts;
 use streamkeeper::StreamName;
-use streamkeeper_http::{Operation, StreamService};
+use streamkeeper_http::StreamService;
+use streamkeeper_http::server::Operation;
 use tokio::time::{Instant, timeout};
 
 use crate::internal::OWNER_TIMEOUT;

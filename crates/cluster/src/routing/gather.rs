@@ -73,7 +73,7 @@ impl Cluster {
         let here = &here;
         let refuse = |problem| async move {
             let refused = Request::from_parts(parts.clone(), Body::empty());
-            let Ok(response) = streams.refuse(refused, problem).await;
+            let Ok(response) = streams.internals().refuse(refused, problem).await;
             response
         };
         let ask = |name: String| async move {

@@ -21,12 +21,13 @@ impl Cluster {
         parts: Parts,
         arrival: Arrival,
     ) -> Response {
-        let shards = match streams.followed_names(&parts) {
+        let shards = match streams.internals().followed_names(&parts) {
             Some(names) => self.node.storage.shards_of(&names),
             None => self.node.storage.all_shards(),
         };
         let here = || self.follow_here(streams, &parts, shards.clone());
-        let merge = |responses| async { StreamService::merge_followed(responses).await };
+        let merge =
+            |responses| async { streamkeeper_http::server::merge_followed(responses).await };
         self.gather(streams, &parts, &arrival, &shards, here, merge).await
     }
 

@@ -14,7 +14,8 @@ use http::{Method, Request, StatusCode, Version};
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use streamkeeper::StreamName;
-use streamkeeper_http::{LiveAppended, Located, Operation, Problem, StreamService};
+use streamkeeper_http::server::{LiveAppended, Located, Operation};
+use streamkeeper_http::{Problem, StreamService};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{Instant, sleep};
 
@@ -52,7 +53,7 @@ impl Cluster {
         if operation.is_live_read() || operation.is_live_append() {
             self.node.forwarders.register(&mut parts, &arrival, &self.node.name);
         }
-        let (parts, located) = streams.try_locate(parts).await;
+        let (parts, located) = streams.internals().locate(parts).await;
         let located = match located {
             Ok(located) => located,
             Err(problem) => return refuse(streams, parts, body, problem).await,
@@ -60,7 +61,7 @@ impl Cluster {
         let name = match located {
             Located::Stream(name) => name,
             Located::Subscription(id) => id.stream_name(),
-            Located::Listing { .. } if StreamService::follows_streams(&parts) => {
+            Located::Listing { .. } if streamkeeper_http::server::follows_streams(&parts) => {
                 return self.follow_streams(streams, parts, arrival).await;
             }
             Located::Listing { limit } => {
@@ -216,7 +217,7 @@ fn live_appended(mut response: Response, version: Version) -> Response {
 }
 
 async fn refuse(streams: &StreamService, parts: Parts, body: Body, problem: Problem) -> Response {
-    let Ok(response) = streams.refuse(Request::from_parts(parts, body), problem).await;
+    let Ok(response) = streams.internals().refuse(Request::from_parts(parts, body), problem).await;
     response
 }
 

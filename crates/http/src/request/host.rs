@@ -16,6 +16,7 @@ impl AllowedHosts {
     /// # Errors
     ///
     /// `Host` is missing, repeated, malformed, or not an allowed name.
+    #[doc(hidden)]
     pub fn check(&self, request: &Parts, public_url: Option<&str>) -> Result<(), Problem> {
         let given = Addressing::of(&request.headers);
         addressed(&request.uri, request.version, given, self, public_url, Program::Binary)

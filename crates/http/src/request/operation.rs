@@ -10,7 +10,6 @@ use streamkeeper_protocol::header::stream_closed;
 use crate::header;
 
 /// The kind of a request.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     /// `OPTIONS`.
@@ -58,7 +57,6 @@ pub enum Operation {
 }
 
 /// Whether an append closes its stream.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Closure {
     /// It does not.

@@ -206,13 +206,7 @@ impl Query {
             ("progress", "true" | "false") => self.shows_progress = value == "true",
             ("all" | "progress", _) => Err(invalid("is true or false"))?,
             ("after", _) => self.after = (!value.is_empty()).then(|| value.into()),
-            ("limit", _) => {
-                // Clients find the base path by this code, so `limit=0` must fail before any grant
-                // is checked, and also without listings.
-                let limit = within(1, MAX_LIMIT, "is a number from 1 to 1000");
-                self.limit =
-                    Some(limit.map_err(|error| Problem { code: "invalid_limit", ..error })?);
-            }
+            ("limit", _) => self.limit = Some(within(1, MAX_LIMIT, "is a number from 1 to 1000")?),
             ("stream", _) => self.streams.push(value.into()),
             _ => unreachable!("{name} is in the table of parameters"),
         }
@@ -253,6 +247,7 @@ fn code(name: &str) -> &'static str {
         "timeout" => "invalid_timeout",
         "page-size" => "invalid_page_size",
         "message-offsets" => "invalid_message_offsets",
+        "limit" => "invalid_limit",
         "where" => "invalid_where",
         "fold" => "invalid_fold",
         "missing" | "closed" | "keep-alive" => "invalid_raw_parameter",

@@ -19,7 +19,7 @@ use streamkeeper_protocol::Trusted;
 
 use super::mount::{self, Mount};
 use super::route::route;
-use super::{ResponseFuture, StreamService, authorize, batch, not_found, probe};
+use super::{ResponseFuture, StreamService, authorize, batch, not_found};
 use crate::read::live::group;
 use crate::read::{self, head, listing, page};
 use crate::request::authorization::Authorization;
@@ -53,10 +53,6 @@ impl StreamService {
             mount => mount.length(request.uri().path()),
         };
         match length {
-            Some(length) if probe::is_probe(&request) => {
-                let route = probe::route(&self.api, length, request.uri().path());
-                probe::with_route(serve(self.api.clone(), length, request), route)
-            }
             Some(length) => serve(self.api.clone(), length, request),
             None => ResponseFuture::later(not_found()),
         }

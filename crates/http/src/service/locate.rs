@@ -1,6 +1,8 @@
 //! Determines the target of a request, for a service in front of this one that knows which server
 //! has each stream.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
@@ -11,6 +13,7 @@ use http_body::Body as _;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::subscription::SubscriptionId;
 
+use super::Internals;
 use super::dispatch::Call;
 use super::route::route;
 use crate::read::live::group;
@@ -19,7 +22,7 @@ use crate::request::body::{self, HeldBack, Ticket};
 use crate::request::control_route::{ControlAction, ControlRoute};
 use crate::request::query::{DEFAULT_LIMIT, Query};
 use crate::request::target::Destination;
-use crate::{Operation, Problem, ResponseFuture, StreamService};
+use crate::{Operation, Problem, ResponseFuture};
 
 /// The target of a request, as far as its head shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,19 +48,29 @@ pub enum Located {
     Batch,
 }
 
-impl StreamService {
-    /// Determines the target of a request. Pass the request to [`serve`](Self::serve) afterwards
-    /// with the returned extensions, so that its sender is authenticated only once.
-    pub async fn locate(&self, request: Parts) -> (Parts, Located) {
-        let (request, located) = self.try_locate(request).await;
-        // After an error, the sender is authenticated again when the request is served.
-        (request, located.unwrap_or(Located::Nothing))
-    }
+/// Whether a request for a [listing](Located::Listing) follows the streams instead. Its response
+/// is endless.
+pub fn follows_streams(request: &Parts) -> bool {
+    Operation::of(&Method::GET, &request.uri, &request.headers).of_folder() == Operation::Follow
+}
 
-    /// Like [`locate`](Self::locate), but returns the refusal of the sender. A rate limit may admit
-    /// the sender a moment later, and the wrong server would then answer the request.
-    #[doc(hidden)]
-    pub async fn try_locate(&self, request: Parts) -> (Parts, Result<Located, Problem>) {
+/// Merges the responses of several servers to a request that [follows streams](follows_streams).
+/// Each server follows the streams that it has.
+///
+/// # Errors
+///
+/// The servers have too many streams together.
+pub async fn merge_followed(responses: Vec<Response>) -> Result<Response, Problem> {
+    group::merge(responses).await
+}
+
+impl Internals<'_> {
+    /// Determines the target of a request. Serve the request afterwards with the returned
+    /// extensions, so that its sender is authenticated only once.
+    ///
+    /// A refusal of the sender is returned. If the request were served instead, a rate limit might
+    /// admit the sender a moment later, and the wrong server would answer.
+    pub async fn locate(&self, request: Parts) -> (Parts, Result<Located, Problem>) {
         let mount = self.mount.length(request.uri.path());
         let Some(mount) = mount.filter(|_| request.method != Method::OPTIONS) else {
             return (request, Ok(Located::Nothing));
@@ -68,7 +81,7 @@ impl StreamService {
             Err(_) if !self.accepts(&request) => return (request, Ok(Located::Nothing)),
             Err(problem) => return (request, Err(problem)),
         };
-        let (target, destination) = route(&self.api, request, mount, authorization.clone());
+        let (target, destination) = route(self.api, request, mount, authorization.clone());
         let located = match destination {
             Ok(Destination::Stream(name)) => Located::Stream(name),
             Ok(Destination::Listing(query)) => {
@@ -91,32 +104,15 @@ impl StreamService {
 
     /// The full names of the streams that a [located](Self::locate) request follows. `None` if it
     /// has a prefix, or is invalid.
-    #[doc(hidden)]
     pub fn followed_names(&self, request: &Parts) -> Option<Vec<StreamName>> {
         let mount = self.mount.length(request.uri.path())?;
         let authorization = request.extensions.get::<Authorization>()?.clone();
-        let (target, destination) = route(&self.api, request.clone(), mount, authorization);
+        let (target, destination) = route(self.api, request.clone(), mount, authorization);
         let Ok(Destination::Listing(query)) = destination else { return None };
         if query.prefix.is_some() {
             return None;
         }
         query.streams.iter().map(|name| target.full_name(name).ok()).collect()
-    }
-
-    /// Whether a request for a [listing](Located::Listing) follows the streams instead. Its
-    /// response is endless.
-    pub fn follows_streams(request: &Parts) -> bool {
-        Operation::of(&Method::GET, &request.uri, &request.headers).of_folder() == Operation::Follow
-    }
-
-    /// Merges the responses of several servers to a request that [follows
-    /// streams](Self::follows_streams). Each server follows the streams that it has.
-    ///
-    /// # Errors
-    ///
-    /// The servers have too many streams together.
-    pub async fn merge_followed(responses: Vec<Response>) -> Result<Response, Problem> {
-        group::merge(responses).await
     }
 
     fn locate_control(&self, request: &Parts, route: &ControlRoute) -> Located {
@@ -160,11 +156,12 @@ impl StreamService {
         B: http_body::Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
     {
         let (parts, body) = request.into_parts();
-        Call { api: self.api.clone(), cors: self.cors(&parts) }.refuse(parts, body, problem)
+        Call { api: Arc::clone(self.api), cors: self.cors(&parts) }.refuse(parts, body, problem)
     }
 }
 
 /// Refusals by a node of a cluster.
+#[doc(hidden)]
 impl Problem {
     /// 503: the stream is moving to another node, or its owner cannot be reached.
     pub fn no_owner() -> Self {
@@ -180,21 +177,10 @@ impl Problem {
     }
 
     /// 503: the node cannot open a connection to the owner of the stream.
-    #[doc(hidden)]
     pub fn no_descriptor() -> Self {
         let detail =
             "this node has too few file descriptors to forward the request; try again later";
         Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "too_many_connections", detail)
-    }
-
-    /// 503: a node of the cluster is so old that it would ignore a parameter of the request.
-    #[doc(hidden)]
-    pub fn node_too_old(node: &str, parameter: &str) -> Self {
-        let detail = format!(
-            "node {node} is older than 0.1.2 and does not support `{parameter}` in this request, so nothing was done: \
-             finish the upgrade of the cluster"
-        );
-        Self::custom(StatusCode::SERVICE_UNAVAILABLE, "node_too_old", detail)
     }
 
     /// 503: the node that was processing the request failed.

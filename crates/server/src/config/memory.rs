@@ -4,7 +4,7 @@ mod guard;
 
 use streamkeeper::server::ServerExt;
 use streamkeeper::{REQUEST_OVERHEAD, Streamkeeper};
-use streamkeeper_http::{HttpConfig, StreamService};
+use streamkeeper_http::StreamService;
 use streamkeeper_storage::Storage;
 
 pub(crate) use self::guard::{HTTP2_WINDOW_BYTES, LiveWindow, MemoryGuard};
@@ -127,8 +127,7 @@ impl Caches {
     /// The cache sizes of a configuration.
     pub(crate) fn of(config: &ServerConfig) -> Self {
         let room = config.limits.memory.map_or(u64::MAX, |memory| memory / HELD_PART);
-        let derived =
-            HttpConfig::default().outgoing_bytes(config.limits.max_outgoing).cache_bytes();
+        let derived = streamkeeper_http::server::cache_bytes(config.limits.max_outgoing);
         Self {
             room,
             tail: config.limits.tail_cache as u64,
@@ -152,12 +151,12 @@ impl Caches {
         storage: &dyn Storage,
         streams: &StreamService,
     ) {
-        let outgoing = streams.outgoing_bytes();
+        let outgoing = streams.internals().outgoing_bytes();
         #[expect(clippy::cast_precision_loss, reason = "a gauge is a float")]
         metrics::gauge!("streamkeeper_outgoing_bytes").set(outgoing as f64);
         let held = keeper.pending_bytes() + outgoing;
         let Self { tail, read, derived, .. } = self.beside(held as u64);
-        streams.set_cache_bytes(derived);
+        streams.internals().set_cache_bytes(derived);
         keeper.set_tail_cache_bytes(tail as usize);
         storage.set_cache_bytes(read);
     }

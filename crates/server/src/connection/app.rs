@@ -127,11 +127,11 @@ impl Shared {
             let node = node.clone();
             return async move { node.answer(request.map(Body::new)).await }.boxed().into();
         }
-        let base = base_paths.iter().find(|base| base.streams.has(path));
+        let base = base_paths.iter().find(|base| base.streams.internals().has(path));
         let neighbour = base.and_then(|base| base.shared_with);
         match base.filter(|_| !neighbour.is_some_and(|neighbour| neighbour.owns(&request))) {
             Some(base) => match base.memory.refusal(&base.streams, &request) {
-                Some(problem) => base.streams.refuse(request, problem),
+                Some(problem) => base.streams.internals().refuse(request, problem),
                 None => serve(base, node.as_ref(), request),
             },
             None => {
@@ -164,7 +164,7 @@ fn serve(
             let node = node.clone();
             let streams = streams.clone();
             let answer = async move {
-                let request = streams.in_turn(request.map(Body::new)).await;
+                let request = streams.internals().in_turn(request.map(Body::new)).await;
                 node.serve(&streams, request).await
             };
             answer.boxed().into()
@@ -177,7 +177,7 @@ fn serve(
     let answer = async move {
         let Ok(mut response) = answer.await;
         // A cache must not answer a browser that opens the page with the data of the stream.
-        streamkeeper_http::add_vary(response.headers_mut(), "Accept");
+        streamkeeper_http::server::add_vary(response.headers_mut(), "Accept");
         if is_shown && let Some(content_type) = response.headers_mut().get_mut(CONTENT_TYPE) {
             declare_utf8(content_type);
         }

@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes};
 use futures::FutureExt;
 use http_body::{Frame, SizeHint};
 use pin_project_lite::pin_project;
-use streamkeeper_http::OthersFirst;
+use streamkeeper_http::server::OthersFirst;
 
 pub(super) use self::piece::Piece;
 use self::piece::{Gathering, PendingGuard, PendingResponse};
@@ -226,7 +226,7 @@ mod tests {
     use futures::task::noop_waker_ref;
     use http::HeaderMap;
     use http_body_util::{BodyExt, StreamBody};
-    use streamkeeper_http::RequestContext;
+    use streamkeeper_http::server::RequestContext;
 
     use super::*;
 

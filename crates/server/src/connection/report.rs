@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use http::{Method, Request, StatusCode};
-use streamkeeper_http::RequestContext;
+use streamkeeper_http::server::RequestContext;
 use tokio::time::Instant;
 
 use crate::config::log_filter::ACCESS_LOG;

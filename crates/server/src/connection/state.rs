@@ -9,7 +9,7 @@
 //! Http2
 //! ```
 
-use streamkeeper_http::{FileCopy, Operation};
+use streamkeeper_http::server::{FileCopy, Operation};
 
 /// The state of a connection. Each HTTP/1 request replaces that of the request before it.
 #[derive(Debug, Clone, Default)]

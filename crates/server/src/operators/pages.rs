@@ -38,16 +38,17 @@ impl Gate for StreamGate {
             Wish::List(prefix) if self.listing => (Action::ListAll, Resource::Streams { prefix }),
             // The start page needs no permission, only an allowed host name.
             Wish::Visit => {
-                return self.streams.addressed(request).map_err(IntoResponse::into_response);
+                let addressed = self.streams.internals().addressed(request);
+                return addressed.map_err(IntoResponse::into_response);
             }
-            _ => return Err(streamkeeper_http::not_found().await),
+            _ => return Err(streamkeeper_http::server::not_found().await),
         };
-        let checked = self.streams.check(request, action, resource).await;
+        let checked = self.streams.internals().check(request, action, resource).await;
         checked.map_err(IntoResponse::into_response)
     }
 
     async fn identify(&self, request: &mut Parts) -> Result<String, Response> {
-        self.streams.identify(request).await.map_err(IntoResponse::into_response)
+        self.streams.internals().identify(request).await.map_err(IntoResponse::into_response)
     }
 
     fn sign_in_cookie(&self) -> Option<&'static str> {

@@ -167,7 +167,7 @@ impl Reloader {
         }
         // A server that has started without any restriction has no authorizer yet.
         if self.inner.gatekeeper.is_needed() {
-            self.inner.parts.streams.ensure_authorizer(self.inner.gatekeeper.clone());
+            self.inner.parts.streams.internals().ensure_authorizer(self.inner.gatekeeper.clone());
         }
     }
 
@@ -195,10 +195,16 @@ impl Reloader {
                 connections.set(&ConnectionLimits::of(config, Duration::ZERO));
             }
             "max-live-readers" => {
-                streams.live_reader_limits().set_max_live_readers(limits.max_live_readers);
+                streams
+                    .internals()
+                    .live_reader_limits()
+                    .set_max_live_readers(limits.max_live_readers);
             }
             "max-stream-readers" => {
-                streams.live_reader_limits().set_max_stream_readers(limits.max_stream_readers);
+                streams
+                    .internals()
+                    .live_reader_limits()
+                    .set_max_stream_readers(limits.max_stream_readers);
             }
             "max-request-rate" => gatekeeper.set_request_rate(limits),
             "max-append-rate" => gatekeeper.set_append_rate(limits),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use metrics::{Counter, Histogram};
-use streamkeeper_http::Operation;
+use streamkeeper_http::server::Operation;
 
 use super::traffic::Traffic;
 

@@ -7,7 +7,7 @@ use http::StatusCode;
 use streamkeeper_observer::Counters;
 use streamkeeper_storage::Durations;
 
-use streamkeeper_http::Operation;
+use streamkeeper_http::server::Operation;
 
 /// Counters of responses. Each response needs a single addition.
 #[derive(Debug, Default)]

@@ -120,7 +120,6 @@ pub(super) fn loaded(renderer: &Renderer, page: &Page) {
 /// drops the page, so slow clients hold no file descriptors.
 ///
 /// Taking such a small page away from hyper, as a [`FilePage`](super::FilePage), costs a tenth.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct FileCopy(Weak<KeptPage>);
 

@@ -14,10 +14,11 @@ use http::header::{
     ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_RANGE, HeaderMap, TRANSFER_ENCODING,
 };
 use streamkeeper::server::Permit;
+use streamkeeper_scheduling::OthersFirst;
 use tokio::sync::Semaphore;
 
 use self::readers::{BrotliReader, ZstdReader, gzip};
-use crate::{OthersFirst, Problem};
+use crate::Problem;
 
 /// The supported encodings.
 const SUPPORTED: &str = "gzip, zstd, br";

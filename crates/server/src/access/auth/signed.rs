@@ -4,7 +4,7 @@ use http::Method;
 use http::request::Parts;
 use streamkeeper::protocol::header::stream_closed;
 use streamkeeper_auth::signed_url::LIVE;
-use streamkeeper_http::{Access, Action, Resource, StreamService};
+use streamkeeper_http::{Access, Action, Resource};
 
 use crate::config::routes::DEFAULT_BASE_PATHS;
 
@@ -76,7 +76,7 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
         }
         // A listing refuses `stream`, so such a URL has only one use.
         Action::List if matches!(resource, Resource::Streams { .. }) && !has("stream") => {
-            let follows = StreamService::follows_streams(request);
+            let follows = streamkeeper_http::server::follows_streams(request);
             let detail =
                 "the URL is signed either to list streams, or with live=sse to follow them";
             (follows != has(LIVE)).then(|| detail.to_owned())

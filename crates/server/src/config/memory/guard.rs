@@ -14,7 +14,8 @@ use http::Request;
 use http_body::Body;
 use parking_lot::Mutex;
 use streamkeeper::Unavailable;
-use streamkeeper_http::{Operation, Problem, StreamService};
+use streamkeeper_http::server::Operation;
+use streamkeeper_http::{Problem, StreamService};
 use tokio::time::Instant;
 
 use crate::config::{ServerConfig, StorageKind};
@@ -125,11 +126,11 @@ impl MemoryGuard {
         let is_beyond_assured = if operation.is_live_append() {
             promised(streams) / LIVE_APPEND_BYTES >= self.live_appends as u64
         } else if operation.is_live_read() {
-            streams.live_readers() >= self.live_readers
+            streams.internals().live_readers() >= self.live_readers
         } else {
             !request.body().is_end_stream()
                 && request.body().size_hint().upper().is_none_or(|bytes| bytes > SMALL_BODY_BYTES)
-                && streams.pending_bytes() as u64 > SMALL_BODY_BYTES
+                && streams.internals().pending_bytes() as u64 > SMALL_BODY_BYTES
         };
         (is_beyond_assured && self.refuses(|reserve| reserve.max(promised(streams))))
             .then(|| Unavailable::Overloaded.into())
@@ -151,7 +152,7 @@ impl MemoryGuard {
 /// The memory that the open live appends may take without further admission.
 fn promised(streams: &StreamService) -> u64 {
     let windows = LIVE_WINDOWS.load(Ordering::Relaxed) * u64::from(HTTP2_WINDOW_BYTES);
-    streams.live_appends() as u64 * LIVE_APPEND_BYTES + windows
+    streams.internals().live_appends() as u64 * LIVE_APPEND_BYTES + windows
 }
 
 /// A recent result of [`platform::used_memory`].

@@ -3,7 +3,7 @@
 use std::io;
 use std::task::{Context, Poll};
 
-use streamkeeper_http::FileCopy;
+use streamkeeper_http::server::FileCopy;
 use tokio::net::TcpStream;
 
 use super::{JOINED_BYTES, WatchedSocket};

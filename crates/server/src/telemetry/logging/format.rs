@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use streamkeeper_http::RequestContext;
+use streamkeeper_http::server::RequestContext;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use http::{Request, StatusCode};
 use metrics::Recorder;
-use streamkeeper_http::RequestContext;
+use streamkeeper_http::server::RequestContext;
 
 #[derive(Debug, Default)]
 pub(crate) struct Otlp {}

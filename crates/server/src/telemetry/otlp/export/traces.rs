@@ -12,7 +12,7 @@ use opentelemetry::trace::{
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::trace::{SdkTracer, Span as SdkSpan};
 use streamkeeper::TraceParent;
-use streamkeeper_http::RequestContext;
+use streamkeeper_http::server::RequestContext;
 
 /// The known methods (RFC 9110 and RFC 5789). Others are recorded as `_OTHER`.
 const METHODS: [&str; 9] =
