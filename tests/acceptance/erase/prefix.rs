@@ -66,6 +66,20 @@ async fn an_account_leaves_all_files_and_others_are_unchanged() {
 }
 
 #[tokio::test]
+async fn an_erasure_of_a_folder_removes_the_deleted_data_below_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&["--data-dir", dir.path().to_str().unwrap()]).unwrap();
+    let address = server.address();
+    let folder = create(address, "ada/", "of the stream ada/".to_owned()).await;
+    create(address, "ada/notes/1", "secret".to_owned()).await.delete().await.expect(204);
+    assert!(has_secret(dir.path()));
+
+    erase(&folder, "deleted-below", "").await.expect(200);
+    assert!(!has_secret(dir.path()));
+    assert_eq!(folder.text().await, "of the stream ada/");
+}
+
+#[tokio::test]
 async fn progress_ends_with_the_outcome_and_forks_keep_what_they_read() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&["--data-dir", dir.path().to_str().unwrap()]).unwrap();
