@@ -2,6 +2,8 @@
 //! refusals, whose reason is in the body of the response.
 
 use std::error::Error;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -32,6 +34,9 @@ const PART_RETRIES: u64 = 9;
 /// Time after which a part is not sent again. Stores accept a signature for 15 minutes.
 const SIGNED: Duration = Duration::from_secs(600);
 
+/// The path at which Azure serves the credentials of a managed identity.
+const AZURE_IDENTITY: &str = "/metadata/identity/oauth2/token";
+
 /// The clients of a store.
 #[derive(Debug, Clone)]
 pub(super) struct Connector {
@@ -39,6 +44,8 @@ pub(super) struct Connector {
     /// Has no read timeout, because that would also run while the body is sent.
     uploads: reqwest::Client,
     credentials: reqwest::Client,
+    /// Whether the service for credentials has ever answered with success.
+    has_service: Arc<AtomicBool>,
 }
 
 impl Connector {
@@ -53,6 +60,7 @@ impl Connector {
             downloads: client(CONNECTING).read_timeout(STALLING).build()?,
             uploads: client(CONNECTING).build()?,
             credentials: client(ASKING).timeout(ANSWERING).build()?,
+            has_service: Arc::default(),
         })
     }
 
@@ -65,11 +73,15 @@ impl Connector {
             if size == 0 && !may_have_reason(answer.status()) {
                 return Ok(answer);
             }
-            let (parts, body) = answer.into_parts();
+            let (mut parts, body) = answer.into_parts();
             let body = body.bytes().await?;
             let text = String::from_utf8_lossy(&body);
             if parts.status == StatusCode::NOT_FOUND && !is_of_store(&parts.headers, &text) {
                 return Err(HttpError::new(HttpErrorKind::Unknown, NoRoute));
+            }
+            // S3 sends this with 400, after 20 s without data. The library repeats only a 408.
+            if text.contains("<Code>RequestTimeout</Code>") {
+                parts.status = StatusCode::REQUEST_TIMEOUT;
             }
             match Refusal::of(&parts, &text) {
                 Some(refusal) if may_have_reason(parts.status) => Err(refused(refusal)),
@@ -83,16 +95,26 @@ impl Connector {
 
     /// Asks the own machine for credentials. Stores do so only if no others are configured.
     async fn ask(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let answer = self.credentials.call(request).await;
-        let has_none = match &answer {
-            Ok(answer) => answer.status().is_client_error() && answer.status().as_u16() != 429,
+        let is_azure = request.uri().path() == AZURE_IDENTITY;
+        let mut answer = match self.credentials.call(request).await {
+            Ok(answer) => answer,
             Err(error) => {
                 let cause = error.source().and_then(|cause| cause.downcast_ref());
-                cause.is_some_and(reqwest::Error::is_connect)
+                let has_none = cause.is_some_and(reqwest::Error::is_connect)
+                    && !self.has_service.load(Ordering::Relaxed);
+                return Err(if has_none { refused(Refusal::NoCredentials) } else { error });
             }
         };
-        // A service that is busy or slow is asked again, like a store.
-        if has_none { Err(refused(Refusal::NoCredentials)) } else { answer }
+        // A service that is busy or restarts is asked again, like a store.
+        match answer.status().as_u16() {
+            200..300 => self.has_service.store(true, Ordering::Relaxed),
+            // Azure sends these while it updates the service.
+            404 | 410 if is_azure => *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE,
+            429 => {}
+            400..500 => return Err(refused(Refusal::NoCredentials)),
+            _ => {}
+        }
+        Ok(answer)
     }
 }
 
@@ -144,7 +166,7 @@ fn asks_for_credentials(uri: &Uri) -> bool {
     path == "/latest/api/token"
         || path.starts_with("/latest/meta-data/iam/")
         || path.starts_with("/computeMetadata/")
-        || path == "/metadata/identity/oauth2/token"
+        || path == AZURE_IDENTITY
 }
 
 /// Whether an error has the code of a store, or one of its headers: a response to HEAD has no body.

@@ -1,6 +1,7 @@
 //! Reasons why a store refuses a request, by the code in the body of its response.
 
 use http::response::Parts;
+use serde_json::Value;
 
 /// Reason why a store refuses every request of this kind until a setting is changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +54,11 @@ impl Refusal {
             let rest = body.split_once(&format!("<{name}>"))?.1;
             Some(rest.split_once('<')?.0.to_owned())
         };
+        // The services that issue tokens refuse with JSON, as OAuth prescribes.
+        let json: Value = serde_json::from_str(body).unwrap_or_default();
+        if let Some(reason) = json["error_description"].as_str().and_then(|it| it.lines().next()) {
+            return Some(Self::BadCredentials(reason.to_owned()));
+        }
         let code = element("Code").unwrap_or_default();
         let status = response.status.as_u16();
         Some(match (code.as_str(), status) {
@@ -91,6 +97,15 @@ mod tests {
             code => format!("<Error><Code>{code}</Code><Message>why</Message></Error>"),
         };
         Refusal::of(&parts, &body)
+    }
+
+    #[test]
+    fn the_reason_of_a_token_service_is_quoted() {
+        let (parts, ()) = http::Response::builder().status(401).body(()).unwrap().into_parts();
+        let body =
+            r#"{"error":"invalid_client","error_description":"Secret expired.\r\nTrace: 1"}"#;
+        let expected = Refusal::BadCredentials("Secret expired.".to_owned());
+        assert_eq!(Refusal::of(&parts, body), Some(expected));
     }
 
     #[test]

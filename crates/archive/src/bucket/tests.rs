@@ -3,6 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use object_store::client::{HttpError, HttpErrorKind, HttpRequestBody, HttpService};
+
+use super::client::Connector;
 use super::*;
 use crate::testing::{Effect, Fault, S3Server};
 
@@ -217,6 +220,55 @@ async fn a_busy_service_for_credentials_is_not_taken_for_a_missing_one() {
         server.inject(Fault::new("/latest/api/token", 1, Effect::Refuse(status, "Any")));
         let error = with_role(&server).get(STEP).await.unwrap_err();
         assert_eq!(error.is_passing(), is_passing, "{status}: {error}");
+    }
+}
+
+/// Asks a service for credentials at a path, and returns the status that the library sees.
+async fn ask(connector: &Connector, service: &str, path: &str) -> Result<u16, HttpError> {
+    let request = http::Request::get(format!("{service}{path}")).body(HttpRequestBody::empty());
+    Ok(connector.call(request.unwrap()).await?.status().as_u16())
+}
+
+#[tokio::test]
+async fn a_service_for_credentials_that_restarts_is_asked_again() {
+    let server = S3Server::start();
+    let service = server.environment().remove(0).1;
+    let connector = Connector::new().unwrap();
+    for status in [404, 410] {
+        server.inject(Fault::new("/metadata/", 1, Effect::Refuse(status, "Any")));
+        let seen = ask(&connector, &service, "/metadata/identity/oauth2/token").await;
+        assert_eq!(seen.unwrap(), 503, "{status}");
+    }
+
+    let away = format!("http://{}", streamkeeper_testkit::rig::address());
+    let failure = async || ask(&connector, &away, "/latest/api/token").await.unwrap_err().kind();
+    assert_eq!(failure().await, HttpErrorKind::Unknown, "the library does not repeat it");
+    server.inject(Fault::new("/latest/", 1, Effect::Refuse(200, "Any")));
+    assert_eq!(ask(&connector, &service, "/latest/api/token").await.unwrap(), 200);
+    assert_eq!(failure().await, HttpErrorKind::Connect, "the library repeats it");
+}
+
+#[tokio::test]
+async fn an_upload_survives_a_request_timeout_and_a_lost_completion() {
+    let server = S3Server::start();
+    let bucket = server.bucket("a");
+    for (number, length) in [(1, 100), (2, PART_BYTES as usize + 1)] {
+        let content = Bytes::from(vec![7; length]);
+        server.inject(Fault::new("PUT", 1, Effect::Refuse(400, "RequestTimeout")));
+        bucket.upload(Name::Keys(number), Arc::new(File(content.clone())), drop).await.unwrap();
+        assert!(bucket.get(Name::Keys(number)).await.unwrap() == Some(content));
+    }
+
+    let file = Arc::new(File(Bytes::from(vec![7; PART_BYTES as usize + 1])));
+    for (number, effect, is_stored) in [
+        (3, Effect::RefuseAfterwards(404, "NoSuchUpload"), true),
+        (4, Effect::Refuse(404, "NoSuchUpload"), false),
+    ] {
+        // The first POST begins the upload, and the second completes it.
+        server.inject(Fault::new("POST", 1, Effect::Delay(Duration::ZERO)));
+        server.inject(Fault::new("POST", 1, effect));
+        let uploaded = bucket.upload(Name::Keys(number), file.clone(), drop).await;
+        assert_eq!(uploaded.is_ok(), is_stored, "{uploaded:?}");
     }
 }
 

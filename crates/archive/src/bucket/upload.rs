@@ -137,9 +137,12 @@ impl Bucket {
             let _ = upload.abort().await;
             return Err(error);
         }
-        upload.complete().await.map_err(failed)?;
-        match self.size(name).await? {
-            Some(size) if size == length => Ok(digest.finalize()),
+        // After a lost response, the repetition fails although the object is complete.
+        let completed = upload.complete().await;
+        match (self.size(name).await, completed) {
+            (Ok(Some(size)), _) if size == length => Ok(digest.finalize()),
+            (_, Err(error)) => Err(failed(error)),
+            (Err(error), _) => Err(error),
             _ => Err(StoreError {
                 location: self.locate(name),
                 cause: Cause::Passing("the object has another size than the file".into()),

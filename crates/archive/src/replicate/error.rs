@@ -32,7 +32,7 @@ impl From<StoreError> for ArchiverError {
 
 impl ArchiverError {
     /// Whether only an operator can correct it.
-    pub(super) fn is_lasting(&self) -> bool {
+    fn is_lasting(&self) -> bool {
         match self {
             Self::Archive(ArchiveError::Store(error)) => {
                 matches!(error.cause, Cause::Refused(_) | Cause::Invalid(_) | Cause::Missing)

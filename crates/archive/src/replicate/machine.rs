@@ -6,7 +6,7 @@ use streamkeeper_supervisor::Backoff;
 
 /// Maximum pause after the first failure. It doubles with each further one.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
-/// Maximum pause after a failure, and the pause after a refusal, which only an operator can end.
+/// Maximum pause after a failure.
 const LAST_RETRY: Duration = Duration::from_secs(60);
 
 /// State of a continuous archive.
@@ -38,8 +38,8 @@ pub(super) enum Event {
     /// The writer has to look at the archive again: another one may have written to it, or the log
     /// no longer has all of the journal that the archive lacks.
     Lost,
-    /// A request has failed. Only an operator can change the reason of a refusal.
-    Failed { is_refused: bool },
+    /// A request has failed. Even a refusal may pass, such as that of a service that restarts.
+    Failed,
     /// The archive belongs to another server now.
     Fenced,
 }
@@ -52,7 +52,6 @@ pub(super) struct Machine {
     is_fenced: bool,
     /// Consecutive failures.
     failures: u32,
-    is_refused: bool,
     /// The next request is due at once.
     has_more: bool,
     /// A step has succeeded since the last claim.
@@ -61,7 +60,7 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn on(self, event: Event) -> Self {
-        let well = Self { failures: 0, is_refused: false, ..self };
+        let well = Self { failures: 0, ..self };
         match event {
             Event::Claimed { is_new_term } => {
                 Self { is_claimed: true, has_copy: !is_new_term, has_more: true, ..well }
@@ -74,9 +73,7 @@ impl Machine {
             Event::Lost => {
                 Self { has_more: self.has_stepped, is_fenced: self.is_fenced, ..Self::default() }
             }
-            Event::Failed { is_refused } => {
-                Self { failures: self.failures.saturating_add(1), is_refused, ..self }
-            }
+            Event::Failed => Self { failures: self.failures.saturating_add(1), ..self },
             Event::Fenced => Self { is_fenced: true, ..self },
         }
     }
@@ -104,7 +101,6 @@ impl Machine {
     /// The pause before the next request, if steps are `interval` apart.
     pub(super) fn pause(&self, interval: Duration) -> Duration {
         match self.failures.checked_sub(1) {
-            Some(_) if self.is_refused => LAST_RETRY,
             Some(n) => Backoff::doubling(interval.min(FIRST_RETRY), LAST_RETRY).full(n),
             None if self.has_more => Duration::ZERO,
             None => interval,
@@ -154,18 +150,15 @@ mod tests {
 
     #[test]
     fn failures_are_repeated_with_growing_pauses() {
-        let failed = Event::Failed { is_refused: false };
         let mut machine = after(&[Event::Claimed { is_new_term: false }]);
         let mut pauses = Vec::new();
         for _ in 0..8 {
-            machine = machine.on(failed);
+            machine = machine.on(Event::Failed);
             pauses.push(machine.pause(INTERVAL).as_secs());
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(machine.phase(), ArchivePhase::Behind);
         machine = machine.on(Event::Stepped { is_complete: true });
         assert_eq!((machine.phase(), machine.pause(INTERVAL)), (ArchivePhase::Following, INTERVAL));
-        let refused = machine.on(Event::Failed { is_refused: true });
-        assert_eq!(refused.pause(INTERVAL), Duration::from_secs(60));
     }
 }

@@ -203,7 +203,7 @@ impl Writer {
                 }
                 Err(error) => {
                     progress.problem = Some(error.to_string());
-                    Event::Failed { is_refused: error.is_lasting() }
+                    Event::Failed
                 }
             };
             progress.machine = progress.machine.on(event);
@@ -211,7 +211,7 @@ impl Writer {
             let after = progress.machine.phase();
             log_change(before, after, progress.problem.as_deref(), restorable);
             match event {
-                Event::Failed { .. } => {}
+                Event::Failed => {}
                 Event::Fenced => self.storage.fence(progress.problem.clone().unwrap_or_default()),
                 _ => progress.problem = None,
             }
