@@ -100,7 +100,8 @@ groups:
         expr: >-
           streamkeeper_warnings{
             code!~"archive_behind|archive_damaged|archive_stalled|storage_stalled|storage_stopped",
-            code!~"storage_unsynced|clock_stepped|disk_nearly_full|quarantined|retention_rule_lost"
+            code!~"clock_stepped|disk_nearly_full|quarantined|retention_rule_lost",
+            code!~"shards_without_owner|storage_unsynced"
           } > 0
         for: 15m
         labels:

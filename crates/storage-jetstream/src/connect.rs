@@ -19,6 +19,7 @@ use crate::format::{
 };
 use crate::nats::link::NatsLink;
 use crate::nats::options::{ConnectError, JetStreamOptions};
+use crate::nats::payload;
 use crate::nats::retry::{TIMEOUT, is_not_ready, lacks_servers, patiently, reason};
 use crate::servers::{ServerCheck, check_connected};
 use crate::shards::ShardStreams;
@@ -66,9 +67,10 @@ pub(crate) async fn open(
     if !(1..=MAX_SHARDS).contains(&options.shards) {
         return Err(ConnectError::Option(format!("1 to {MAX_SHARDS} shards are possible")));
     }
-    let link = NatsLink::connect(&options.nats, "streamkeeper").await?;
+    let mut link = NatsLink::connect(&options.nats, "streamkeeper").await?;
     if purpose != Purpose::Read {
         check_connected(&link.client)?;
+        link.account_payload = Some(payload::accepted_bytes(&options.nats).await?);
     }
     let servers = match purpose {
         Purpose::Serve => Some(ServerCheck::pass(&link.client, options).await?),

@@ -9,6 +9,7 @@ pub(crate) mod hedging;
 pub(crate) mod limit;
 pub(crate) mod link;
 pub(crate) mod options;
+pub(crate) mod payload;
 pub(crate) mod retry;
 pub(crate) mod scan;
 pub(crate) mod version;

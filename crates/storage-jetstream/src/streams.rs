@@ -90,7 +90,7 @@ impl Streams {
     /// The current size limits of JetStream.
     pub(crate) fn limits(&self) -> Limits {
         let messages = self.batch_messages.load(Ordering::Relaxed);
-        Limits::new(self.source.link.client.max_payload(), messages)
+        Limits::new(self.source.link.max_payload(), messages)
     }
 
     /// Waits until messages of a shard may be removed. Fails if this node has lost it.

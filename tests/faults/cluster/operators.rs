@@ -3,6 +3,7 @@
 use std::process::{Command, Output};
 
 use streamkeeper_client::RetryPolicy;
+use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, binary, until};
 
@@ -190,4 +191,29 @@ async fn a_node_without_the_configuration_keeps_the_holds_and_reports_the_quotas
     }
     let health = connection.send(&Request::new("GET", "/readyz")).await.text();
     assert!(health.contains("retention_rule_lost") && health.contains("quotas_differ"), "{health}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_not_ready_while_no_shard_has_an_owner() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node("n1");
+    node.until_shards(&[("n1", SHARDS)]).await;
+    let readiness =
+        async || Connection::open(node.address()).await.send(&Request::new("GET", "/readyz")).await;
+    assert!(!readiness().await.expect(200).text().contains("shards_without_owner"));
+
+    // Another server takes the shards, and a drained node does not take them back.
+    cluster.nats.request(0, "$KV.streamkeeper.drain.n1", "").unwrap();
+    let status = String::from_utf8(cluster_command(&cluster, &["status"]).stdout).unwrap();
+    assert!(status.contains("drained"), "{status}");
+    let rival = JetStreamStorage::connect(cluster.options()).await.unwrap();
+    rival.acquire(0, "rival").await.unwrap();
+    node.until_shards(&[("n1", SHARDS - 1)]).await;
+    let report = readiness().await.expect(200).text();
+    assert!(report.contains("no node serves the shards [0]"), "{report}");
+
+    rival.acquire_all("rival").await.unwrap();
+    node.until_shards(&[("n1", 0)]).await;
+    let report = readiness().await.expect(503).text();
+    assert!(report.contains("no shard has an owner"), "{report}");
 }

@@ -17,6 +17,7 @@ const MEASURED: &[(&str, &str)] = &[
     ("archive_stalled", "streamkeeper_archive_stalled_jobs 1"),
     ("disk_nearly_full", "streamkeeper_disk_free_bytes 9\nstreamkeeper_disk_size_bytes 100"),
     ("quarantined", "streamkeeper_streams_quarantined 1"),
+    ("shards_without_owner", "streamkeeper_cluster_shards_without_owner 1"),
     ("storage_stalled", "streamkeeper_storage_problems 1"),
     ("storage_stopped", "streamkeeper_storage_problems 1"),
     ("storage_unsynced", "streamkeeper_storage_problems 1"),

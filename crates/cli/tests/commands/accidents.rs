@@ -243,7 +243,8 @@ fn a_rule_below_a_hidden_hold_removes_only_what_its_own_limits_demand() {
     let mut machine = Machine::with_hold();
     machine.ask("PUT", "cases/12", "a");
     machine.ask("POST", "cases/12", "b");
-    machine.restart(&["--config", "rules.toml", "--retention-rule", "max-messages=1:cases/1*"], &[]);
+    machine
+        .restart(&["--config", "rules.toml", "--retention-rule", "max-messages=1:cases/1*"], &[]);
     ask(&machine.admin, "POST /v1/admin/retention", "");
     assert!(ask(machine.url(), "GET /v1/stream/cases/12", "").1.ends_with("\r\n\r\nb"));
     assert_eq!(machine.ask("GET", "cases/1", ""), 200);

@@ -127,10 +127,7 @@ impl Health {
         reasons.extend(stops);
         let archive = self.backend.archive.as_ref();
         reasons.extend(archive.and_then(|archive| archive.reason()).map(archive_behind));
-        if self.cluster().is_some_and(|cluster| !cluster.serves) {
-            let detail = "heartbeats of this node do not reach the cluster".to_owned();
-            reasons.push(Reason { code: "not_in_cluster", detail });
-        }
+        reasons.extend(self.cluster().as_ref().and_then(cluster_outage));
         // Problems of the stream system. Those of its storage are already in the list.
         if let Err(error) = self.backend.keeper.health()
             && !matches!(error, Unavailable::ShuttingDown | Unavailable::Storage(_))
@@ -164,6 +161,7 @@ impl Health {
         warnings.extend(many_producers(&self.backend.keeper.high_producer_counts()));
         let unreachable = self.backend.node.iter().flat_map(|node| node.unreachable_owners());
         warnings.extend(unreachable.map(|detail| Reason { code: "node_unreachable", detail }));
+        warnings.extend(self.cluster().as_ref().and_then(shards_without_owner));
         warnings.extend(self.configuration_warnings());
         if logging::is_failing() {
             let detail = "log events cannot be written to standard error".to_owned();
@@ -283,6 +281,23 @@ fn many_producers(counts: &[usize]) -> Option<Reason> {
          server's log shows which. Let writers reuse their ids with higher epochs"
     );
     Some(Reason { code: "many_producers", detail })
+}
+
+/// The reason why a node can serve no stream at all.
+fn cluster_outage(cluster: &ClusterReport) -> Option<Reason> {
+    if !cluster.serves {
+        let detail = "heartbeats of this node do not reach the cluster".to_owned();
+        return Some(Reason { code: "not_in_cluster", detail });
+    }
+    let detail = "no shard has an owner; the log and `streamkeeper cluster doctor` show why";
+    let has_none = cluster.nodes.iter().all(|node| node.shards.is_empty());
+    has_none.then(|| Reason { code: "no_owner", detail: detail.to_owned() })
+}
+
+fn shards_without_owner(cluster: &ClusterReport) -> Option<Reason> {
+    let shards = &cluster.without_owner;
+    let detail = || format!("no node serves the shards {shards:?}");
+    (!shards.is_empty()).then(|| Reason { code: "shards_without_owner", detail: detail() })
 }
 
 fn archive_behind(detail: String) -> Reason {

@@ -3,7 +3,7 @@
 /// Space for the headers of a message, mostly the name of its stream.
 const HEADER_BYTES: usize = 8 << 10;
 /// Minimum and maximum payload of a message, regardless of the server's limit.
-const PAYLOAD: (usize, usize) = (16 << 10, 1 << 20);
+pub(crate) const PAYLOAD: (usize, usize) = (16 << 10, 1 << 20);
 
 /// Maximum number of messages in an atomic batch, unless a server has a lower limit.
 pub(crate) const BATCH_MESSAGES: usize = 1000;

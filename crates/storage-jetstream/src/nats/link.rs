@@ -37,6 +37,8 @@ const REFUSALS: usize = 128;
 #[derive(Debug)]
 pub struct NatsLink {
     pub(crate) client: Client,
+    /// The size of messages that the account accepts, if that was tried out.
+    pub(crate) account_payload: Option<usize>,
     confirmations: Confirmations,
     /// The errors that the server reports on the connection.
     refusals: broadcast::Sender<String>,
@@ -61,6 +63,7 @@ impl NatsLink {
         let client = nats.connect_reporting(name, refusals.clone()).await?;
         Ok(Self {
             client,
+            account_payload: None,
             confirmations: Confirmations::default(),
             refusals,
             asked: Limit::new(ASKED_KIB),
@@ -73,6 +76,11 @@ impl NatsLink {
     /// The client of the connection.
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// The maximum size of a message in bytes, headers included.
+    pub(crate) fn max_payload(&self) -> usize {
+        self.client.max_payload().min(self.account_payload.unwrap_or(usize::MAX))
     }
 
     /// Records whether JetStream has confirmed a write that was sent at `sent`.

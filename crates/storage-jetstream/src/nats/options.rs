@@ -103,6 +103,11 @@ pub enum ConnectError {
     /// The URLs of [`SyncCheck::Monitors`] do not show whether the servers sync, for this reason.
     #[error("cannot check that NATS syncs each write: {0}")]
     SyncUnknown(String),
+    /// NATS accepts only messages that are too small for the format.
+    #[error(
+        "NATS refuses messages of 16 KiB: raise `max_payload` of its servers and of the account"
+    )]
+    MaxPayload,
     /// JetStream refuses a request.
     #[error("JetStream: {what}: {reason}")]
     JetStream {

@@ -27,7 +27,7 @@ const HEDGE: Duration = Duration::from_millis(250);
 const MAX_DRAWS: usize = 64;
 /// Time after which NATS removes a consumer that was left behind.
 const UNUSED: Duration = Duration::from_secs(30);
-/// Maximum number of headers that are requested from a server at a time.
+/// Maximum number of headers that are requested from a server at a time, unless it allows fewer.
 const BATCH: usize = 2048;
 /// Pause before a server is asked again that does not have all messages yet.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -149,6 +149,8 @@ struct Replica {
     server: String,
     consumer: PullConsumer,
     _removal: Removal,
+    /// The number of headers that are requested at a time.
+    batch: usize,
     /// The messages that were not returned yet, with their sequence numbers.
     received: VecDeque<(u64, Message)>,
     /// The number of all received messages, and the sequence number of the last one.
@@ -185,10 +187,13 @@ impl Replica {
         let consumer = jetstream.create_consumer_on_stream(config, stream).await;
         let consumer: PullConsumer = consumer.map_err(|error| error.to_string())?;
         let cluster = consumer.cached_info().cluster.as_ref();
+        // NATS sets this to the `max_request_batch` of its limits, or to 0.
+        let allowed = usize::try_from(consumer.cached_info().config.max_batch).unwrap_or(0);
         Ok(Self {
             server: cluster.and_then(|cluster| cluster.leader.clone()).unwrap_or_default(),
             consumer,
             _removal: removal,
+            batch: if allowed == 0 { BATCH } else { allowed.min(BATCH) },
             received: VecDeque::new(),
             count: 0,
             last: 0,
@@ -204,30 +209,38 @@ impl Replica {
     async fn refill(&mut self, until: u64) -> Result<(), ScanError> {
         let deadline = Instant::now() + ANSWER;
         while self.is_exhausted() {
-            let is_answered = self.fetch().await?;
-            self.is_at_end = is_answered && self.received.len() < BATCH && self.last >= until;
+            let refusal = self.fetch().await?;
+            self.is_at_end =
+                refusal.is_none() && self.received.len() < self.batch && self.last >= until;
             if !self.is_exhausted() {
                 break;
             }
             if Instant::now() > deadline {
-                return Err(self.failed(format!("has no message after {}", self.last)));
+                return Err(self.failed(match refusal {
+                    Some(reason) => format!("refuses to send messages: {reason}"),
+                    None => format!("has no message after {}", self.last),
+                }));
             }
             sleep(PAUSE).await;
         }
         Ok(())
     }
 
-    /// Requests the next messages. Returns `false` if the request is refused, because the route to
-    /// a new consumer does not exist yet.
-    async fn fetch(&mut self) -> Result<bool, ScanError> {
-        let batch = self.consumer.fetch().max_messages(BATCH).messages().await;
+    /// Requests the next messages. Returns the reason if the request is refused, as it is until the
+    /// route to a new consumer exists.
+    async fn fetch(&mut self) -> Result<Option<String>, ScanError> {
+        let batch = self.consumer.fetch().max_messages(self.batch).messages().await;
         let mut batch =
             batch.map_err(|error| self.failed(format!("cannot be queried: {error}")))?;
         loop {
             let next = timeout(SILENCE, batch.next()).await;
             let next =
                 next.map_err(|_| self.failed(format!("went silent after message {}", self.last)))?;
-            let Some(Ok(next)) = next else { return Ok(next.is_none()) };
+            let next = match next {
+                Some(Ok(next)) => next,
+                Some(Err(refusal)) => return Ok(Some(refusal.to_string())),
+                None => return Ok(None),
+            };
             let info = next.info().map_err(|error| self.failed(error))?;
             if info.consumer_sequence != self.count + 1 {
                 return Err(self.failed("sent messages that were lost in transit"));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Storage, StorageError};
-use streamkeeper_storage_jetstream::JetStreamOptions;
+use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage};
 use streamkeeper_testkit::NatsServers;
 use streamkeeper_testkit::rig::{self, Tool};
 use tokio::time::timeout;
@@ -139,4 +139,48 @@ async fn a_server_may_take_smaller_batches() {
     let refused = writers[0].append(&storage, &"a".repeat(9 * MB)).await;
     assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
     writers[0].append(&storage, &"b".repeat(3 * MB)).await.expect("it fits");
+}
+
+fn with_account_payload(limit: &str) -> NatsServers {
+    let account = format!(
+        "accounts {{ A {{ jetstream: enabled, limits {{ max_payload: {limit} }}, \
+         users: [ {{ user: a, password: a }} ] }} }}\nno_auth_user: a"
+    );
+    NatsServers::start_with(1, &account).expect("it starts")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_account_may_take_smaller_messages_than_its_server() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    for limit in ["100KB", "16KB"] {
+        let servers = with_account_payload(limit);
+        let storage = owner(&one_shard(&servers), "a").await;
+        let mut writer = Writer::created(&storage, "x").await;
+        let large = "a".repeat(2 * MB);
+        writer.append(&storage, &large).await.expect("it is split");
+        assert!(writer.read(&storage).await == [large], "it is read back");
+    }
+    let servers = with_account_payload("15KB");
+    let Err(error) = JetStreamStorage::connect(one_shard(&servers)).await else {
+        panic!("it connects")
+    };
+    assert!(error.to_string().contains("`max_payload`"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_may_deliver_few_messages_for_each_request() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let limits = "limits { max_request_batch: 3 }";
+    let servers = NatsServers::start_apart(1, "", limits, |_, _, port| port).expect("it starts");
+    let options = one_shard(&servers);
+    let first = owner(&options, "a").await;
+    for number in 0..20 {
+        Writer::created(&first, &format!("s/{number}")).await;
+    }
+    let second = owner(&options, "b").await;
+    assert_eq!(second.list("s/", None, 100).await.expect("they are listed").len(), 20);
 }
