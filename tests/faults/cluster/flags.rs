@@ -90,7 +90,6 @@ async fn hosts_origins_and_routes_are_those_of_the_client() {
     let page = stream.send(&Request::new("GET", stream.path.replace("/v1/stream", "/other"))).await;
     assert_eq!(page.body, [b'x'; 1000]);
     assert!(page.header("cache-control").unwrap().starts_with("private"), "{page:?}");
-    stream.send(&Request::stream("POST", "__ds/batch")).await.expect(404);
     assert!(stream.send(&Request::stream("GET", "")).await.status >= 400);
 }
 

@@ -5,15 +5,13 @@ use std::time::Duration;
 
 use axum::body::to_bytes;
 use axum::response::Response;
-use http::request::Parts;
 use streamkeeper::server::{Permit, ServerExt};
-use streamkeeper::{REQUEST_OVERHEAD, ReadError, StreamName};
+use streamkeeper::{REQUEST_OVERHEAD, StreamName};
 use streamkeeper_protocol::batch_request::{BatchEntry, EntryResult};
 
 use super::heads;
 use crate::fairness::budget::SMALL_BYTES;
 use crate::request::target::Target;
-use crate::write::binding;
 use crate::{Api, Problem, header};
 
 /// Results with the positions of their entries in the batch.
@@ -100,11 +98,6 @@ impl StreamEntries {
         self.entries.iter().map(|entry| &entry.given)
     }
 
-    /// Creates the head of the single request of an entry.
-    pub fn single_head(&self, entry: &BatchEntry) -> Result<Parts, Problem> {
-        heads::of(&self.context.api, &self.context.batch, entry).map(|(_, target)| target.request)
-    }
-
     /// Takes one result for each of the [`entries`](Self::entries).
     pub fn finish(self, results: impl Iterator<Item = EntryResult>) -> EntryResults {
         self.entries.iter().map(|entry| entry.index).zip(results).chain(self.refused).collect()
@@ -121,19 +114,5 @@ impl StreamEntries {
         let (head, body) = response.into_parts();
         let body = to_bytes(body, SMALL_BYTES as usize).await.unwrap_or_default();
         EntryResult::of(head.status.as_u16(), header::texts(&head.headers), &body)
-    }
-
-    /// Converts another server's response to the single request of an entry.
-    pub async fn single_result(&self, entry: &BatchEntry, response: Response) -> EntryResult {
-        let result = Self::result_of(response).await;
-        // HEAD ignores the incarnation, and its errors have no body.
-        let both = entry.incarnation.as_ref().zip(result.incarnation.as_ref());
-        let problem = match (result.status, both) {
-            (_, Some((given, own))) if !given.to_lowercase().contains(own) => binding::replaced(),
-            (404, _) if entry.head => ReadError::NotFound.into(),
-            (410, _) if entry.head => ReadError::Gone.into(),
-            _ => return result,
-        };
-        self.failure(problem)
     }
 }

@@ -53,8 +53,6 @@ impl Members {
     ) -> Result<(Self, Event), Problem> {
         let offset = last_event_id(target.headers()).or(query.start.map(Into::into));
         let (resumed, from) = start(&offset.ok_or_else(offset_required)?)?;
-        // A cluster sets the header while it has nodes that cannot merge the notice.
-        let reports_deleted = !target.headers().contains_key("streamkeeper-omit-deleted");
         let now = u64::try_from(api.keeper.now().as_millis()).unwrap_or(0);
         let page_bytes = api.options.live_page_bytes().min(SMALL_BYTES);
         let keeper = api.budget.reader(&api.keeper, Form::GroupEvents, query.projection.offsets);
@@ -103,7 +101,7 @@ impl Members {
             check_count(members.group.open_streams(), MAX_STREAMS, "open streams")?;
             check_count(members.group.len(), MAX_POSITIONS, "unfinished streams")?;
         }
-        first.deleted = members.deleted(&finished).filter(|_| reports_deleted);
+        first.deleted = members.deleted(&finished);
         Ok((members, first))
     }
 
