@@ -35,7 +35,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 mod tests {
     use axum::body::{Body, to_bytes};
     use axum::http::Request;
-    use streamkeeper::supervisor::{OnExhausted, StandardPolicy};
+    use streamkeeper::CreateRequest;
+    use streamkeeper::supervisor::{
+        ChildFailure, ChildSpec, OnExhausted, StandardPolicy, Strategy,
+    };
     use streamkeeper_testkit::{eventually, program};
 
     use super::*;
@@ -47,6 +50,28 @@ mod tests {
         let status = response.status().as_u16();
         let body = to_bytes(response.into_body(), 1 << 20).await.expect("a body");
         (status, String::from_utf8_lossy(&body).into_owned())
+    }
+
+    #[tokio::test]
+    async fn a_later_child_restarts_with_the_streams() -> Result<(), Box<dyn Error>> {
+        let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
+        let greeter = ChildSpec::task("greeter", StandardPolicy::transient(), move |context| {
+            let keeper = keeper.clone();
+            async move {
+                let created = keeper.create("greetings", CreateRequest::text()).await;
+                created.map_err(ChildFailure::new)?;
+                context.drain_requested().await;
+                Ok(())
+            }
+        });
+        let flags = SupervisorFlags { strategy: Strategy::RestForOne, ..Default::default() };
+        let children = vec![streams, greeter];
+        let supervisor = Supervisor::start(flags, children, Arc::new(NoObserver), None).await?;
+        assert!(supervisor.kill_child("streams").await);
+        let restarts = async || supervisor.which_children().await[1].restarts == 1;
+        eventually("the greeter is restarted", restarts).await;
+        assert!(supervisor.shutdown(Duration::from_secs(5)).await.is_clean());
+        Ok(())
     }
 
     #[tokio::test]

@@ -34,13 +34,11 @@
 {{- if eq (toString .Values.maintenance) "true" }}true{{ end }}
 {{- end }}
 
-{{/* The configuration file. The rules come first, so that a file that is cut off cannot end one of them. */}}
+{{/* The configuration file. */}}
 {{- define "streamkeeper.configFile" }}
 {{- $config := include "streamkeeper.config" . | fromJson }}
-{{- range list (pick $config "retention-rule") (omit $config "retention-rule") }}
-{{- range $key, $value := . }}
+{{- range $key, $value := $config }}
 {{ $key }} = {{ toJson $value }}
-{{- end }}
 {{- end }}
 {{- end }}
 

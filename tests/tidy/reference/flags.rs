@@ -16,15 +16,6 @@ const SAMPLE_HEAD: &str = "\
 # Reference: docs/reference/configuration.md. This sample is generated from the flags.
 ";
 
-/// The key that comes before all sections, and the reason.
-const FIRST_KEY: &str = "retention-rule";
-const FIRST_KEY_HEAD: &str = "
-# ---- Retention rules ----
-
-# Keep this setting first. If the file is ever cut off, the server then notices that its rules are
-# lost, and keeps their data for a day.
-";
-
 /// The beginnings of the paragraphs that the sample leaves out.
 const NOT_IN_SAMPLE: [&str; 2] = ["May be repeated", "Example:"];
 
@@ -63,15 +54,14 @@ fn the_configuration_page_lists_every_flag() {
 fn the_sample_configuration_has_every_key() {
     let command = command();
     let mut sections: Vec<(&str, String)> = Vec::new();
-    for flag in flags(&command).filter(|flag| !["config", FIRST_KEY].contains(&name(flag))) {
+    for flag in flags(&command).filter(|flag| name(flag) != "config") {
         let heading = flag.get_help_heading().expect("a heading");
         match sections.iter_mut().find(|(known, _)| *known == heading) {
             Some((_, entries)) => entries.push_str(&entry(flag)),
             None => sections.push((heading, entry(flag))),
         }
     }
-    let first = flags(&command).find(|flag| name(flag) == FIRST_KEY).expect("such a flag");
-    let mut sample = [SAMPLE_HEAD, FIRST_KEY_HEAD, &entry(first)].concat();
+    let mut sample = SAMPLE_HEAD.to_owned();
     for (heading, entries) in sections {
         sample += &format!("\n# ---- {heading} ----\n{entries}");
     }
