@@ -163,7 +163,7 @@ async fn a_prefix_that_would_hide_streams_fails_the_start_and_names_them() {
         keeper.create(name, stream()).await.unwrap();
     }
     keeper.shutdown(MINUTE).await;
-    for (prefix, first, count) in [("p", "pa", 1), ("p/x/", "p/1", 1), ("", "many/00", 20)] {
+    for (prefix, first, count) in [("p*", "pa", 1), ("p/x/", "p/1", 1), ("*", "many/00", 20)] {
         let error = pair.builder(prefix).start().await.unwrap_err();
         assert!(error.to_string().contains(first), "{error}");
         let StartError::HiddenStreams { streams, has_more, .. } = error else { panic!("{error}") };
