@@ -65,8 +65,8 @@ mod tests {
         use streamkeeper::{prelude::*, supervisor::StandardPolicy};
 
         let tolerant = StandardPolicy::transient().intensity(100, Duration::from_secs(60));
-        let keeper =
-            Streamkeeper::builder().memory().policy_for("orders/", tolerant).start().await?;
+        let builder = Streamkeeper::builder().memory(); // or .log("data")
+        let keeper = builder.policy_for("orders/", tolerant).start().await?;
         keeper.create("orders/1", CreateRequest::text().body("paid")).await?;
         keeper.kill("orders/1");
         keeper.append("orders/1", AppendRequest::text("shipped")).await?; // waits for the restart

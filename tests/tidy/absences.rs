@@ -41,7 +41,7 @@ const NEVER_SAYS: &[(&str, &[&str], &[&str])] = &[
         &[
             "crates/storage-memory/src/lib.rs",
             "crates/streamkeeper/src/lib.rs",
-            "crates/streamkeeper/src/keeper/builder.rs",
+            "crates/streamkeeper/src/keeper/builder/storage.rs",
             "crates/testkit-embedded/src/faulty.rs",
             "crates/server/src/backend/storage.rs",
         ],

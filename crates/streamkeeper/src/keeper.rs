@@ -41,6 +41,7 @@ pub use self::read::retries::LISTENER_BACKOFF;
 pub use self::read::stamp::Stamp;
 pub use self::read::values::{LoadError, Values};
 pub use self::running_server::RunningServer;
+pub use self::serving::ServerExt;
 pub use self::shutdown_guard::ShutdownGuard;
 pub use self::subscriptions::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, CreatedSubscription,

@@ -2,13 +2,11 @@
 //!
 //! Programs that only use streams do not need this module, and any release may change it.
 
-mod ext;
-
-pub use self::ext::ServerExt;
 pub use crate::fork_sources::{ForkPoint, ForkReference, ForkSources, Relative};
 pub use crate::keeper::{
     Follower, GROUP_PAGE_BYTES, GroupFollower, GroupUpdate, NumberedOffset, PageReader,
-    PendingAppend, ReadAccount, ReadMemory, RunningServer, SMALL_PAGE_BYTES, Stamp, UsagePage,
+    PendingAppend, ReadAccount, ReadMemory, RunningServer, SMALL_PAGE_BYTES, ServerExt, Stamp,
+    UsagePage,
 };
 pub use crate::reservation::Reservation;
 pub use crate::runtime::{

@@ -62,8 +62,7 @@ pub trait RestartPolicy: Send + Sync + 'static {
     }
 
     /// Whether `Supervisor::terminate_child` removes the child. Asking `decide` would report an
-    /// incident that has not happened.
-    #[doc(hidden)]
+    /// incident that has not happened. Default: `false`.
     fn is_temporary(&self) -> bool {
         false
     }

@@ -15,9 +15,10 @@ use streamkeeper_supervisor::{ChildSpec, Intensity, LONGEST_WAIT, RestartPolicy}
 pub use self::storage::NoStorage;
 use self::storage::{ChosenStorage, HasStorage};
 use super::Streamkeeper;
+use crate::fork_sources::ForkSources;
 use crate::registry::Policies;
 use crate::runtime::{ClockOptions, PrefixStorages, Runtime, SystemConfig};
-use crate::server::{ForkSources, SubscribedStreams};
+use crate::subscription::SubscribedStreams;
 use crate::tree::{Owner, Starter, System};
 use crate::{Clock, StartError, SteadyClock, Webhooks};
 

@@ -97,8 +97,8 @@ impl Streamkeeper {
 
     /// Reads all messages of the stream, without a size limit; otherwise like [`read`](Self::read).
     ///
-    /// Holds all of them in memory: read a large stream page by page, or [`follow`](Self::follow)
-    /// it.
+    /// Holds all of them in memory: read a large stream page by page, or with a
+    /// [`listener`](Self::listener).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

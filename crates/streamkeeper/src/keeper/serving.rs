@@ -1,5 +1,7 @@
 //! The methods that exist for servers and clusters.
 
+mod ext;
+
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,10 +11,13 @@ use streamkeeper_protocol::{Offset, ProducerId, ReadFrom, StreamName, Timestamp}
 use streamkeeper_storage::{Revision, StorageError};
 use streamkeeper_supervisor::RestartPolicy;
 
-use crate::server::{
-    ClockStatus, Follower, GroupFollower, MessageCache, NumberedOffset, PageReader, PendingAppend,
-    Permit, ReadAccount, Relative, ServerExt, Stamp, UsagePage,
+pub use self::ext::ServerExt;
+use crate::fork_sources::Relative;
+use crate::keeper::{
+    Follower, GroupFollower, NumberedOffset, PageReader, PendingAppend, ReadAccount, Stamp,
+    UsagePage,
 };
+use crate::runtime::{ClockStatus, MessageCache, Permit};
 use crate::{
     AppendError, AppendRequest, Appended, CreateError, CreateRequest, Created, IntoStreamName,
     Page, ReadError, Streamkeeper, Unavailable,

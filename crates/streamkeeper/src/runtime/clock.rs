@@ -13,21 +13,18 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> Timestamp;
 
     /// The lead of the machine's clock over this one, in milliseconds. Negative if it is behind.
-    #[doc(hidden)]
     fn lag_millis(&self) -> i64 {
         0
     }
 
     /// The earliest time that this clock can have shown when the true time was `time`, provided
     /// that the machine's clock is right now. Use it to compare a client's time with stored ones.
-    #[doc(hidden)]
     fn earliest_reading(&self, time: Timestamp) -> Timestamp {
         time
     }
 
     /// The time for which the machine was suspended since this clock was created, in milliseconds.
     /// This clock includes that time, but timers do not.
-    #[doc(hidden)]
     fn suspended_millis(&self) -> i64 {
         0
     }

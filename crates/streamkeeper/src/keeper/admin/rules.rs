@@ -99,7 +99,6 @@ impl RetentionScheduler {
     /// Like [`preview`](Self::preview), for the joint effect of several rules on the streams below
     /// a prefix. With `replaces`, they replace all present rules, and the streams that lose their
     /// rule are reported too.
-    #[doc(hidden)]
     pub async fn preview_change(
         &self,
         given: &RetentionRules,

@@ -24,9 +24,9 @@ use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::memory::{MemoryPermit, MemoryPool};
 
 use self::shared::SharedReads;
+use crate::keeper::ServerExt;
 use crate::reservation::{Encodings, Reservation};
 use crate::runtime::timers::timeout;
-use crate::server::ServerExt;
 use crate::stream::Live;
 use crate::{Page, ReadError, SharedChunk, Streamkeeper, Unavailable};
 

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use streamkeeper_protocol::{Offset, ReadFrom};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use crate::server::Follower;
+use crate::keeper::Follower;
 use crate::{IntoStreamName, Page, ReadError, Streamkeeper};
 
 /// Size of the pages that are read from history.

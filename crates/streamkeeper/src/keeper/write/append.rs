@@ -4,7 +4,7 @@ use streamkeeper_protocol::StreamName;
 
 use super::framing;
 use super::submit::PendingAppend;
-use crate::server::ServerExt;
+use crate::keeper::ServerExt;
 use crate::{AppendError, AppendRequest, Appended, IntoStreamName, Streamkeeper, Unavailable};
 
 impl Streamkeeper {

@@ -18,8 +18,8 @@ use streamkeeper_storage::{Eraser, StorageError};
 use self::forks::{Source, first_own};
 pub use self::prefix::{ErasePrefix, ErasePrefixReport};
 use self::search::Search;
+use crate::keeper::ServerExt;
 use crate::runtime::MessageCache;
-use crate::server::ServerExt;
 use crate::{IntoStreamName, InvalidName, ReadError, Streamkeeper};
 
 /// The messages that [`Streamkeeper::erase`] is to erase. Positions mean the same as for reads.

@@ -178,7 +178,6 @@ impl LiveAppend {
 
     /// Like [`interrupted`](Self::interrupted), but the future can be kept across writes, which is
     /// cheaper than a new one in each pause.
-    #[doc(hidden)]
     pub fn watch(&self) -> impl Future<Output = LiveAppendError> + Send + use<> {
         let keeper = self.keeper.clone();
         let name = self.name.clone();

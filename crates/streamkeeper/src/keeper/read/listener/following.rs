@@ -8,9 +8,9 @@ use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 use streamkeeper_supervisor::Backoff;
 
 use super::ListenerStatus;
+use crate::keeper::Follower;
 use crate::keeper::read::follower::WhileSuspended;
 use crate::runtime::timers::sleep;
-use crate::server::Follower;
 use crate::subscription::StreamWatch;
 use crate::tail_marks::{Tail, TailMark};
 use crate::{Message, Page, ReadError, Streamkeeper, Unavailable};

@@ -22,10 +22,10 @@ use streamkeeper_storage::memory::MemoryPermit;
 use tokio::sync::watch;
 
 use super::{ReadMemory, Request, Waiting, carrying};
+use crate::keeper::ServerExt;
 use crate::keeper::read::page_of;
 use crate::reservation::{Encodings, Reservation};
 use crate::runtime::timers::{sleep, timeout};
-use crate::server::ServerExt;
 use crate::stream::Live;
 use crate::{Page, ReadError, SharedChunk, Streamkeeper, Unavailable};
 

@@ -9,8 +9,8 @@ use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 use super::progress::ProgressSender;
 use super::{Outcome, Projection, ProjectionError};
 use crate::keeper::read::values::add_values;
+use crate::keeper::{GROUP_PAGE_BYTES, GroupUpdate};
 use crate::runtime::timers::timeout;
-use crate::server::{GROUP_PAGE_BYTES, GroupUpdate};
 use crate::{LoadError, Page, ReadError, Streamkeeper};
 
 /// Time for which a retry waits for its page. After that it leaves the read to the group, which can

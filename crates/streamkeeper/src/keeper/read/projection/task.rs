@@ -19,7 +19,7 @@ use super::calls::{Calls, Effect};
 use super::progress::ProgressSender;
 use super::{Outcome, Projection};
 use crate::keeper::read::retries::Retries;
-use crate::server::{GroupFollower, GroupUpdate};
+use crate::keeper::{GroupFollower, GroupUpdate};
 use crate::{LISTENER_BACKOFF, Streamkeeper};
 
 /// The time for which a start retries `open`. The task then fails, so that its supervisor learns of

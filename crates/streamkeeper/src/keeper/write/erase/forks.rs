@@ -6,7 +6,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_storage::StorageError;
 
-use crate::server::Relative;
+use crate::fork_sources::Relative;
 use crate::{ReadError, Streamkeeper};
 
 type Found = Result<Option<Relative>, StorageError>;

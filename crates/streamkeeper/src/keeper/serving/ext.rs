@@ -1,4 +1,4 @@
-//! The trait of the methods for servers and clusters. `keeper::serving` implements it.
+//! The trait of the methods for servers and clusters.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -9,10 +9,12 @@ use streamkeeper_protocol::{Offset, ProducerId, ReadFrom, StreamName, Timestamp}
 use streamkeeper_storage::{Revision, StorageError};
 use streamkeeper_supervisor::RestartPolicy;
 
-use crate::server::{
-    ClockStatus, Follower, GroupFollower, MessageCache, NumberedOffset, PageReader, PendingAppend,
-    Permit, ReadAccount, Relative, Stamp, UsagePage,
+use crate::fork_sources::Relative;
+use crate::keeper::{
+    Follower, GroupFollower, NumberedOffset, PageReader, PendingAppend, ReadAccount, Stamp,
+    UsagePage,
 };
+use crate::runtime::{ClockStatus, MessageCache, Permit};
 use crate::{
     AppendError, AppendRequest, Appended, CreateError, CreateRequest, Created, IntoStreamName,
     Page, ReadError, Streamkeeper, Unavailable,
