@@ -75,7 +75,9 @@ pub struct LogStorage {
     erase_permits: Arc<Semaphore>,
     loads: Loads,
     revision: Arc<SharedRevision>,
-    /// The history's last restore, or 0. A copy, because every read asks for the revision.
+    /// A copy from the history, because every read asks for the revision.
+    earlier_erasures: u64,
+    /// Likewise the last restore; 0 if there is none.
     restore: AtomicU64,
     history: Mutex<History>,
     unstored_use: Mutex<Option<Timestamp>>,
@@ -166,6 +168,7 @@ impl LogStorage {
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
             loads: Loads::default(),
             revision,
+            earlier_erasures: history.earlier_erasures,
             restore: AtomicU64::new(history.restore.unwrap_or(0)),
             history: Mutex::new(history),
             unstored_use: Mutex::new(unstored_use),

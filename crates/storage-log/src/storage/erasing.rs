@@ -82,7 +82,8 @@ impl Eraser for LogStorage {
     }
 
     fn revision(&self) -> Revision {
-        self.revision.get().after_restore(self.restore.load(Ordering::Relaxed))
+        let revision = self.revision.get().inheriting(self.earlier_erasures);
+        revision.after_restore(self.restore.load(Ordering::Relaxed))
     }
 }
 
