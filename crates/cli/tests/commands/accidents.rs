@@ -340,16 +340,13 @@ fn an_export_of_a_prefix_keeps_the_ages_and_reveals_no_rules() {
 }
 
 #[test]
-fn a_deliberate_removal_is_prompt_and_logged() {
-    let reloaded = Machine::with_hold();
-    reloaded.reload("retention-rule = []");
-    let mut restarted = Machine::with_hold();
-    restarted.restart(&["--retention-rule", HOLD], &[]);
-    restarted.restart(&[], &[]);
-    for machine in [reloaded, restarted] {
-        assert_eq!(machine.ask("GET", "cases/1", ""), 404);
-        machine.expect_log("a protection ends");
-    }
+fn a_deliberate_removal_waits_until_the_prefix_has_a_new_rule() {
+    let machine = Machine::with_hold();
+    machine.reload("retention-rule = []");
+    assert_eq!(machine.ask("GET", "cases/1", ""), 200);
+    machine.reload(&rules(&["own-limits=keep:cases/"]));
+    assert_eq!(machine.ask("GET", "cases/1", ""), 404);
+    machine.expect_log("a protection ends");
 }
 
 #[test]
