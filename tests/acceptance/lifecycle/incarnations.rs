@@ -132,7 +132,7 @@ async fn a_bound_write_changes_its_own_stream() {
     // An erasure changes the entity tags of all streams of a server.
     let server = start(&[]);
     let stream = Stream::create(server.address(), "application/json").await;
-    let first = stream.send(&stream.post("0").producer("first", 0, 0)).await.expect(200);
+    let first = stream.send(&stream.post("10").producer("first", 0, 0)).await.expect(200);
     let id = incarnation(&stream).await;
     assert_eq!(first.header("stream-incarnation"), Some(&*id), "for keys that may only append");
     let tag = stream.read("").await.header("etag").expect("a tag").to_owned();
