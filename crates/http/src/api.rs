@@ -7,12 +7,13 @@ use http::HeaderValue;
 use http::request::Parts;
 use streamkeeper::Streamkeeper;
 
+use crate::config::cache_bytes;
 use crate::fairness::budget::Budget;
+use crate::program::Program;
 use crate::read::DerivedCache;
 use crate::request::body::ArrivingPool;
 use crate::request::cors::CorsPolicy;
 use crate::request::name_prefix::NamePrefixes;
-use crate::server::cache_bytes;
 use crate::write::live::LiveAppends;
 use crate::{AllowedHosts, Authorizer, CacheVisibility, HttpConfig, LiveReaderLimits, Problem};
 
@@ -23,23 +24,6 @@ pub(crate) enum AccessKind {
     Confined,
     PerUser,
     Authorized,
-}
-
-/// The program that has configured a service. A refusal names the setting as its users know it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Program {
-    Application,
-    Binary,
-}
-
-impl Program {
-    /// The name of a setting.
-    pub(crate) fn setting(self, method: &'static str, flag: &'static str) -> &'static str {
-        match self {
-            Self::Application => method,
-            Self::Binary => flag,
-        }
-    }
 }
 
 /// The state that all handlers share.

@@ -116,6 +116,11 @@ streamkeeper::settings! {
     }
 }
 
+/// Size of the cache of bytes that responses share, such as compressed blocks and folded tables.
+pub fn cache_bytes(outgoing_bytes: usize) -> u64 {
+    outgoing_bytes as u64 / 4
+}
+
 /// The caches that may store pages of history (section 10.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum CacheVisibility {

@@ -46,6 +46,7 @@ mod fairness;
 mod header;
 mod platform;
 mod problem;
+mod program;
 mod read;
 mod request;
 mod request_context;
@@ -60,7 +61,10 @@ mod tests;
 mod write;
 
 use api::Api;
-use server::{Closure, LiveEnd, LiveReaderLimits, Operation, RequestContext};
+use read::live::LiveReaderLimits;
+use request::live_end::LiveEnd;
+use request::operation::{Closure, Operation};
+use request_context::RequestContext;
 
 pub use access::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use streamkeeper::Streamkeeper;
 
-use crate::api::{AccessKind, Program};
+use crate::api::AccessKind;
+use crate::program::Program;
 use crate::{HttpConfig, StreamService};
 
+pub use crate::config::cache_bytes;
 pub use crate::header::add_vary;
 pub use crate::read::live::LiveReaderLimits;
 pub use crate::read::page::{FileCopy, FilePage, PagePiece, PagePieces};
@@ -21,11 +23,6 @@ pub use crate::service::{
 pub use crate::serving::SHUTDOWN_GRACE;
 pub use crate::write::live::LiveAppended;
 pub use streamkeeper_scheduling::OthersFirst;
-
-/// Size of the cache of bytes that responses share, such as compressed blocks and folded tables.
-pub fn cache_bytes(outgoing_bytes: usize) -> u64 {
-    outgoing_bytes as u64 / 4
-}
 
 /// Creates the service of the binary, whose refusals name flags.
 pub fn service(keeper: Streamkeeper, config: HttpConfig, is_confined: bool) -> StreamService {

@@ -145,7 +145,10 @@ async fn an_erased_line_leaves_the_others_and_changes_the_tag_of_a_raw_read() {
     erase(&stream, "message:1", "").await.expect(200);
     let rest =
         raw().header("Range", "bytes=10-").header("If-Range", before.header("etag").unwrap());
-    assert_eq!(stream.send(&rest).await.expect(200).text(), "{\"n\":1}\nnull   \r\n0 \n{\"n\":4}\n");
+    assert_eq!(
+        stream.send(&rest).await.expect(200).text(),
+        "{\"n\":1}\nnull   \r\n0 \n{\"n\":4}\n"
+    );
 }
 
 /// The page cache has its pages in files in memory, which Linux shows.

@@ -16,6 +16,7 @@ const MAX_DETAIL_CHARS: usize = 300;
 /// that the server and all clients follow.
 const NOTHING_WRITTEN: &[&str] = &[
     "storage_corrupt",
+    "invalid_prefix",
     "erase_unsupported",
     "unsupported_transfer_encoding",
     "too_many_connections",

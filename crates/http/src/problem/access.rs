@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::Problem;
-use crate::api::Program;
+use crate::program::Program;
 
 impl Problem {
     pub(crate) fn host_not_allowed(host: &str, program: Program) -> Self {

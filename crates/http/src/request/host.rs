@@ -6,7 +6,7 @@ use http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
 use http::request::Parts;
 use http::{Uri, Version};
 
-use crate::api::Program;
+use crate::program::Program;
 use crate::{AllowedHosts, Problem};
 
 impl AllowedHosts {
