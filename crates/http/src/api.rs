@@ -1,6 +1,6 @@
-//! The state that all handlers share, and what follows from its kind of access.
+//! Builds the state that all handlers share, and applies its kind of access.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use axum::response::Response;
 use http::HeaderValue;
@@ -15,7 +15,9 @@ use crate::request::body::ArrivingPool;
 use crate::request::cors::CorsPolicy;
 use crate::request::name_prefix::NamePrefixes;
 use crate::write::live::LiveAppends;
-use crate::{AllowedHosts, Authorizer, CacheVisibility, HttpConfig, LiveReaderLimits, Problem};
+use crate::{
+    AllowedHosts, Api, Authorizer, CacheVisibility, HttpConfig, LiveReaderLimits, Problem,
+};
 
 /// The kind of access for which a service was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,29 +26,6 @@ pub(crate) enum AccessKind {
     Confined,
     PerUser,
     Authorized,
-}
-
-/// The state that all handlers share.
-#[derive(Clone)]
-pub(crate) struct Api {
-    pub(crate) keeper: Streamkeeper,
-    /// The configuration, with the consequences of the kind of access.
-    pub(crate) options: HttpConfig,
-    pub(crate) kind: AccessKind,
-    pub(crate) program: Program,
-    pub(crate) budget: Budget,
-    pub(crate) cache: Arc<DerivedCache>,
-    /// Memory for bodies that are still arriving.
-    pub(crate) arriving: Arc<ArrivingPool>,
-    pub(crate) live_readers: LiveReaderLimits,
-    pub(crate) live_appends: Arc<LiveAppends>,
-    pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
-    /// An authorizer that was added while the service ran without one.
-    pub(crate) late_authorizer: Arc<OnceLock<Arc<dyn Authorizer>>>,
-    pub(crate) names: NamePrefixes,
-    /// The same streams and limits without restrictions of access, for `Client::embedded`. `None`
-    /// in that state itself.
-    pub(crate) trusted: Option<Arc<Api>>,
 }
 
 impl Api {

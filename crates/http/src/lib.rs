@@ -60,11 +60,21 @@ mod subscriptions;
 mod tests;
 mod write;
 
-use api::Api;
+use std::sync::{Arc, OnceLock};
+
+use streamkeeper::Streamkeeper;
+
+use api::AccessKind;
+use fairness::budget::Budget;
+use program::Program;
+use read::DerivedCache;
 use read::live::LiveReaderLimits;
+use request::body::ArrivingPool;
 use request::live_end::LiveEnd;
+use request::name_prefix::NamePrefixes;
 use request::operation::{Closure, Operation};
 use request_context::RequestContext;
+use write::live::LiveAppends;
 
 pub use access::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 pub use config::{AllowedHosts, AllowedOrigins, CacheVisibility, HttpConfig};
@@ -72,3 +82,26 @@ pub use problem::Problem;
 pub use request::body::ConnectionBodies;
 pub use service::{ResponseFuture, StreamService};
 pub use serving::serve_until;
+
+/// The state that all handlers share.
+#[derive(Clone)]
+pub(crate) struct Api {
+    pub(crate) keeper: Streamkeeper,
+    /// The configuration, with the consequences of the kind of access.
+    pub(crate) options: HttpConfig,
+    pub(crate) kind: AccessKind,
+    pub(crate) program: Program,
+    pub(crate) budget: Budget,
+    pub(crate) cache: Arc<DerivedCache>,
+    /// Memory for bodies that are still arriving.
+    pub(crate) arriving: Arc<ArrivingPool>,
+    pub(crate) live_readers: LiveReaderLimits,
+    pub(crate) live_appends: Arc<LiveAppends>,
+    pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
+    /// An authorizer that was added while the service ran without one.
+    pub(crate) late_authorizer: Arc<OnceLock<Arc<dyn Authorizer>>>,
+    pub(crate) names: NamePrefixes,
+    /// The same streams and limits without restrictions of access, for `Client::embedded`. `None`
+    /// in that state itself.
+    pub(crate) trusted: Option<Arc<Api>>,
+}

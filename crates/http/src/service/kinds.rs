@@ -7,8 +7,8 @@ use streamkeeper::Streamkeeper;
 
 use super::StreamService;
 use super::mount::Mount;
-use crate::api::{AccessKind, Api};
-use crate::{Authorizer, HttpConfig};
+use crate::api::AccessKind;
+use crate::{Api, Authorizer, HttpConfig};
 
 impl StreamService {
     /// Creates a service that allows every request for every stream.
