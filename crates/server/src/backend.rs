@@ -10,7 +10,7 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_storage::Storage;
 
 use self::archive::Archive;
-use crate::cluster::ClusterNode;
+use crate::cluster::{ClusterNode, SharedStorage};
 use crate::retention::protection::Protections;
 
 /// The stream system with everything below it. Cheap to clone.
@@ -22,6 +22,8 @@ pub(crate) struct Backend {
     pub(crate) protections: Arc<Protections>,
     /// The archive of the log, if it has one.
     pub(crate) archive: Option<Arc<Archive>>,
+    /// The same storage, if other servers can share it.
+    pub(crate) shared: Option<Arc<dyn SharedStorage>>,
     /// This server as a node of a cluster, if it is one.
     pub(crate) node: Option<Arc<dyn ClusterNode>>,
 }

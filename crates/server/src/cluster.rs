@@ -9,6 +9,7 @@
 #[cfg_attr(not(feature = "cluster"), path = "cluster/unsupported.rs")]
 mod jetstream;
 mod notes;
+pub(crate) mod revoked;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

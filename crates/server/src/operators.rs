@@ -78,6 +78,7 @@ impl Operators {
             file: config.auth.keys.clone(),
             gatekeeper: gatekeeper.clone(),
             keeper: health.backend.keeper.clone(),
+            shared: health.backend.shared.clone(),
         };
         if let Some(node) = &health.backend.node {
             api::accept_commands(node, revoker.clone());
@@ -100,11 +101,9 @@ impl Operators {
         }
     }
 
-    /// Revokes the API keys that the other nodes of the cluster have revoked.
+    /// Revokes the API keys that were revoked in the cluster while this node was stopped.
     pub(crate) async fn catch_up(&self) {
-        if let Some(node) = &self.health.backend.node {
-            self.revoker.catch_up(&**node).await;
-        }
+        self.revoker.catch_up().await;
     }
 
     /// Serves until `ended` resolves. Health and metrics stay available during the whole shutdown.

@@ -134,7 +134,14 @@ impl Server {
         let addresses = sockets.addresses();
         node.iter().for_each(|node| node.announce_quotas(&config.limits.quota));
         let protections = Arc::new(Protections::new(guard, keeper.clone()));
-        let backend = Backend { keeper, storage: opened.storage, protections, archive, node };
+        let backend = Backend {
+            keeper,
+            storage: opened.storage,
+            shared: opened.shared,
+            protections,
+            archive,
+            node,
+        };
         let mut background = Background::new(config, clock, shared_keys);
         background.remember_start(&backend).await;
         let data_dir = config.storage.directory().map(Into::into);

@@ -99,8 +99,12 @@ async fn a_revocation_reaches_running_nodes_and_one_that_starts_later() {
     }
     assert_eq!(files.revoke(&first, "unknown").await.expect(404).code(), "key_not_found");
 
+    // No running node can tell the third one.
+    for node in [first, second] {
+        assert!(block_in_place(|| node.server.terminate(DEADLINE)).unwrap().success());
+    }
     let third = files.start(&cluster, "n3").await;
-    settle(&[&first, &second, &third]).await;
+    settle(&[&third]).await;
     assert!(!files.is_valid_at(&third).await);
 }
 

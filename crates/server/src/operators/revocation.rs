@@ -3,13 +3,14 @@
 //! Each node has its own key file, and checks the keys for the streams that it owns. So a key must
 //! be revoked in every file:
 //!
-//! * The node that is asked revokes the key, and then sends the command to every listed node.
-//! * A node that was stopped is not listed. When it starts, it first joins the list, and then asks
-//!   the others which keys they have revoked. So one of the two steps always covers it.
+//! * The node that is asked stores the key's id in JetStream, and then sends the command to every
+//!   listed node.
+//! * A node that was stopped is not listed. When it starts, it first joins the list, and then reads
+//!   the stored ids. So one of the two steps always covers it.
 //! * Heartbeats contain a digest of the keys, which shows any remaining difference.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -20,15 +21,12 @@ use streamkeeper_auth::{KeyEntry, KeyFile, KeyFileError, keys};
 use tokio::time::sleep;
 
 use crate::access::auth::Gatekeeper;
-use crate::cluster::ClusterNode;
+use crate::cluster::{ClusterNode, SharedStorage, revoked};
 use crate::config::file_changes::WatchedFiles;
 use crate::config::reload_report::ReloadReport;
 
 /// Maximum time that a revocation waits for another node.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time that a start waits for another node. Nodes that start together cannot answer each
-/// other.
-const START_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between checks whether the key file has changed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -37,8 +35,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) enum KeyCommand {
     /// Answered with the result of [`Revoker::revoke_here`], whose error is a text.
     Revoke { id: String, operator: Option<String> },
-    /// Answered with the ids of the revoked keys.
-    ListRevoked,
 }
 
 /// The reason why a key may still be valid on this server.
@@ -68,6 +64,8 @@ pub(super) struct Revoker {
     pub(super) file: Option<PathBuf>,
     pub(super) gatekeeper: Gatekeeper,
     pub(super) keeper: Streamkeeper,
+    /// The storage of the cluster, if this server has one.
+    pub(super) shared: Option<Arc<dyn SharedStorage>>,
 }
 
 impl Revoker {
@@ -101,12 +99,17 @@ impl Revoker {
         operator: Option<&str>,
     ) -> Revocation {
         let here = self.revoke_here(id, operator).await.map_err(|error| error.to_string());
+        let mut revocation = Revocation::default();
+        if let Some(shared) = &self.shared
+            && let Err(reason) = revoked::add(&**shared, id).await
+        {
+            revocation.missed.push(format!("any stopped node ({reason})"));
+        }
         let command = KeyCommand::Revoke { id: id.to_owned(), operator: operator.map(Into::into) };
         let answers = node.send_to_others(json!(command), REVOKE_TIMEOUT).await;
         let unknown = |_| Err("it does not know the command".to_owned());
         let decode = |answer| serde_json::from_value(answer).unwrap_or_else(unknown);
         let others = answers.into_iter().map(|(name, answer)| (name, answer.and_then(decode)));
-        let mut revocation = Revocation::default();
         for (name, outcome) in std::iter::once((node.status().node, here)).chain(others) {
             match outcome {
                 Ok(is_found) => revocation.is_found |= is_found,
@@ -118,29 +121,25 @@ impl Revoker {
 
     /// Runs the command of another node.
     pub(super) async fn answer(&self, command: KeyCommand) -> Value {
-        match command {
-            KeyCommand::Revoke { id, operator } => {
-                let outcome = self.revoke_here(&id, operator.as_deref()).await;
-                json!(outcome.map_err(|error| error.to_string()))
-            }
-            KeyCommand::ListRevoked => {
-                let keys = self.read().await.unwrap_or_default().into_iter();
-                keys.filter(|key| key.revoked_at.is_some()).map(|key| key.id).collect()
-            }
-        }
+        let KeyCommand::Revoke { id, operator } = command;
+        let outcome = self.revoke_here(&id, operator.as_deref()).await;
+        json!(outcome.map_err(|error| error.to_string()))
     }
 
     /// Revokes the keys that the other nodes have revoked while this one was stopped.
-    pub(super) async fn catch_up(&self, node: &dyn ClusterNode) {
+    pub(super) async fn catch_up(&self) {
+        let Some(shared) = &self.shared else { return };
         let mut valid = self.read().await.unwrap_or_default();
         valid.retain(|key| key.revoked_at.is_none());
         if valid.is_empty() {
             return;
         }
-        let answers = node.send_to_others(json!(KeyCommand::ListRevoked), START_TIMEOUT).await;
-        let ids = |answer| serde_json::from_value::<Vec<String>>(answer).unwrap_or_default();
-        let revoked: BTreeSet<String> =
-            answers.into_iter().filter_map(|(_, answer)| answer.ok()).flat_map(ids).collect();
+        let revoked = match revoked::ids(&**shared).await {
+            Ok(revoked) => revoked,
+            Err(error) => {
+                return tracing::error!(error, "cannot read which keys other nodes have revoked");
+            }
+        };
         for KeyEntry { id, .. } in valid.iter().filter(|key| revoked.contains(&key.id)) {
             if let Err(error) = self.revoke_here(id, None).await {
                 tracing::error!(key = id, %error, "cannot revoke a key that another node has revoked");
