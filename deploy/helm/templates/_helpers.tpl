@@ -17,6 +17,10 @@
 {{- if not (or (get $config "keys") (get $config "jwks") (get $config "anonymous") .Values.envSecretName) }}
 {{- fail "everyone who reaches the Service could read, write and delete all streams. To require a key: --set secretName=keys --set config.keys=/etc/streamkeeper/secrets/keys.json (see docs/operations/kubernetes.md). To allow that to everyone: --set 'config.anonymous=*:*'" }}
 {{- end }}
+{{- $isLocal := regexMatch "^(127\\.|localhost|\\[::1\\])" (toString .Values.adminListen) }}
+{{- if not (or $isLocal (get $config "keys") (get $config "jwks") .Values.envSecretName (contains "admin" (toJson (get $config "anonymous")))) }}
+{{- fail (printf "with adminListen=%v, every pod could see all streams and download backups. Set config.keys, or add admin:* to config.anonymous" .Values.adminListen) }}
+{{- end }}
 {{- $listen := get $config "listen" | join "," }}
 {{- if regexMatch "^((127\\.|localhost|\\[::1\\])[^,]*,?)+$" $listen }}
 {{- fail (printf "config.listen=%s cannot keep the server private: the pod listens on all addresses for its service. Remove it, and use service.port" $listen) }}

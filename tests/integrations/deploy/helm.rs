@@ -196,6 +196,8 @@ fn a_release_must_say_who_may_use_the_server() {
     for values in ["config.keys=/k", "config.jwks=/k", "config.anonymous=*:*", "envSecretName=s"] {
         assert!(plain(values).is_ok(), "{values}");
     }
+    assert!(plain("config.anonymous=*:*,adminListen=:4438").unwrap_err().contains("admin:*"));
+    assert!(plain("config.anonymous={*:*,admin:*},adminListen=:4438").is_ok());
     for values in ["config.keys=", "config.jwks="] {
         assert!(template(values).unwrap_err().contains("unset variable"), "{values}");
     }

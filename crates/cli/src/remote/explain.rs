@@ -22,6 +22,7 @@ const FULL_STREAM_HINT: &str = "Write to another stream, or create it with a hig
 const FULL_QUOTA_HINT: &str = "Delete streams that are no longer needed, or ask for a higher quota";
 const FORBIDDEN_HINT: &str = "Set another token with STREAM_AUTH or --token-file; \
     `streamkeeper key --help` explains the grants";
+const CONFINED_HINT: &str = "Name each stream instead";
 const NO_SERVER_HINT: &str = "Is the server running? `streamkeeper serve` starts one; \
     --url or STREAM_URL names another";
 const NO_LISTING_HINT: &str = "Check the URL. Listing may be disabled, and other servers of the \
@@ -125,7 +126,13 @@ impl From<RequestError> for Failure {
             ),
             RequestError::Forbidden { context, code, detail } => {
                 let what = forbidden(&context, code.as_deref(), &detail);
-                (Code::Unauthorized, context, what, FORBIDDEN_HINT)
+                let is_confined = code.as_deref() == Some("confined_to_path");
+                (
+                    Code::Unauthorized,
+                    context,
+                    what,
+                    if is_confined { CONFINED_HINT } else { FORBIDDEN_HINT },
+                )
             }
             RequestError::Network { context, source, .. } => {
                 (Code::Unavailable, context, cause(&source), network_hint(&source))

@@ -67,6 +67,17 @@ fn a_proxy_that_drops_parameters_widens_no_command() {
 }
 
 #[test]
+fn a_follower_behind_a_proxy_that_drops_the_query_repeats_nothing() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "log", "--data", "once"]);
+    let proxy = Proxy::start(&server.url);
+    proxy.keep_only(&[]);
+    let output = command(&proxy.origin, &["read", "-f", "log"]).output().unwrap();
+    assert_eq!(text(&output.stdout), "once\n");
+    assert!(text(&output.stderr).contains("dropped the query"), "{output:?}");
+}
+
+#[test]
 fn only_the_owner_can_read_a_file_with_messages() {
     let server = with_streams(&["a"]);
     let home = tempfile::tempdir().unwrap();

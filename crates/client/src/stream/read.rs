@@ -11,7 +11,7 @@ use streamkeeper_protocol::header_name::{
 use super::Stream;
 use crate::batch::{Joined, without_empty_array};
 use crate::request::Call;
-use crate::{DataBatch, ReadError, StreamOffset};
+use crate::{DataBatch, ReadError, RequestError, StreamOffset};
 
 /// A page, and whether the stream is JSON.
 pub(crate) struct ReadPage {
@@ -198,6 +198,12 @@ impl Stream {
                 _ => Bytes::new(),
             },
         };
+        // A reader that continued would receive the same data without end.
+        if !batch.data.is_empty() && batch.next_offset == *offset {
+            let reason =
+                "it has data, but the same offset. A proxy may have dropped the query".into();
+            return Err(RequestError::Protocol { context: call.context(), reason }.into());
+        }
         Ok(ReadPage { batch, json })
     }
 }

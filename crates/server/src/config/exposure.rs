@@ -77,7 +77,8 @@ fn ways_out(cause: &str, flags: &str, Offer { rights, grant }: Offer) -> String 
          streamkeeper key create --keys keys.json --grant '{grant}'\n    \
          streamkeeper{flags} --keys keys.json\n\
          To allow that to everyone who can reach the server:\n    \
-         streamkeeper{flags} --anonymous '{grant}'"
+         streamkeeper{flags} --anonymous '{grant}'\n\
+         Keep your other flags, such as --data-dir."
     )
 }
 

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use streamkeeper::{Clock, SystemClock};
+use streamkeeper_auth::keys::KeyState;
 use streamkeeper_auth::{KeyFile, KeyFileError, KeyTable};
 
 use super::token_cache::TokenCache;
@@ -22,7 +24,7 @@ pub(super) struct Keys {
 impl Keys {
     pub(super) fn open(path: &Path, token_cache: Arc<TokenCache>) -> Result<Self, KeyFileError> {
         let watched = WatchedFiles::new([path]);
-        let table = KeyTable::new(&KeyFile::read(path)?)?;
+        let table = table_of(&KeyFile::read(path)?)?;
         if table.is_empty() {
             tracing::warn!(path = %path.display(), "the file of --keys contains no keys: only --anonymous grants access");
         }
@@ -67,6 +69,19 @@ impl Keys {
     async fn read(&self) -> Result<KeyTable, KeyFileError> {
         let bytes = tokio::fs::read(&self.path).await;
         let bytes = bytes.map_err(|source| KeyFileError::Io { path: self.path.clone(), source })?;
-        KeyTable::new(&KeyFile::parse(&self.path, &bytes)?)
+        table_of(&KeyFile::parse(&self.path, &bytes)?)
     }
+}
+
+/// Indexes the keys of a file, and names those whose holders are refused.
+fn table_of(file: &KeyFile) -> Result<KeyTable, KeyFileError> {
+    let now = SystemClock.now();
+    for key in file.keys.iter().filter(|key| key.state(now) == KeyState::Refused) {
+        tracing::warn!(
+            key = key.id,
+            tenant = key.tenant,
+            "a key is refused, because its tenant does not end with `/`: replace it, and revoke it"
+        );
+    }
+    KeyTable::new(file)
 }
