@@ -4,7 +4,7 @@
 //! handler could still be running when the supervisor starts the successor of a killed actor.
 
 use std::marker::PhantomData;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures::FutureExt;
@@ -16,7 +16,8 @@ use tokio::sync::watch;
 
 use super::builder::HasOffsets;
 use super::run::{self, Options};
-use super::{BatchHandler, ConsumerBuilder, ConsumerExit};
+use super::{BatchHandler, ConsumerBuilder, ConsumerError, ConsumerExit, OffsetStore};
+use crate::ReadError;
 
 type Make<H> = dyn Fn() -> (Options, H) + Send + Sync;
 
@@ -69,27 +70,59 @@ impl<H> Default for ConsumerActor<H> {
 }
 
 /// A factory that creates the consumer and its handler for each start. See [`ConsumerActor`].
-pub struct ConsumerStart<H>(Arc<Make<H>>);
+pub struct ConsumerStart<H> {
+    make: Arc<Make<H>>,
+    kept: Arc<Mutex<Option<KeptOffsets>>>,
+}
+
+/// The offset store of an earlier start, and the URL of its stream.
+struct KeptOffsets {
+    url: String,
+    store: Arc<dyn OffsetStore>,
+}
 
 impl<H> ConsumerStart<H> {
-    /// `make` returns the options and a new handler. All starts of this value and its clones use
-    /// the first offset store that `make` has returned, so offsets in memory survive a restart.
+    /// `make` returns the options and a new handler. While it returns the same stream, all starts of
+    /// this value and its clones use the first offset store, so offsets in memory survive a restart.
+    /// After the stream was deleted, the next start uses the store that `make` returns.
     pub fn new<O: HasOffsets>(
         make: impl Fn() -> (ConsumerBuilder<O>, H) + Send + Sync + 'static,
     ) -> Self {
-        let first_offsets = OnceLock::new();
-        Self(Arc::new(move || {
+        let make = Arc::new(move || {
             let (builder, handler) = make();
-            let options = builder.into_options();
-            let offsets = first_offsets.get_or_init(|| options.offsets.clone()).clone();
-            (Options { offsets, ..options }, handler)
-        }))
+            (builder.into_options(), handler)
+        });
+        Self { make, kept: Arc::default() }
+    }
+}
+
+impl<H: BatchHandler> ConsumerStart<H> {
+    fn run(self, stopping: watch::Receiver<bool>) -> BoxFuture<'static, ConsumerExit> {
+        let (mut options, handler) = (self.make)();
+        options.offsets = options.offsets.map(|new| self.store_for(options.stream.url(), new));
+        Box::pin(async move {
+            let exit = run::supervised(options, handler, stopping).await;
+            if let ConsumerExit::Failed(ConsumerError::Read(
+                ReadError::NotFound { .. } | ReadError::Deleted { .. },
+            )) = exit
+            {
+                // With these offsets, every restart would fail until the supervisor gives up.
+                self.kept.lock().take();
+            }
+            exit
+        })
+    }
+
+    fn store_for(&self, url: &str, new: Arc<dyn OffsetStore>) -> Arc<dyn OffsetStore> {
+        let mut kept = self.kept.lock();
+        kept.take_if(|kept| kept.url != url);
+        kept.get_or_insert_with(|| KeptOffsets { url: url.to_owned(), store: new }).store.clone()
     }
 }
 
 impl<H> Clone for ConsumerStart<H> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { make: self.make.clone(), kept: self.kept.clone() }
     }
 }
 
@@ -140,9 +173,8 @@ impl<H: BatchHandler> Actor for ConsumerActor<H> {
         myself: ActorRef<ConsumerEnded>,
         start: ConsumerStart<H>,
     ) -> Result<ConsumerRunning, ActorProcessingErr> {
-        let (options, handler) = (start.0)();
         let (stop, stopping) = watch::channel(false);
-        let consumer = Mutex::new(Some(run::supervised(options, handler, stopping).boxed()));
+        let consumer = Mutex::new(Some(start.run(stopping)));
         let waker = Waker::from(Arc::new(MailboxWaker(myself)));
         waker.wake_by_ref();
         Ok(ConsumerRunning { stop, consumer, waker })

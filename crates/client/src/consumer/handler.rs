@@ -146,7 +146,8 @@ pub enum ConsumerError {
     /// returns none after it has handled a batch.
     #[error(
         "`offsets_in_handler` is set, but `BatchHandler::stored_offset` returns no offset after a \
-         batch: store `batch.next_offset` in `handle_batch`, and return it from `stored_offset`"
+         batch: store `batch.next_offset` in `handle_batch`, also for an empty batch, and \
+         return it from `stored_offset`"
     )]
     NoStoredOffset,
 }

@@ -77,6 +77,51 @@ async fn offsets_in_memory_survive_a_restart() {
 }
 
 #[tokio::test]
+async fn offsets_in_memory_end_with_their_stream() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("orders", "text/plain").await;
+    let (sender, mut handled) = mpsc::unbounded_channel();
+    let handler = PanicsOnce { handled: sender, ..PanicsOnce::new() };
+    let followed = stream.clone();
+    let start = ConsumerStart::new(move || {
+        let builder = Consumer::builder(followed.clone()).wait_for_stream();
+        (builder.offsets(MemoryOffsets::default()), handler.clone())
+    });
+    let make = move || (ConsumerActor::default(), start.clone());
+    let supervisor =
+        supervise(ChildSpec::actor("consumer", StandardPolicy::transient(), make)).await;
+    for word in ["first", "successor"] {
+        bench.stream("orders", "text/plain").await.append(word).await.unwrap();
+        assert_eq!(within(word, handled.recv()).await.unwrap(), word);
+        stream.delete().await.unwrap();
+    }
+    assert!(supervisor.shutdown(Duration::from_secs(5)).await.is_clean());
+}
+
+#[tokio::test]
+async fn a_restart_with_another_stream_uses_that_streams_offsets() {
+    let bench = Bench::start().await;
+    let first = bench.stream("a", "text/plain").await;
+    let second = bench.stream("b", "text/plain").await;
+    first.append("one").await.unwrap();
+    second.append("other").await.unwrap();
+    let (sender, mut handled) = mpsc::unbounded_channel();
+    let handler = PanicsOnce { handled: sender, ..PanicsOnce::new() };
+    let streams = [first.clone(), second];
+    let start = ConsumerStart::new(move || {
+        let stream = &streams[handler.starts.fetch_add(1, Ordering::Relaxed).min(1)];
+        (Consumer::builder(stream.clone()).offsets(MemoryOffsets::default()), handler.clone())
+    });
+    let make = move || (ConsumerActor::default(), start.clone());
+    let supervisor =
+        supervise(ChildSpec::actor("consumer", StandardPolicy::transient(), make)).await;
+    assert_eq!(within("one", handled.recv()).await.unwrap(), "one");
+    first.append("two").await.unwrap();
+    assert_eq!(within("other", handled.recv()).await.unwrap(), "other");
+    supervisor.shutdown(Duration::from_secs(5)).await;
+}
+
+#[tokio::test]
 async fn a_supervisor_learns_that_its_consumer_has_failed_and_not_panicked() {
     let bench = Bench::start().await;
     let missing = bench.client.stream("missing");
