@@ -102,7 +102,8 @@ impl RestartRule {
         intensity.max_restarts = self.restarts.unwrap_or(intensity.max_restarts);
         intensity.period = self.period.unwrap_or(intensity.period);
         // The limit that this rule sets moves the inherited one out of its way.
-        if let Some(delay) = self.delay {
+        // The default delay alone leaves the default backoff, which may be shortened.
+        if let Some(delay) = self.delay.filter(|delay| backoff.is_some() || !delay.is_zero()) {
             let backoff = backoff.get_or_insert_default();
             backoff.initial = delay;
             backoff.max = backoff.max.max(delay);

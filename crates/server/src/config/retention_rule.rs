@@ -204,7 +204,7 @@ mod tests {
             ("max-age=1d:a/*/b", "expected the beginning of stream names"),
             ("max-age=1d:__ds/", "expected the beginning of stream names"),
             ("max-age=1d:a/,max-bytes=1:b/", "expected the beginning of stream names"),
-            ("max-age=1d:my logs/", "`logs/`: expected a colon"),
+            ("max-age=1d:my/ logs/", "`logs/`: expected a colon"),
             ("own-limits=keep:a/b/, max-age=1d:a/", "expected one prefix"),
             ("own-limits=keep:a/b; max-age=1d:a/", "expected one prefix"),
             ("own-limits=keep:a/,b/", "expected one prefix"),

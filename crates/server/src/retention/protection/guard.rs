@@ -347,6 +347,11 @@ mod tests {
         let note = Arc::new(Note { is_shared: true, ..Note::default() });
         let first = Process::start(&note, HOLD).await;
         let second = Process::start(&note, other).await;
+        assert_eq!(
+            second.guard.release(&second.keeper).await.len(),
+            1,
+            "it lacks the first's rule"
+        );
         first.rules_after(HOUR).await;
         let agreed = note.content.lock().clone();
         second.rules_after(HOUR).await;
