@@ -69,7 +69,7 @@ groups:
           summary: "{{ $labels.instance }}: retention fails, so streams keep messages beyond their limits"
           description: "The observer's page Retention has the last failure."
       - alert: StreamkeeperRetentionRuleLost
-        # The warning also covers rules that the server cannot read. Servers before 0.1.8 have only the first metric.
+        # The metric counts lost and hidden rules. The warning also covers rules that the server cannot read.
         expr: streamkeeper_retention_rules_lost > 0 or on (instance) streamkeeper_warnings{code="retention_rule_lost"} > 0
         for: 1m
         labels:

@@ -29,6 +29,7 @@ use streamkeeper_http::Problem;
 pub(crate) use self::backup::Backups;
 pub(super) use self::command::accept_commands;
 use self::refusal::Refusal;
+use self::request::Parameters;
 use crate::cluster::ClusterNode;
 use crate::operators::reload::Reloader;
 use crate::operators::revocation::Revoker;
@@ -128,6 +129,10 @@ async fn changes(State(api): Shared, request: Request<Body>, next: Next) -> Resp
         }
         if !api.acts {
             return Refusal::ActsAreOff.into_response();
+        }
+        // Its sender may expect a parameter such as `dry-run` to limit the change.
+        if let Err(refusal) = Parameters::of(request.uri().query(), &[]) {
+            return refusal.into_response();
         }
     }
     next.run(request).await

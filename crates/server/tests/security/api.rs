@@ -166,6 +166,10 @@ async fn invalid_requests_are_rejected_with_a_code() {
     let (status, refused) =
         change(&server, "PUT", "/log-level", Some(json!({ "filter": "loud" }))).await;
     assert_eq!((status, &refused["code"]), (400, &json!("invalid_request")));
+    for path in ["/retention-protections?dry-run=true", "/processes/chat/1?dry-run=true"] {
+        let (status, refused) = change(&server, "DELETE", path, None).await;
+        assert_eq!((status, &refused["code"]), (400, &json!("invalid_request")), "{path}");
+    }
     let (status, refused) = change(&server, "DELETE", "/tree", None).await;
     assert_eq!((status, &refused["code"]), (405, &json!("method_not_allowed")));
     // Without this check, a page in the operator's browser could make changes, because no

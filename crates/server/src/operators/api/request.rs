@@ -24,7 +24,7 @@ impl Parameters {
         for (at, (name, _)) in pairs.iter().enumerate() {
             if !known.contains(&name.as_str()) {
                 let name = name.escape_debug();
-                let known = known.join(", ");
+                let known = if known.is_empty() { "none".into() } else { known.join(", ") };
                 return Err(Refusal::Invalid(format!(
                     "there is no parameter `{name}`; there are: {known}"
                 )));
