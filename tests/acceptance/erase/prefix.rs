@@ -125,14 +125,21 @@ async fn a_request_without_a_clear_prefix_is_refused() {
 }
 
 #[tokio::test]
-async fn a_star_in_a_prefix_is_an_ordinary_character_and_causes_a_warning() {
+async fn a_star_ends_a_prefix_and_causes_a_warning_inside_one() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&["--data-dir", dir.path().to_str().unwrap()]).unwrap();
     let address = server.address();
+    let plain = create(address, "ada/notes", "secret 0;".to_owned()).await;
+    delete_all(&[plain]).await;
+    assert!(has_secret(dir.path()));
+    assert!(!erase_below(address, "prefix=ada/*").await.expect(200).text().contains("warning"));
+    assert!(!has_secret(dir.path()));
+    erase_below(address, "prefix=*").await.expect_problem(400, "prefix_required");
+
     let starred = create(address, "ada/*/notes", "secret 1;".to_owned()).await;
     delete_all(&[starred]).await;
     for (query, status) in
-        [("prefix=ada/*", 200), ("prefix=ada/%2A&progress=true", 202), ("prefix=*/notes", 200)]
+        [("prefix=ada/*/", 200), ("prefix=ada/%2A/&progress=true", 202), ("prefix=*/notes", 200)]
     {
         let response = erase_below(address, query).await.expect(status).text();
         let outcome: Value = response.lines().last().unwrap().parse().unwrap();

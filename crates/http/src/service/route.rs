@@ -60,7 +60,9 @@ fn destination(api: &Api, target: &mut Target) -> Result<Destination, Problem> {
         Operation::ErasePrefix if path.is_empty() => {
             check_confinement(api, Operation::ErasePrefix)?;
             target.operation = Operation::ErasePrefix;
-            return Ok(Destination::Deleted(ErasureScope::Query(Query::prefix_of(uri))));
+            // A final star only marks the end, so the grant must cover the text before it.
+            let prefix = Query::prefix_of(uri).trim_end_matches('*').to_owned();
+            return Ok(Destination::Deleted(ErasureScope::Query(prefix)));
         }
         operation @ (Operation::List | Operation::Follow)
             if path.is_empty() || Query::is_of_folder(uri) =>

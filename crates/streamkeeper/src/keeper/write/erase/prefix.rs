@@ -15,8 +15,8 @@ use crate::{ReadError, Streamkeeper};
 /// time share a pass over the files.
 const AT_ONCE: usize = 256;
 
-/// The warning for a prefix such as `users/ada/*`. It cannot be refused: names may contain a `*`.
-const NO_WILDCARD: &str = "`*` is not a wildcard in a prefix, so nothing was erased under names \
+/// The warning for a prefix such as `users/*/notes/`. It cannot be refused: names may contain a `*`.
+const NO_WILDCARD: &str = "`*` is not a wildcard inside a prefix, so nothing was erased under names \
     without a `*`. To cover all names below users/ada/, pass the prefix users/ada/";
 
 /// The names that [`Streamkeeper::erase_deleted_by_prefix`] covers. A `&str` converts to it.
@@ -28,10 +28,11 @@ pub struct ErasePrefix {
 }
 
 impl ErasePrefix {
-    /// Covers the names that begin with a prefix. An empty one is refused. A `*` is an ordinary
-    /// character, and causes a [warning](ErasePrefixReport::warning).
+    /// Covers the names that begin with a prefix. An empty one is refused. A final `*` only marks
+    /// the end, as in other prefixes. Elsewhere a `*` is an ordinary character, and causes a
+    /// [warning](ErasePrefixReport::warning).
     pub fn new(prefix: impl Into<String>) -> Self {
-        Self { prefix: Some(prefix.into()), ..Self::all() }
+        Self { prefix: Some(prefix.into().trim_end_matches('*').to_owned()), ..Self::all() }
     }
 
     /// Covers all names.
@@ -71,7 +72,7 @@ impl fmt::Debug for ErasePrefix {
 #[non_exhaustive]
 pub struct ErasePrefixReport {
     /// The reason why the erasure may have missed the streams that you meant: the prefix looks like
-    /// a pattern, such as `users/ada/*`.
+    /// a pattern, such as `users/*/notes/`.
     pub warning: Option<String>,
 }
 
@@ -90,7 +91,7 @@ impl Streamkeeper {
     /// let keeper = Streamkeeper::builder().memory().start().await?;
     /// keeper.create("users/ada/chat", CreateRequest::text().body("secret")).await?;
     /// keeper.delete("users/ada/chat").await?;
-    /// assert!(keeper.erase_deleted_by_prefix("users/ada/*").await?.warning.is_some());
+    /// assert!(keeper.erase_deleted_by_prefix("users/*/chat").await?.warning.is_some());
     /// assert!(keeper.erase_deleted_by_prefix("users/ada/").await?.warning.is_none());
     /// assert_eq!(keeper.erase_deleted_by_prefix("").await, Err(EraseError::EmptyPrefix));
     /// # Ok(())
