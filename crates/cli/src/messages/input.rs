@@ -1,12 +1,12 @@
 //! The input of `append`: lines, or the data of each read.
 
 use std::collections::VecDeque;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use bytes::Bytes;
 use encoding_rs_io::DecodeReaderBytesBuilder;
-use futures::{StreamExt, stream};
+use futures::{Stream, StreamExt, TryFutureExt, stream};
 use serde::de::IgnoredAny;
 use serde_json::error::Category;
 use streamkeeper_client::WriterError;
@@ -137,18 +137,14 @@ impl Input {
         let name = format!("--input {}", path.display());
         let unreadable = |error| unreadable(&name, &error);
         let is_stdin = path == Path::new("-");
-        let mut from: Box<dyn Read + Send> = if is_stdin {
+        let from: Source = if is_stdin {
             Box::new(io::stdin())
         } else {
             Box::new(File::open(path).await.map_err(unreadable)?.into_std().await)
         };
-        // The decoder waits for three bytes, which a first token or a typed line may not have.
-        let must_not_wait = pieces == Pieces::Live || (is_stdin && io::stdin().is_terminal());
-        if content != Content::Bytes && !must_not_wait {
-            from = Box::new(as_utf8(from));
-        }
+        let decodes = content != Content::Bytes && pieces != Pieces::Live;
         Ok(Self {
-            from: Box::new(unblocked(from)),
+            from: Box::new(unblocked(move || if decodes { decoded(from) } else { Ok(from) })),
             name,
             content,
             is_whole: pieces == Pieces::Whole,
@@ -268,9 +264,27 @@ pub(crate) fn as_utf8(from: impl Read) -> impl Read {
     DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(from)
 }
 
-/// Runs each read of a blocking reader on another thread.
-fn unblocked(from: Box<dyn Read + Send>) -> impl AsyncBufRead + Send + Unpin {
-    let reads = stream::try_unfold(from, |mut from| async {
+/// A blocking reader.
+type Source = Box<dyn Read + Send>;
+
+/// Applies [`as_utf8`], unless the input begins with ASCII and so has no mark. The decoder would
+/// hold back a first line such as `1` until three bytes have arrived.
+fn decoded(from: Source) -> io::Result<Source> {
+    let mut from = BufReader::new(from);
+    let is_plain = from.fill_buf()?.first().is_none_or(u8::is_ascii);
+    Ok(if is_plain { Box::new(from) } else { Box::new(as_utf8(from)) })
+}
+
+/// Opens a blocking reader, and runs each of its reads, on another thread.
+fn unblocked(
+    open: impl FnOnce() -> io::Result<Source> + Send + 'static,
+) -> impl AsyncBufRead + Send + Unpin {
+    let opened = async { io::Result::Ok(reads(spawn_blocking(open).await??)) };
+    StreamReader::new(opened.try_flatten_stream().boxed())
+}
+
+fn reads(from: Source) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    stream::try_unfold(from, |mut from| async {
         let read = spawn_blocking(move || {
             let mut data = vec![0; BUFFER_BYTES];
             let length = from.read(&mut data)?;
@@ -278,8 +292,7 @@ fn unblocked(from: Box<dyn Read + Send>) -> impl AsyncBufRead + Send + Unpin {
             io::Result::Ok((length > 0).then(|| (Bytes::from(data), from)))
         });
         read.await?
-    });
-    StreamReader::new(reads.boxed())
+    })
 }
 
 fn unreadable(name: &str, error: &io::Error) -> Failure {

@@ -163,6 +163,23 @@ fn a_slow_pipe_is_read_like_a_file() {
 }
 
 #[test]
+fn a_first_line_of_one_character_is_stored_at_once() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "a"]);
+    let mut append = server.command(&["append", "a"]);
+    let mut append = Started(append.stdin(Stdio::piped()).spawn().expect("it starts"));
+    let mut input = append.0.stdin.take().expect("its input");
+    input.write_all(b"1\n").expect("it is read");
+    let mut follow = server.command(&["read", "a", "-f"]);
+    let mut follow = Started(follow.stdout(Stdio::piped()).spawn().expect("it starts"));
+    let mut line = String::new();
+    BufReader::new(follow.0.stdout.take().expect("its output"))
+        .read_line(&mut line)
+        .expect("a line");
+    assert_eq!(line, "1\n");
+}
+
+#[test]
 fn input_that_is_refused_is_refused_with_its_line_and_the_cause() {
     let server = Server::in_memory(&[]);
     server.does(&["create", "a", "--json"]);
