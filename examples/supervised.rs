@@ -67,9 +67,10 @@ mod tests {
         let flags = SupervisorFlags { strategy: Strategy::RestForOne, ..Default::default() };
         let children = vec![streams, greeter];
         let supervisor = Supervisor::start(flags, children, Arc::new(NoObserver), None).await?;
-        assert!(supervisor.kill_child("streams").await);
-        let restarts = async || supervisor.which_children().await[1].restarts == 1;
-        eventually("the greeter is restarted", restarts).await;
+        let greeter_since = async || supervisor.which_children().await[1].up_since;
+        let first_start = greeter_since().await;
+        assert!(first_start.is_some() && supervisor.kill_child("streams").await);
+        eventually("the greeter is restarted", async || greeter_since().await > first_start).await;
         assert!(supervisor.shutdown(Duration::from_secs(5)).await.is_clean());
         Ok(())
     }

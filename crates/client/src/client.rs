@@ -6,12 +6,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderName, Method};
+use http::HeaderName;
 
 pub use builder::ClientBuilder;
 
 use crate::random::Random;
-use crate::request::Call;
 use crate::transport::Recognition;
 use crate::{InvalidOption, RetryPolicy, Transport, Value};
 
@@ -138,17 +137,6 @@ impl Client {
         let folder = self.stream(path);
         let base = folder.url().strip_suffix('/').unwrap_or(folder.url()).to_owned();
         Self(Arc::new(Shared { base, is_folder: true, ..self.shared() }))
-    }
-
-    /// Creates a request for the names of the server, or of the folder.
-    pub(crate) fn call_for_names(&self) -> Call {
-        if !self.0.is_folder {
-            // Without a trailing slash, because a router that nests the server may not match one.
-            return self.call(Method::GET, self.url());
-        }
-        let mut call = self.call(Method::GET, format!("{}/", self.url()));
-        call.parameters.push(("list", "true".to_owned()));
-        call
     }
 
     /// The state of another client with the same connections and credentials.

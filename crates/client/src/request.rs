@@ -69,6 +69,17 @@ impl Call {
 }
 
 impl Client {
+    /// Creates a request for the names of the server, or of the folder.
+    pub(crate) fn call_for_names(&self) -> Call {
+        if !self.0.is_folder {
+            // Without a trailing slash, because a router that nests the server may not match one.
+            return self.call(Method::GET, self.url());
+        }
+        let mut call = self.call(Method::GET, format!("{}/", self.url()));
+        call.parameters.push(("list", "true".to_owned()));
+        call
+    }
+
     /// Creates an idempotent request without a body.
     pub(crate) fn call(&self, method: Method, url: impl Into<Arc<str>>) -> Call {
         Call {

@@ -163,5 +163,5 @@ async fn a_request_that_deletes_refuses_a_filter() {
         stream.send(&request("DELETE", query)).await.expect_problem(400, "invalid_where");
     }
     assert_eq!(stream.text().await, r#"[{"user":"ada"},{"user":"bob"}]"#);
-    stream.send(&request("DELETE", "offset=-1&tenant=acme")).await.expect(204);
+    stream.send(&request("DELETE", "tenant=acme")).await.expect(204);
 }

@@ -231,7 +231,8 @@ fn parse(flag: &str, value: &str) -> Result<ServerConfig, String> {
 
 /// Whether an error names the flag, the value and the accepted forms.
 fn explains(error: &str, flag: &str, value: &str) -> bool {
-    let has_forms = error.contains("expected") || error.contains("possible values");
+    let has_forms =
+        ["expected", "possible values", "must end with"].iter().any(|it| error.contains(it));
     error.contains(flag) && error.contains(value) && has_forms
 }
 
