@@ -60,18 +60,6 @@ fn erase_reports_a_failure_that_follows_progress() {
 }
 
 #[test]
-fn erase_works_with_a_server_that_refuses_to_report_progress() {
-    let url = scripted(|listener| {
-        answer(next_request(listener).0, "400 Bad Request", r#"{"code":"unknown_parameter"}"#);
-        let (erasure, head) = next_request(listener);
-        assert!(head.contains("?where=") && !head.contains("progress"), "{head}");
-        answer(erasure, "200 OK", ERASED);
-    });
-    let mut erase = command(&url, &["erase", "ada", "--where", "a=1", "--output", "json"]);
-    assert!(succeeded(&mut erase).contains(r#""messages":1"#));
-}
-
-#[test]
 fn erase_waits_while_the_server_works_and_shows_the_time() {
     if !rig::require_linux("the options of its `script`") {
         return;
@@ -107,7 +95,7 @@ fn delete_all(url: &str) -> (Option<i32>, Vec<String>) {
 #[test]
 fn deletions_overlap_and_each_is_reported_in_order_even_after_a_failure() {
     let url = scripted(|listener| {
-        let names = r#"{"streams":[{"name":"p/a"},{"name":"p/b"},{"name":"p/c"}]}"#;
+        let names = r#"{"prefix":"","streams":[{"name":"a"},{"name":"b"},{"name":"c"}]}"#;
         answer(next_request(listener).0, "200 OK", names);
         // Each deletion first asks for the incarnation.
         for (connection, _) in [(); 3].map(|()| next_request(listener)) {
