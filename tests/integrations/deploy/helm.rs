@@ -18,8 +18,7 @@ pub(super) fn template(values: &str) -> Result<String, String> {
 fn template_with_file(values: &str) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, values).unwrap();
-    run("helm", &["template", "s", "deploy/helm", KEYS, "-f", file.path().to_str().unwrap()])
-        .unwrap()
+    run("helm", &["template", "s", "deploy/helm", "-f", file.path().to_str().unwrap()]).unwrap()
 }
 
 /// The output of `config show` for the pod's flags and file.
@@ -171,7 +170,11 @@ fn an_empty_value_is_omitted_unless_it_overrides_a_default() {
     for empty in ["", "null", "''", "{}"] {
         let keys = ["retention-rule", "max-body", "drain_delay", "allow-host"];
         let config = keys.map(|key| format!("  {key}: {empty}\n")).concat();
-        assert_eq!(template_with_file(&format!("config:\n{config}")), default, "{empty}");
+        assert_eq!(
+            template_with_file(&format!("config:\n  keys: /keys.json\n{config}")),
+            default,
+            "{empty}"
+        );
     }
     let values = "config: {allow-host: [], max-compressed-page: 0, anonymous: [null, 'read:a/']}";
     let shown = shown_config(&template_with_file(values));
@@ -179,7 +182,9 @@ fn an_empty_value_is_omitted_unless_it_overrides_a_default() {
     for expected in ["max-compressed-page = \"0\" # file", "anonymous = \"read:a/\" # file"] {
         assert!(shown.contains(expected), "no {expected} in\n{shown}");
     }
-    assert!(shown_config(&template_with_file("config:")).contains("s.default.svc"));
+    assert!(
+        shown_config(&template_with_file("envSecretName: s\nconfig:")).contains("s.default.svc")
+    );
 }
 
 #[test]
