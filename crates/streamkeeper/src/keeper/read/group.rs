@@ -47,7 +47,8 @@ const LOOKUPS_AT_ONCE: usize = 16;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use streamkeeper::prelude::*;
-/// use streamkeeper::{GroupUpdate, StreamName};
+/// use streamkeeper::StreamName;
+/// use streamkeeper::server::{GroupUpdate, ServerExt};
 ///
 /// let keeper = Streamkeeper::builder().memory().start().await?;
 /// keeper.create("chat/1", CreateRequest::text().body("hello")).await?;

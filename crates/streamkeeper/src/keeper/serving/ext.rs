@@ -243,7 +243,8 @@ pub trait ServerExt: sealed::Sealed {
     /// Applies an erasure that another system on the storage has reported.
     fn note_erasure_elsewhere(&self);
 
-    /// Returns a handle whose large pages carry a [`Reservation`]. Its caller must pass each page on
+    /// Returns a handle whose large pages carry a [`Reservation`](crate::server::Reservation).
+    /// Its caller must pass each page on
     /// or drop it before the next read.
     fn charged_to(&self, account: Arc<ReadAccount>) -> Self;
 
@@ -288,7 +289,7 @@ pub trait ServerExt: sealed::Sealed {
     ///
     /// [`SystemConfig::gap_patience`]: crate::SystemConfig::gap_patience
     /// [`AppendRejection::SequenceGap`]: crate::protocol::stream::AppendRejection::SequenceGap
-    /// [`Permit::hold`]: crate::Permit::hold
+    /// [`Permit::hold`]: crate::server::Permit::hold
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
