@@ -97,6 +97,8 @@ fn deletions_overlap_and_each_is_reported_in_order_even_after_a_failure() {
     let url = scripted(|listener| {
         let names = r#"{"prefix":"","streams":[{"name":"a"},{"name":"b"},{"name":"c"}]}"#;
         answer(next_request(listener).0, "200 OK", names);
+        // The command asks whether a stream has the name of the folder.
+        answer(next_request(listener).0, "403 Forbidden", "");
         // Each deletion first asks for the incarnation.
         for (connection, _) in [(); 3].map(|()| next_request(listener)) {
             answer(connection, "403 Forbidden", "");

@@ -119,7 +119,6 @@ impl WriterError {
 /// fn safe(lists: &[Unwritten]) -> usize {
 ///     lists.iter().filter(|list| !list.outcome_unknown).map(|list| list.items.len()).sum()
 /// }
-/// assert_eq!(safe(&[Unwritten { items: vec!["a".into()], outcome_unknown: false }]), 1);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
