@@ -7,12 +7,15 @@
 /** @typedef {AnswerError} Failure */
 
 class AnswerError extends Error {
+  #reply
+
   /**
    * @param {Code} code
    * @param {string} message
-   * @param {{ status?: number, problem?: string, retryAfter?: number, cause?: unknown }} [details]
+   * @param {{ status?: number, problem?: string, retryAfter?: number, cause?: unknown,
+   *   reply?: import("./exchange.js").Reply }} [details]
    */
-  constructor(code, message, { status, problem, retryAfter, ...options } = {}) {
+  constructor(code, message, { status, problem, retryAfter, reply, ...options } = {}) {
     super(message, options)
     this.name = "AnswerError"
     this.code = code
@@ -21,6 +24,12 @@ class AnswerError extends Error {
     if (problem) this.problem = problem
     /** Seconds after which the server wants the next attempt. */
     if (retryAfter) this.retryAfter = retryAfter
+    this.#reply = reply
+  }
+
+  /** The response with which the server has refused. A logger does not print it. */
+  get reply() {
+    return this.#reply
   }
 }
 
@@ -37,13 +46,6 @@ const hasStatus = (error, ...statuses) =>
 const isAbort = (error) => Object(error).name === "AbortError"
 
 /**
- * Next.js throws such an error through `fetch` or `cookies`, for example to learn that a page is
- * dynamic. It must reach the caller unchanged.
- * @param {unknown} error
- */
-const isControlFlow = (error) => Boolean(Object(error).digest)
-
-/**
  * A callback of the application as a function that neither throws nor rejects.
  *
  * @template T
@@ -58,4 +60,4 @@ const guarded = (callback, report) => (value) =>
 const guardedOnError = (onError) =>
   guarded(onError, (own, error) => console.error("`onError` has thrown", own, "for", error))
 
-module.exports = { AnswerError, guarded, guardedOnError, hasStatus, isAbort, isControlFlow }
+module.exports = { AnswerError, guarded, guardedOnError, hasStatus, isAbort }

@@ -6,7 +6,7 @@ const { newDecoder } = require("./text.js")
 
 /** @typedef {{ name: string, data: string, id: string }} ServerEvent */
 
-/** @param {Headers} headers */
+/** @param {Pick<Headers, "get">} headers */
 const hasEvents = (headers) => Boolean(headers.get("content-type")?.startsWith("text/event-stream"))
 
 class EventParser {

@@ -4,12 +4,13 @@
 // finds out why.
 "use strict"
 
+const { wayFor } = require("./dispatcher.js")
 const { EventParser } = require("./events.js")
+const { Exchange } = require("./exchange.js")
 const { Feed } = require("./feed.js")
 const { readPage } = require("./pages.js")
 const { parseObject } = require("./text.js")
 const { deferred } = require("./time.js")
-const { exchange } = require("./transport.js")
 
 /** @typedef {import("./lives.js").Incarnation} Incarnation */
 /**
@@ -169,7 +170,6 @@ class Follower {
    * that disconnects.
    */
   #connect() {
-    const { url, headers } = this.#incarnation.stream
     let isLocal = false
     let looks = FEED_LOOKS
     let isConnected = true
@@ -189,17 +189,8 @@ class Follower {
       else end()
     }
     let timer = setTimeout(check, Math.min(FIRST_EVENT_MS, 1.2 * this.#options.waitMs))
-    const target = `${url}?${new URLSearchParams({ offset: this.offset, live: "sse" })}`
-    const outgoing = {
-      method: "GET",
-      headers: { ...headers, "accept-encoding": "identity" },
-      isFrequent: true,
-    }
-    const abort = exchange(target, outgoing, {
-      onHead: (status, head) => (status !== 200 || head.has("stream-sse-data-encoding")) && end(),
-      onData: (bytes) => events.push(bytes),
-      onEnd: end,
-    })
+    const exchange = new Exchange(Infinity)
+    this.#readEvents(exchange, events).then(end, end)
     return () => {
       isConnected = false
       if (hasEvent) this.#failures = 0
@@ -207,9 +198,27 @@ class Follower {
         this.#pollsUntil =
           performance.now() + POLLING_MS[Math.min(this.#failures++, POLLING_MS.length - 1)]
       clearTimeout(timer)
-      abort()
+      exchange.close()
       return undefined
     }
+  }
+
+  /**
+   * @param {Exchange} exchange
+   * @param {Events} events
+   */
+  async #readEvents(exchange, events) {
+    const { url, headers: configured } = this.#incarnation.stream
+    const query = new URLSearchParams({ offset: this.offset, live: "sse" })
+    const { ok, headers } = await exchange.send(`${url}?${query}`, {
+      method: "GET",
+      configured,
+      headers: { "accept-encoding": "identity" },
+      isLive: true,
+      ...wayFor(true),
+    })
+    if (!ok || headers.has("stream-sse-data-encoding")) return
+    for (let bytes; (bytes = await exchange.read()); ) events.push(bytes)
   }
 }
 

@@ -21,4 +21,11 @@ function authorOf(fetch) {
   return "__nextPatched" in fetch && source.includes("revalidate") ? "next" : "other"
 }
 
-module.exports = { authorOf, saysMissing }
+/**
+ * Next.js throws such an error through `fetch` or `cookies`, for example to learn that a page is
+ * dynamic. It must reach the caller unchanged.
+ * @param {unknown} error
+ */
+const isControlFlow = (error) => Boolean(Object(error).digest)
+
+module.exports = { authorOf, isControlFlow, saysMissing }

@@ -12,7 +12,7 @@ const { request } = require("./request.js")
  * @property {string} offset the position after the text
  * @property {boolean} isUpToDate
  * @property {boolean} isClosed
- * @property {import("./transport.js").ReplyHeaders} headers
+ * @property {import("./exchange.js").ReplyHeaders} headers
  * @property {boolean} isRepeated whether the server was away meanwhile
  */
 

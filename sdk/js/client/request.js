@@ -2,47 +2,45 @@
 // Requests that are repeated, with pauses, until a server that restarts is back.
 "use strict"
 
-const { AnswerError, isControlFlow } = require("./error.js")
-const { MAX_REDIRECTS, MISSING, isFromServer, redirectOf } = require("./responses.js")
-const { newDecoder, parseObject } = require("./text.js")
+const { wayFor } = require("./dispatcher.js")
+const { AnswerError } = require("./error.js")
+const { Exchange, NotFromServer } = require("./exchange.js")
+const { isControlFlow } = require("./foreign.js")
+const { MISSING } = require("./responses.js")
 const { Backoff, sleep } = require("./time.js")
-const { exchange } = require("./transport.js")
 
 /**
  * @typedef {object} Stream
  * @property {string} url
  * @property {Record<string, string>} headers of each request
  * @property {number} retryMs time for which a request that fails is repeated
+ * @property {RequestInit["credentials"]} [credentials] as for `fetch`
+ * @property {() => Renewed | Promise<Renewed>} [renew] is called before each attempt
  * @property {boolean} [isRoute] whether its requests serve a chat's route, and so never a page
  */
+
+/** @typedef {{ url?: string | URL, headers?: ConstructorParameters<typeof Headers>[0] }} Renewed */
 
 /**
  * @typedef {object} Init
  * @property {string} method
  * @property {Record<string, string>} [query]
  * @property {Record<string, string>} [headers]
- * @property {string} [body]
+ * @property {string | Uint8Array} [body]
  * @property {number[]} [accept] statuses besides 2xx that are returned
  * @property {string} [result] a member of the JSON that a success contains in place of an offset
  * @property {boolean} [isFrequent] whether it is made for tokens or turns
+ * @property {boolean} [isEndless] as for the rule in `responses.js`
+ * @property {number} [limitMs] replaces the usual limit of each wait for the network
  * @property {number} [waitMs] time for which the server may hold the request
  * @property {AbortSignal} [signal]
  */
 
-/**
- * @typedef {object} Reply A response with its whole body.
- * @property {boolean} ok
- * @property {number} status
- * @property {import("./transport.js").ReplyHeaders} headers
- * @property {string} text
- * @property {() => Record<string, unknown> | undefined} json parses the text once
- * @property {string} [problem] the server's error code
- */
-
+/** @typedef {import("./exchange.js").Reply} Reply */
 /** @typedef {import("./error.js").Failure} Failure */
 
 /**
- * A connection to a machine that has lost power reports no error, so each attempt has a time limit.
+ * A connection to a machine that has lost power reports no error, so each wait has a time limit.
  */
 const ATTEMPT_MS = 10_000
 
@@ -50,16 +48,17 @@ const ATTEMPT_MS = 10_000
 const CLOSED = ["UND_ERR_SOCKET", "ECONNRESET", "EPIPE"]
 
 /** A response that is not the server's own. It counts as an outage. */
-class ForeignResponse extends AnswerError {
-  /**
-   * @param {Stream} stream
-   * @param {string} method
-   * @param {number} status
-   */
-  constructor({ url }, method, status) {
-    super("unavailable", `${method} ${url}: the response (${status}) is not from a stream server`)
-  }
-}
+class ForeignResponse extends AnswerError {}
+
+/** The function `renew` of a stream has thrown, or has taken too long. */
+class FailedRenewal extends Error {}
+
+/**
+ * The beginning of a message. The query may contain a credential.
+ * @param {Stream} stream
+ * @param {string} method
+ */
+const nameOf = ({ url }, method) => `${method} ${url.split("?")[0]}`
 
 /**
  * Whether a request is repeated, and fails as `unavailable`. This includes every status after which
@@ -78,13 +77,16 @@ const isTemporary = (status) =>
  * @returns {Promise<Reply & { isRepeated: boolean }>}
  */
 async function request(stream, init) {
-  for (let backoff; ; ) {
+  for (let backoff, wasUnauthorized = false; ; ) {
     const reply = await attempt(stream, init)
     if (init.signal?.aborted) throw init.signal.reason
-    if (!(reply instanceof Error)) return { ...reply, isRepeated: backoff !== undefined }
+    if (!(reply instanceof Error)) return Object.assign(reply, { isRepeated: Boolean(backoff) })
     if (isControlFlow(reply.cause)) throw reply.cause
+    // A credential may expire on its way.
+    const mayRenew = stream.renew && reply.code === "unauthorized" && !wasUnauthorized
+    wasUnauthorized = reply.code === "unauthorized"
     backoff ??= new Backoff(stream.retryMs)
-    const pause = reply.code === "unavailable" ? pauseAfter(reply, backoff) : undefined
+    const pause = reply.code === "unavailable" || mayRenew ? pauseAfter(reply, backoff) : undefined
     if (pause === undefined) throw reply
     await sleep(pause, init.signal)
   }
@@ -118,98 +120,83 @@ const networkError = (error) => Object(Object(error).cause ?? error)
  * @returns {Promise<Reply | Failure>}
  */
 async function attempt(stream, init) {
+  const { method, accept, signal } = init
+  const exchange = new Exchange((init.limitMs ?? ATTEMPT_MS) + (init.waitMs ?? 0))
+  const close = () => exchange.close(signal?.reason)
+  if (signal?.aborted) close()
+  signal?.addEventListener("abort", close)
   try {
-    return await judge(stream, init, await send(stream, init))
+    const current = stream.renew ? await renewed(stream, exchange) : stream
+    const reply = await exchange.send(urlOf(current, init), outgoingOf(current, init))
+    // With this code, the server has no such route, and says nothing about the stream.
+    const isAccepted = accept?.includes(reply.status) && reply.problem !== "not_found"
+    return reply.ok || isAccepted ? reply : refusal(stream, method, reply)
   } catch (cause) {
+    if (cause instanceof NotFromServer) return await confirm(stream, init, cause)
     const { message, code } = networkError(cause)
-    return new AnswerError(
-      "unavailable",
-      `${init.method} ${stream.url}: the server does not answer (${message || code})`,
-      { cause },
+    const reason =
+      cause instanceof FailedRenewal
+        ? cause.message
+        : `the server does not answer (${message || code})`
+    return new AnswerError("unavailable", `${nameOf(stream, method)}: ${reason}`, { cause })
+  } finally {
+    exchange.close()
+    signal?.removeEventListener("abort", close)
+  }
+}
+
+/**
+ * The stream with its current address and credential.
+ * @param {Stream} stream
+ * @param {Exchange} exchange
+ * @returns {Promise<Stream>}
+ */
+async function renewed(stream, exchange) {
+  try {
+    const { url = stream.url, headers = stream.headers } = await exchange.wait(
+      stream.renew?.() ?? {},
     )
+    return { ...stream, url: String(url), headers: Object.fromEntries(new Headers(headers)) }
+  } catch (cause) {
+    if (isControlFlow(cause)) throw cause
+    throw new FailedRenewal(`the function \`url\` or \`headers\` has failed: ${cause}`, { cause })
   }
 }
 
 /**
- * Follows redirects. The configured headers go only to the configured origin.
  * @param {Stream} stream
  * @param {Init} init
  */
-async function send(stream, init) {
-  let url = init.query ? `${stream.url}?${new URLSearchParams(init.query)}` : stream.url
-  let configured = stream.headers
-  const outgoing = stream.isRoute ? { ...init, isFrequent: true } : init
-  for (let redirects = 0; ; redirects++) {
-    const reply = await receive(url, { ...configured, ...init.headers }, outgoing)
-    const target = redirectOf(url, reply)
-    if (!target || redirects === MAX_REDIRECTS) return reply
-    configured = target.origin === new URL(stream.url).origin ? stream.headers : {}
-    url = target.href
-  }
-}
+const urlOf = ({ url }, { query }) =>
+  query ? `${url}${url.includes("?") ? "&" : "?"}${new URLSearchParams(query)}` : url
 
 /**
- * @param {string} url
- * @param {Record<string, string>} headers
- * @param {Init} init
- * @returns {Promise<Reply>}
- */
-function receive(url, headers, { method, body, isFrequent, waitMs = 0, signal }) {
-  return new Promise((resolve, reject) => {
-    if (signal?.aborted) throw signal.reason
-    const decoder = newDecoder()
-    /** @type {Reply} */
-    let reply
-    /** @type {ReturnType<typeof parseObject>} */
-    let parsed
-    const json = () => (parsed ??= parseObject(reply.text))
-    /** @type {import("./transport.js").Receiver} */
-    const receiver = {
-      onHead: (status, headers) =>
-        (reply = { ok: status >= 200 && status < 300, status, headers, text: "", json }),
-      onData: (bytes) => (reply.text += decoder.decode(bytes, { stream: true })),
-      onEnd(error) {
-        clearTimeout(timer)
-        signal?.removeEventListener("abort", giveUp)
-        if (error) reject(error)
-        else resolve(reply)
-      },
-    }
-    const giveUp = () => {
-      receiver.onEnd(new Error("no response in time"))
-      abort()
-    }
-    const timer = setTimeout(giveUp, ATTEMPT_MS + waitMs)
-    signal?.addEventListener("abort", giveUp)
-    const abort = exchange(url, { method, headers, body, isFrequent }, receiver)
-  })
-}
-
-/**
- * Every response passes this function.
  * @param {Stream} stream
  * @param {Init} init
- * @param {Reply} reply
+ * @returns {import("./exchange.js").Outgoing}
+ */
+function outgoingOf({ headers: configured, credentials, isRoute }, init) {
+  const { method, body, result, isEndless } = init
+  const { carrier, cache } = wayFor(isRoute || init.isFrequent)
+  /** @type {Record<string, string>} */
+  const headers = {}
+  for (const name in init.headers) headers[name.toLowerCase()] = init.headers[name]
+  return { method, configured, headers, body, result, isEndless, credentials, carrier, cache }
+}
+
+/**
+ * Lets a read decide about a response without a body, which cannot show who has sent it.
+ * @param {Stream} stream
+ * @param {Init} init
+ * @param {NotFromServer} doubted
  * @returns {Promise<Reply | Failure>}
  */
-async function judge(stream, init, reply) {
-  const { method, accept } = init
-  const { ok, status } = reply
-  if (!isFromServer(init, reply)) {
-    // The response to a HEAD has no body that could show who has sent it.
-    const isDoubtful = method === "HEAD" && MISSING.includes(status)
-    const read =
-      isDoubtful && (await attempt(stream, { ...init, method: "GET", query: { offset: "now" } }))
-    return read && (read instanceof Error || !read.ok)
-      ? read
-      : new ForeignResponse(stream, method, status)
+async function confirm(stream, init, { status, message }) {
+  if (init.method === "HEAD" && MISSING.includes(status)) {
+    const read = await attempt(stream, { ...init, method: "GET", query: { offset: "now" } })
+    if (read instanceof Error || !read.ok) return read
   }
-  if (ok) return reply
-  const code = reply.json()?.code
-  if (typeof code === "string") reply.problem = code
-  // With this code, the server has no such route, and says nothing about the stream.
-  const isAccepted = accept?.includes(status) && code !== "not_found"
-  return isAccepted ? reply : refusal(stream, method, reply)
+  return new ForeignResponse("unavailable", `${nameOf(stream, init.method)}: ${message}`)
 }
 
 /**
@@ -218,17 +205,14 @@ async function judge(stream, init, reply) {
  * @param {string} method
  * @param {Reply} reply
  */
-function refusal(stream, method, { status, headers, text, json, problem }) {
+function refusal(stream, method, reply) {
+  const { status, headers, text, problem } = reply
   const redirect =
     status < 400 &&
     `a redirect to ${headers.get("location")}. Set \`url\` or STREAM_URL to the final address`
-  const detail = redirect || String((problem && json()?.detail) || text)
-  return describe(stream, method, {
-    status,
-    code: problem,
-    detail,
-    retryAfter: Number(headers.get("retry-after")),
-  })
+  const detail = redirect || String((problem && reply.json()?.detail) || text)
+  const retryAfter = Number(headers.get("retry-after"))
+  return describe(stream, method, { status, code: problem, detail, retryAfter }, reply)
 }
 
 /**
@@ -237,11 +221,12 @@ function refusal(stream, method, { status, headers, text, json, problem }) {
  * @param {Stream} stream
  * @param {string} method
  * @param {{ status: number, code?: string, detail?: string, retryAfter?: number }} result
+ * @param {Reply} [reply]
  */
-function describe({ url }, method, { status, code, detail = "", retryAfter }) {
+function describe(stream, method, { status, code, detail = "", retryAfter }, reply) {
   const message =
-    `${method} ${url}: ${status} ${`${code ? `${code}: ` : ""}${detail}`.slice(0, 500)}`.trimEnd()
-  const details = { status, problem: code, retryAfter }
+    `${nameOf(stream, method)}: ${status} ${`${code ? `${code}: ` : ""}${detail}`.slice(0, 500)}`.trimEnd()
+  const details = { status, problem: code, retryAfter, reply }
   if (status === 401)
     return new AnswerError("unauthorized", `${message} (the key is missing or wrong)`, details)
   if (status === 403)

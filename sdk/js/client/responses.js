@@ -4,39 +4,54 @@
 // no state; sdk/cases/responses.json has its cases.
 "use strict"
 
+const { hasEvents } = require("./events.js")
 const { saysMissing } = require("./foreign.js")
+
+/** @typedef {import("./exchange.js").Reply} Reply */
+
+/**
+ * @typedef {object} Question What the rule needs to know of a request.
+ * @property {string} method
+ * @property {string} [result] a member of the JSON that a success contains in place of an offset
+ * @property {boolean} [isLive] whether it asks for server-sent events
+ * @property {boolean} [isEndless] whether it is repeated without a limit. Its caller then waits out
+ *   a proxy's 401 or 403 too
+ */
 
 /** Statuses of a stream that does not exist. */
 const MISSING = [404, 410]
 
-const MAX_REDIRECTS = 5
+/** Statuses that no retry changes, whoever has sent them. */
+const FINAL = [301, 400, 413, 414, 431]
 
 /**
- * @param {Pick<import("./request.js").Init, "method" | "result">} request
- * @param {Pick<import("./request.js").Reply, "status" | "headers" | "text" | "json">} reply
+ * @param {Question} request
+ * @param {Reply} reply
  */
-function isFromServer({ method, result }, reply) {
-  const { status, headers, text } = reply
+function isFromServer({ method, result, isLive, isEndless }, reply) {
+  const { ok, status, headers } = reply
+  if (ok && isLive) return status === 204 || hasEvents(headers)
   if (headers.has("stream-next-offset") || headers.has("producer-epoch")) return true
-  if (status < 300 && method === "DELETE") return status === 204
-  if (status < 300) return result !== undefined && reply.json()?.[result] !== undefined
+  if (ok && method === "DELETE") return status === 204
+  if (ok) return result !== undefined && reply.json()?.[result] !== undefined
   const type = headers.get("content-type") ?? ""
+  if (type.startsWith("application/problem+json") && (method === "HEAD" || reply.problem))
+    return true
   // Other servers report conflicts in plain text.
   if (status === 409 || status === 412) return !type.startsWith("text/html")
-  if (!MISSING.includes(status)) return status !== 302 && status !== 303
-  if (type.startsWith("application/problem+json"))
-    return method === "HEAD" || typeof reply.json()?.code === "string"
-  return headers.has("stream-earliest-offset") || saysMissing(text)
+  if (MISSING.includes(status))
+    return headers.has("stream-earliest-offset") || saysMissing(reply.text)
+  return isEndless ? FINAL.includes(status) : status !== 302 && status !== 303
 }
 
 /**
  * The target of a redirect that asks for the same request at another place.
- * @param {string | URL} url of the request
- * @param {Pick<import("./request.js").Reply, "status" | "headers">} response
+ * @param {string} url of the request
+ * @param {Reply} reply
  */
 function redirectOf(url, { status, headers }) {
   const location = (status === 307 || status === 308) && headers.get("location")
   return location ? new URL(location, url) : undefined
 }
 
-module.exports = { MAX_REDIRECTS, MISSING, isFromServer, redirectOf }
+module.exports = { MISSING, isFromServer, redirectOf }

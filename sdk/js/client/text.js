@@ -1,5 +1,5 @@
 // @ts-check
-// UTF-8 and JSON.
+// Bytes, UTF-8 and JSON.
 "use strict"
 
 /**
@@ -38,4 +38,15 @@ const byteLength = (text) =>
 /** Returns a decoder of UTF-8 that keeps a byte order mark. */
 const newDecoder = () => new TextDecoder("utf-8", { ignoreBOM: true })
 
-module.exports = { byteLength, newDecoder, parseObject, toJson }
+/** @param {Uint8Array[]} pieces */
+function join(pieces) {
+  const bytes = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.length, 0))
+  let at = 0
+  for (const piece of pieces) {
+    bytes.set(piece, at)
+    at += piece.length
+  }
+  return bytes
+}
+
+module.exports = { byteLength, join, newDecoder, parseObject, toJson }

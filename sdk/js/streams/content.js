@@ -49,17 +49,6 @@ function fromBase64(text) {
   return bytes
 }
 
-/** @param {Uint8Array[]} pieces */
-function join(pieces) {
-  const bytes = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.length, 0))
-  let at = 0
-  for (const piece of pieces) {
-    bytes.set(piece, at)
-    at += piece.length
-  }
-  return bytes
-}
-
 /** @param {unknown} message */
 const mayBeBlank = (message) => message === null || message === 0
 
@@ -88,11 +77,17 @@ const parseMessages = (json) => withoutBlanks(JSON.parse(json), () => JSON.parse
 class Content {
   /** @type {TextDecoder | undefined} */
   #decoder
+  #isRaw
 
-  /** @param {string} type */
-  constructor(type) {
+  /**
+   * @param {string} type
+   * @param {boolean} [isRaw] whether all data is delivered as bytes
+   */
+  constructor(type, isRaw) {
+    this.#isRaw = isRaw
     this.isJson = /^application\/json\s*(;|$)/i.test(type)
-    if (/^text\//i.test(type)) this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
+    if (!isRaw && /^text\//i.test(type))
+      this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
   }
 
   /** @param {Uint8Array} bytes */
@@ -110,8 +105,16 @@ class Content {
       const text = this.#decoder.decode(bytes, { stream: true })
       return dataOf({ text: isLast ? text + this.#decoder.decode() : text })
     }
-    if (!this.isJson) return dataOf({ bytes })
-    return dataOf({ messages: bytes.length ? parseMessages(utf8.decode(bytes)) : [] })
+    return this.isJson ? this.fromArrays([utf8.decode(bytes)]) : dataOf({ bytes })
+  }
+
+  /** @param {string[]} arrays the data of a JSON stream, from one page or several events */
+  fromArrays(arrays) {
+    const filled = arrays.map((array) => array.trim()).filter((array) => !/^(\[\s*])?$/.test(array))
+    if (!filled.length) return dataOf()
+    const json = filled.reduce((all, next) => `${all.slice(0, -1)},${next.slice(1)}`)
+    if (this.#isRaw) return dataOf({ bytes: new TextEncoder().encode(json) })
+    return dataOf({ messages: parseMessages(json) })
   }
 }
 
@@ -120,9 +123,7 @@ module.exports = {
   dataOf,
   fromBase64,
   isEmpty,
-  join,
   markBlanks,
-  parseMessages,
   textDecoder,
   withoutBlanks,
 }

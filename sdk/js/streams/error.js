@@ -1,9 +1,6 @@
 // @ts-check
-// The error of a reader, and the rule for which responses are the server's own refusals.
+// The error of the functions for streams, and what the server's refusals mean for them.
 "use strict"
-
-const { saysMissing } = require("../client/foreign.js")
-const { parseObject } = require("../client/text.js")
 
 /** @typedef {import("./index").StreamErrorCode} Code */
 
@@ -42,32 +39,24 @@ class StreamError extends Error {
 class Detour extends Error {}
 
 /**
- * Describes a response without data. It is `unavailable` unless the server itself has refused: a
- * proxy may send any status while the server restarts.
- *
- * @param {Pick<Response, "status" | "headers">} response
- * @param {string} body
+ * Describes a response that has passed the rule of `client/responses.js`, and is no success.
+ * @param {import("../client/exchange.js").Reply} reply
  */
-function errorOf({ status, headers }, body) {
-  const advice = adviceFor(status, headers)
-  if (advice) return new StreamError("refused", `${status} ${advice}`, { status })
-  const isProblem = headers.get("content-type")?.startsWith("application/problem+json")
-  const problem = isProblem ? parseObject(body) : undefined
+function errorOf(reply) {
+  const { status, headers, problem, text } = reply
   const earliestOffset = headers.get("stream-earliest-offset") ?? undefined
-  const code = codeOf(status, problem?.code ?? impliedCode(body, earliestOffset))
-  const detail = problem?.code
-    ? `${problem.code}: ${problem.detail}`
-    : `${code === "unavailable" ? "without stream data: " : ""}${JSON.stringify(body)}`
-  const message = `${status} ${detail.slice(0, QUOTED_CHARACTERS)}`
+  // Other servers of the protocol send no code.
+  const code = codeOf(status, problem ?? (earliestOffset ? "offset_trimmed" : "stream_not_found"))
+  const detail = problem ? `${problem}: ${reply.json()?.detail}` : JSON.stringify(text)
+  const message = `${status} ${adviceFor(reply) ?? detail.slice(0, QUOTED_CHARACTERS)}`
   return new StreamError(code, message, { status, earliestOffset })
 }
 
 /**
  * The cure for a status that no retry changes, whoever has sent it.
- * @param {number} status
- * @param {Headers} headers
+ * @param {import("../client/exchange.js").Reply} reply
  */
-function adviceFor(status, headers) {
+function adviceFor({ status, headers }) {
   if (status === 301) return `moved to ${headers.get("location")?.split("?")[0]}. Use that URL`
   if (status === 414 || status === 431)
     return "the URL or the headers are too long. For many streams, use a prefix"
@@ -75,26 +64,15 @@ function adviceFor(status, headers) {
 }
 
 /**
- * Other servers of the protocol send no code, but a sentence or a header.
- * @param {string} body
- * @param {string | undefined} earliestOffset
- */
-function impliedCode(body, earliestOffset) {
-  if (earliestOffset) return "offset_trimmed"
-  return saysMissing(body) ? "stream_not_found" : undefined
-}
-
-/**
  * @param {number} status
- * @param {unknown} problem the server's error code
+ * @param {string} problem the server's error code
  * @returns {Code}
  */
 function codeOf(status, problem) {
-  if (typeof problem !== "string") return "unavailable"
   if (status === 404 || status === 410) return CODES.get(problem) ?? "unavailable"
   if (status === 401) return "unauthorized"
   if (status === 403) return "forbidden"
-  return status < 400 || status >= 500 || [408, 429].includes(status) ? "unavailable" : "refused"
+  return status >= 500 || [408, 429].includes(status) ? "unavailable" : "refused"
 }
 
 module.exports = { Detour, QUERY_ADVICE, StreamError, errorOf }

@@ -2,11 +2,8 @@
 // The reader of many streams on one connection.
 "use strict"
 
-const content = require("./content.js")
+const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = require("./content.js")
 const { QUERY_ADVICE, StreamError } = require("./error.js")
-const { hasEvents } = require("../client/events.js")
-
-const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = content
 
 /** @typedef {import("./index").Updates<any>} Updates */
 /** @typedef {import("./index").Update<any>} Update */
@@ -68,18 +65,13 @@ class ManyStreams {
     this.#lateAt = performance.now() + idleMs / 2
     // There are no long-polls. A proxy that buffers passes the events on when the server ends the
     // connection, by default after a minute.
-    return { firstByteMs: this.#mayBeBuffered ? 2 * idleMs : idleMs, isLive: true }
-  }
-
-  /** @type {import("./read.js").Reader<Updates>["formOf"]} */
-  formOf({ status, headers }) {
-    // New streams may appear below a prefix, so only a proxy sends 204 there.
-    if (status === 204 && this.#selection.prefix === undefined) return "page"
-    return hasEvents(headers) ? "events" : undefined
+    return { firstByteMs: this.#mayBeBuffered ? 2 * idleMs : idleMs, isLive: true, hasEvents: true }
   }
 
   /** The only page is the empty one which says that all streams are closed. */
   takePage() {
+    // New streams may appear below a prefix, so only a proxy sends 204 there.
+    if (this.#selection.prefix !== undefined) throw new Error("204 for a prefix")
     this.isFinished = true
     return undefined
   }

@@ -3,9 +3,9 @@
 // events do not arrive, it long-polls.
 "use strict"
 
-const { Content, dataOf, fromBase64, isEmpty, join, parseMessages } = require("./content.js")
+const { join } = require("../client/text.js")
+const { Content, fromBase64, isEmpty } = require("./content.js")
 const { Detour, QUERY_ADVICE, StreamError } = require("./error.js")
-const { hasEvents } = require("../client/events.js")
 
 /** @typedef {import("./index").Batch<any>} Batch */
 /** @typedef {{ offset: string, cursor?: string | null, isUpToDate: boolean, isClosed: boolean }} Position */
@@ -36,6 +36,7 @@ class OneStream {
   /** The last offset from the server. */
   #received = ""
   #waitsForStream
+  #isRaw
   #isBehind = true
   #hasToldUpToDate = false
   #pageBytes = PAGE_BYTES.first
@@ -54,8 +55,12 @@ class OneStream {
    */
   #lookBack = "possible"
 
-  /** @param {import("./index").FollowOptions} options */
-  constructor({ offset, waitForStream }) {
+  /**
+   * @param {import("./index").FollowOptions & { raw?: boolean }} options With `raw`, data of every
+   *   type arrives as bytes, as the server has sent it. The server's pages compute offsets from them.
+   */
+  constructor({ offset, waitForStream, raw }) {
+    this.#isRaw = raw
     this.offset = offset ?? ""
     this.#waitsForStream = waitForStream
   }
@@ -86,20 +91,19 @@ class OneStream {
     }
     this.#hasEvent = false
     this.#pending = []
-    return { firstByteMs: Math.min(FIRST_EVENT_MS, idleMs), isLive: true, accept: EXACT_EVENTS }
+    const firstByteMs = Math.min(FIRST_EVENT_MS, idleMs)
+    return { firstByteMs, isLive: true, hasEvents: true, accept: EXACT_EVENTS }
   }
 
-  /** @type {import("./read.js").Reader<Batch>["formOf"]} */
-  formOf({ headers }) {
-    if (this.#mode !== "sse") return headers.has("stream-next-offset") ? "page" : undefined
-    if (!hasEvents(headers)) return undefined
-    if (this.#content?.isJson || headers.has("stream-sse-data-encoding")) return "events"
-    throw new Detour()
+  /** @param {import("./read.js").Reply} reply */
+  beginEvents({ headers }) {
+    if (!this.#content?.isJson && !headers.has("stream-sse-data-encoding")) throw new Detour()
   }
 
   /** @type {import("./read.js").Reader<Batch>["takePage"]} */
   takePage(headers, bytes) {
-    const content = (this.#content ??= new Content(headers.get("content-type") ?? ""))
+    if (this.#mode === "sse") throw new Detour()
+    const content = (this.#content ??= new Content(headers.get("content-type") ?? "", this.#isRaw))
     if (this.#mode === "look-back") {
       content.decode(bytes, false)
       this.#lookBack = "past"
@@ -112,7 +116,7 @@ class OneStream {
       isClosed: headers.get("stream-closed") === "true",
     }
     const data = this.#decode(bytes, position)
-    const hasData = (content.isJson ? data.messages : bytes).length > 0
+    const hasData = content.isJson ? !isEmpty(data) : bytes.length > 0
     if (hasData && position.offset === this.offset)
       throw new StreamError("refused", `the response repeats earlier data. ${QUERY_ADVICE}`)
     const batch = this.#advance(data, position)
@@ -135,7 +139,7 @@ class OneStream {
     }
     const pending = this.#pending.splice(0)
     const decoded = this.#content?.isJson
-      ? dataOf({ messages: pending.flatMap(parseMessages) })
+      ? this.#content.fromArrays(pending)
       : this.#decode(join(pending.map(fromBase64)), position)
     return this.#advance(decoded, position)
   }

@@ -2,17 +2,19 @@
 // Sends the requests of a reader, until it is finished or cancelled, or the server refuses.
 "use strict"
 
-const { isControlFlow } = require("../client/error.js")
 const { EventParser } = require("../client/events.js")
+const { Exchange, NotFromServer } = require("../client/exchange.js")
+const { isControlFlow } = require("../client/foreign.js")
 const { sleep } = require("../client/time.js")
-const { Connection } = require("./connection.js")
+const { parseUrl, renew } = require("./arguments.js")
 const { Detour, StreamError, errorOf } = require("./error.js")
 const { Retries, retryAfterMs } = require("./retries.js")
 
 /** @typedef {import("./index").ReadOptions} Options */
 /** @typedef {import("./index").Renewable<string | URL>} Address */
 /** @typedef {StreamError | Detour | undefined} Failure */
-/** @typedef {{ firstByteMs: number, isLive?: boolean, accept?: string }} Plan */
+/** @typedef {{ firstByteMs: number, isLive?: boolean, hasEvents?: boolean, accept?: string }} Plan */
+/** @typedef {import("../client/exchange.js").Reply} Reply */
 
 /**
  * @template Batch
@@ -21,9 +23,8 @@ const { Retries, retryAfterMs } = require("./retries.js")
  * @property {boolean} isFinished
  * @property {(query: URLSearchParams, idleMs: number) => Plan} prepare completes the
  *   query of the next request
- * @property {(response: Response) => "page" | "events" | undefined} formOf nothing if a successful
- *   response is not the server's
- * @property {(headers: Headers, body: Uint8Array) => Batch | undefined} takePage
+ * @property {(reply: Reply) => void} [beginEvents] may throw a `Detour`
+ * @property {(headers: Reply["headers"], body: Uint8Array) => Batch | undefined} takePage
  * @property {(event: import("../client/events.js").ServerEvent) => Batch | undefined} takeEvent
  * @property {(failure: Failure, hasResponse: boolean, isInsideEvent: boolean) =>
  *   { failure: Failure, mayRetry?: boolean }} end learns how a request has ended, and interprets it
@@ -33,26 +34,12 @@ const { Retries, retryAfterMs } = require("./retries.js")
 const IDLE_MS = 45_000
 /** Twice this time still fits into a timer. */
 const LONGEST_IDLE_MS = 1e9
-const MAX_ERROR_BYTES = 1 << 16
 
 /**
  * Outside of browsers, most of these members are missing.
  * @type {Record<string, any>}
  */
 const scope = globalThis
-
-/** @param {string | URL} url */
-function parseUrl(url) {
-  // A page would take "undefined" or "[object Promise]" for a relative URL.
-  const isUrl = typeof url === "string" || Boolean(url?.href)
-  const parsed = isUrl && new URL(url, scope.document?.baseURI ?? scope.location?.href)
-  if (parsed && /^https?:$/.test(parsed.protocol) && !parsed.username && !parsed.password)
-    return parsed
-  throw new TypeError("`url` must be an HTTP or HTTPS URL without a user name or password")
-}
-
-/** @param {unknown} value */
-const renew = (value) => (typeof value === "function" ? value() : value)
 
 /**
  * The signals of React Native have neither this method nor a reason.
@@ -73,8 +60,8 @@ class Session {
   #options
   #idleMs
   #retries = new Retries()
-  /** @type {Connection | undefined} */
-  #connection
+  /** @type {Exchange | undefined} */
+  #exchange
   /** @type {AbortController | undefined} */
   #pause
   /** @type {Plan | undefined} */
@@ -110,7 +97,7 @@ class Session {
     const { signal } = this.#options
     // After a change of networks, the old connection is usually dead without an error.
     const interrupt = () => {
-      this.#connection?.close(new Detour())
+      this.#exchange?.close(new Detour())
       this.#pause?.abort()
     }
     signal?.addEventListener("abort", interrupt)
@@ -135,28 +122,28 @@ class Session {
   async *#attempt() {
     const { signal } = this.#options
     const reader = this.#reader
-    const connection = (this.#connection = new Connection(this.#idleMs))
+    const exchange = (this.#exchange = new Exchange(this.#idleMs))
     const parser = new EventParser()
     const { offset } = reader
     let began = performance.now()
     /** @type {Failure} */
     let failure
     this.#plan = undefined
+    /** @type {Reply | undefined} */
+    let reply
     try {
-      const { url, outgoing, firstByteMs } = await this.#prepare(connection)
+      const { url, outgoing, firstByteMs } = await this.#prepare(exchange)
       began = performance.now()
-      const response = await connection.open(url, outgoing, firstByteMs)
-      const form = response.ok && reader.formOf(response)
-      if (!form) {
-        const body = await connection.readAll(MAX_ERROR_BYTES)
-        throw errorOf(response, new TextDecoder().decode(body))
-      }
-      if (form === "page") {
-        const batch = reader.takePage(response.headers, await connection.readAll())
+      reply = await exchange.send(url.href, outgoing, firstByteMs)
+      if (!reply.ok) throw errorOf(reply)
+      if (outgoing.isLive && reply.status === 200) {
+        reader.beginEvents?.(reply)
+      } else {
+        const batch = reader.takePage(reply.headers, reply.bytes)
         this.#report()
         if (batch) yield batch
       }
-      for (let bytes; form === "events" && (bytes = await connection.read()); ) {
+      for (let bytes; (bytes = await exchange.read()); ) {
         this.#report()
         for (const event of parser.push(bytes)) {
           throwIfAborted(signal)
@@ -165,42 +152,52 @@ class Session {
           if (reader.isFinished) return 0
         }
         // The server sends whole events, but a proxy may hold the rest until its buffer is full.
-        if (parser.isInsideEvent) connection.expectWithin(firstByteMs)
+        if (parser.isInsideEvent) exchange.expectWithin(firstByteMs)
       }
     } catch (cause) {
       throwIfAborted(signal)
       if (isControlFlow(cause)) throw cause
       failure = this.#describe(cause)
     } finally {
-      connection.close()
+      exchange.close()
     }
-    const { response } = connection
+    const { headers } = exchange
     const { pauseMs, error } = this.#retries.after({
-      ...(this.#plan ? reader.end(failure, Boolean(response), parser.isInsideEvent) : { failure }),
-      isLive: Boolean(response && Object(this.#plan).isLive),
-      hasAdvanced: Boolean(response?.ok) && reader.offset !== offset,
+      ...(this.#plan ? reader.end(failure, Boolean(headers), parser.isInsideEvent) : { failure }),
+      isLive: Boolean(headers && Object(this.#plan).isLive),
+      hasAdvanced: Boolean(reply?.ok) && reader.offset !== offset,
       lastedMs: performance.now() - began,
-      retryAfterMs: retryAfterMs(response?.headers.get("retry-after"), Date.now()),
+      retryAfterMs: retryAfterMs(headers?.get("retry-after"), Date.now()),
     })
     if (error) this.#report(error)
     return pauseMs
   }
 
-  /** @param {Connection} connection */
-  async #prepare(connection) {
+  /** @param {Exchange} exchange */
+  async #prepare(exchange) {
     const { headers: given, credentials } = this.#options
     try {
-      const url = parseUrl(await connection.wait(renew(this.#url)))
+      const url = parseUrl(await exchange.wait(renew(this.#url)))
       this.#name = url.origin + url.pathname
-      const configured = new Headers(await connection.wait(renew(given)))
-      const plan = this.#reader.prepare(url.searchParams, this.#idleMs)
-      this.#plan = plan
-      const own = {
-        // Node.js needs more time to decompress than to parse. Browsers ignore this header.
-        "accept-encoding": configured.get("accept-encoding") ?? "identity",
-        ...(plan.accept && { accept: plan.accept }),
+      const configured = Object.fromEntries(new Headers(await exchange.wait(renew(given))))
+      this.#plan = this.#reader.prepare(url.searchParams, this.#idleMs)
+      const { firstByteMs, hasEvents, accept } = this.#plan
+      /** @type {import("../client/exchange.js").Outgoing} */
+      const outgoing = {
+        method: "GET",
+        configured,
+        headers: {
+          // Node.js needs more time to decompress than to parse. Browsers ignore this header.
+          "accept-encoding": configured["accept-encoding"] ?? "identity",
+          ...(accept && { accept }),
+        },
+        credentials,
+        // A browser's cache may hold the pages of an earlier stream with this name.
+        cache: "no-store",
+        isLive: hasEvents,
+        isEndless: true,
       }
-      return { url, outgoing: { configured, own, credentials }, firstByteMs: plan.firstByteMs }
+      return { url, outgoing, firstByteMs }
     } catch (cause) {
       if (cause instanceof Detour || isControlFlow(cause)) throw cause
       const message = `the function \`url\` or \`headers\` has failed: ${cause}`
@@ -213,10 +210,13 @@ class Session {
     if (cause instanceof Detour) return cause
     const { message, code } = Object(Object(cause).cause ?? cause)
     // Browsers do not tell scripts why a request has failed.
-    const isVague = scope.document && cause instanceof TypeError && !this.#connection?.response
+    const isVague = scope.document && cause instanceof TypeError && !this.#exchange?.headers
     const reason = `${message || code}${isVague ? " (check the network, the URL and CORS)" : ""}`
+    const status = cause instanceof NotFromServer ? cause.status : undefined
     const error =
-      cause instanceof StreamError ? cause : new StreamError("unavailable", reason, { cause })
+      cause instanceof StreamError
+        ? cause
+        : new StreamError("unavailable", reason, { status, cause })
     error.message = `Cannot read ${this.#name}: ${error.message}`
     return error
   }

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
+import { Reply } from "../client/exchange.js"
 import { find } from "../client/lives.js"
 import { isFromServer } from "../client/responses.js"
-import { parseObject } from "../client/text.js"
 import { data, typed, worker } from "./answers-kit.mjs"
 import { Program, proxy } from "./kit/index.mjs"
 
@@ -16,8 +16,8 @@ test("the shared cases of responses hold", () => {
   for (const row of JSON.parse(
     readFileSync(new URL("../../cases/responses.json", import.meta.url)),
   )) {
-    const { status, headers, body: text } = row
-    const reply = { status, headers: new Headers(headers), text, json: () => parseObject(text) }
+    const head = { status: row.status, headers: new Headers(row.headers) }
+    const reply = new Reply(head, Buffer.from(row.body))
     assert.equal(isFromServer(row, reply), row.isFromServer, JSON.stringify(row))
   }
 })

@@ -1,6 +1,6 @@
 // Bundles the browser clients as ES modules. `npm run bundle` writes them into the packages.
 
-import { writeFileSync } from "node:fs"
+import { readFileSync, writeFileSync } from "node:fs"
 import { createRequire } from "node:module"
 import { join } from "node:path"
 import { build } from "esbuild"
@@ -17,6 +17,17 @@ export const STREAMS_BUNDLES = [
   join(sdk, "python/streamkeeper/static/streams.js"),
 ]
 
+/** Presents the package's CommonJS files as ES modules, of which esbuild keeps only the used parts. */
+const asModules = {
+  name: "as-modules",
+  setup: ({ onLoad }) =>
+    onLoad({ filter: /\.js$/ }, ({ path }) => ({
+      contents: readFileSync(path, "utf8")
+        .replace(/^const (\{[^}]*\}) = require\((".*")\)$/gm, "import $1 from $2")
+        .replace(/^module\.exports = /m, "export "),
+    })),
+}
+
 export async function bundle(layer = "chats", entry = "client.js") {
   const folder = join(sdk, "js", layer)
   const names = Object.keys(createRequire(import.meta.url)(join(folder, entry))).join(", ")
@@ -26,6 +37,7 @@ export async function bundle(layer = "chats", entry = "client.js") {
     bundle: true,
     format: "esm",
     minify: true,
+    plugins: layer === "streams" ? [asModules] : [],
     write: false,
   })
   return outputFiles[0].text
@@ -35,5 +47,5 @@ if (process.argv[1] === import.meta.filename) {
   writeFileSync(BUNDLE, await bundle())
   for (const file of ANSWERS_BUNDLES) writeFileSync(file, await bundle("answers"))
   writeFileSync(TRANSPORT_BUNDLE, await bundle("answers", "transport.js"))
-  for (const file of STREAMS_BUNDLES) writeFileSync(file, await bundle("streams", "index.js"))
+  for (const file of STREAMS_BUNDLES) writeFileSync(file, await bundle("streams", "readers.js"))
 }

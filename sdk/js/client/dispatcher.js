@@ -1,0 +1,133 @@
+// @ts-check
+// Carries requests on Node.js by the dispatcher behind `fetch`, which has the application's proxy
+// and CA, and costs a fraction of `fetch` itself. It neither decompresses nor slows a download.
+"use strict"
+
+const { authorOf } = require("./foreign.js")
+const { currentPool, globalDispatcher } = require("./pool.js")
+const { canShare } = require("./transport.js")
+
+/** @typedef {import("./exchange.js").Piece} Piece */
+
+/** @type {{ fetch?: unknown, author?: ReturnType<typeof authorOf> }} */
+let known = {}
+
+/** The last URL, parsed. Most requests go to the batch route. */
+let target = { url: "", origin: "", path: "" }
+
+const isNext = () => "__nextPatched" in fetch
+
+/**
+ * The members of a request that choose its way. An application that has replaced `fetch` expects to
+ * see all requests. Next.js only needs those that a page may depend on.
+ *
+ * @param {boolean | undefined} isFrequent
+ * @returns {Pick<import("./exchange.js").Outgoing, "carrier" | "cache">}
+ */
+function wayFor(isFrequent) {
+  if (known.fetch !== fetch) known = { fetch, author: authorOf(fetch) }
+  const mayBypass = known.author === "node" || (isFrequent && known.author === "next")
+  if (mayBypass && canShare && globalDispatcher()) return { carrier: byDispatcher }
+  // Older Workers throw for the option `cache`.
+  return canShare || isNext() ? { cache: "no-store" } : {}
+}
+
+/** A body that arrives whether or not it is read. */
+class Body {
+  /** @type {Piece[]} */
+  #pieces = []
+  /** @type {{ error: unknown } | undefined} */
+  #failure
+  /** @type {{ resolve(piece: Piece): void, reject(error: unknown): void } | undefined} */
+  #reader
+
+  /** @returns {Piece | Promise<Piece>} */
+  read() {
+    const piece = this.#pieces.shift()
+    if (piece) return piece
+    if (this.#failure) throw this.#failure.error
+    return new Promise((resolve, reject) => (this.#reader = { resolve, reject }))
+  }
+
+  /** @param {Piece} piece */
+  push(piece) {
+    if (this.#reader) this.#reader.resolve(piece)
+    else this.#pieces.push(piece)
+    this.#reader = undefined
+  }
+
+  /** @param {unknown} error */
+  fail(error) {
+    this.#failure = { error }
+    this.#reader?.reject(error)
+  }
+}
+
+/** @type {import("./exchange.js").Carrier} */
+function byDispatcher(url, { method, headers, body: sent }) {
+  let isAborted = false
+  let abortRequest = () => {}
+  const body = new Body()
+  const head = new Promise((resolve, reject) => {
+    const handler = {
+      /** @param {() => void} abort */
+      onConnect(abort) {
+        abortRequest = abort
+        if (isAborted) abort()
+      },
+      /**
+       * @param {number} status
+       * @param {Uint8Array[]} raw names and values in turn, as buffers
+       */
+      onHeaders(status, raw) {
+        if (status >= 200) resolve({ status, headers: headersOf(raw), body })
+        return true
+      },
+      /** @param {Uint8Array} value */
+      onData(value) {
+        body.push({ value })
+        return true
+      },
+      onComplete: () => body.push({}),
+      /** @param {unknown} error */
+      onError(error) {
+        reject(error)
+        body.fail(error)
+      },
+    }
+    if (target.url !== url) {
+      const { origin, pathname, search } = new URL(url)
+      target = { url, origin, path: pathname + search }
+    }
+    const { origin, path } = target
+    const all = { "user-agent": "streamkeeper", ...headers, "accept-encoding": "identity" }
+    // Without `reset`, the connection is closed after a HEAD.
+    const options = { origin, path, method, headers: all, body: sent, reset: false }
+    const dispatcher = currentPool().options?.dispatcher ?? globalDispatcher()
+    dispatcher?.dispatch(options, handler)
+  })
+  function abort() {
+    isAborted = true
+    // The parser may be running now.
+    queueMicrotask(() => abortRequest())
+  }
+  return { head, abort }
+}
+
+/**
+ * @param {Uint8Array[]} raw
+ * @returns {import("./exchange.js").ReplyHeaders}
+ */
+function headersOf(raw) {
+  /** @param {string} name */
+  function get(name) {
+    for (let at = 0; at < raw.length; at += 2) {
+      if (raw[at].length === name.length && raw[at].toString().toLowerCase() === name)
+        return raw[at + 1].toString()
+    }
+    return null
+  }
+  return { get, has: (name) => get(name) !== null }
+}
+
+module.exports = { wayFor }

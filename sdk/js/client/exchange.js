@@ -1,0 +1,267 @@
+// @ts-check
+// The one way to a stream server, in every runtime. An exchange sends a request, follows its
+// redirects, and returns only a response that has passed the rule of `responses.js`. Each wait has a
+// time limit, and ends at once when the exchange is closed.
+"use strict"
+
+const { hasEvents } = require("./events.js")
+const { currentPool, replacePool } = require("./pool.js")
+const { isFromServer, redirectOf } = require("./responses.js")
+const { join, newDecoder, parseObject } = require("./text.js")
+
+/** @typedef {Pick<Headers, "get" | "has">} ReplyHeaders Names are in lower case. */
+/** @typedef {{ value?: Uint8Array }} Piece The body ends with one that has no value. */
+
+/**
+ * @typedef {object} Head A response whose body is still arriving.
+ * @property {number} status
+ * @property {ReplyHeaders} headers
+ * @property {string} [type] as in a response of `fetch`
+ * @property {{ read(): Piece | Promise<Piece> }} body
+ */
+
+/**
+ * @typedef {object} Message A request to one address.
+ * @property {string} method
+ * @property {Record<string, string>} [headers] with names in lower case
+ * @property {string | Uint8Array} [body]
+ * @property {RequestInit["credentials"]} [credentials]
+ * @property {"no-store"} [cache]
+ * @property {"manual" | "follow"} [redirect]
+ */
+
+/** @typedef {(url: string, message: Message) => { head: Promise<Head>, abort(): void }} Carrier */
+
+/**
+ * @typedef {Message & import("./responses.js").Question & {
+ *   configured: Record<string, string>, carrier?: Carrier }} Outgoing
+ *   The `configured` headers are the application's, and go to no other origin.
+ */
+
+const MAX_REDIRECTS = 5
+
+/** The part that is read of a body without data. A proxy's page may be endless. */
+const MAX_ERROR_BYTES = 1 << 16
+
+/** The longest part of a foreign response that a message quotes. */
+const QUOTED_CHARACTERS = 200
+
+const utf8 = newDecoder()
+
+/** A response with its whole body, or the head of server-sent events. */
+class Reply {
+  /** @type {string | undefined} */
+  #text
+  /** @type {ReturnType<typeof parseObject>} */
+  #parsed
+
+  /**
+   * @param {Pick<Head, "status" | "headers">} head
+   * @param {Uint8Array} bytes
+   */
+  constructor({ status, headers }, bytes) {
+    this.ok = status >= 200 && status < 300
+    this.status = status
+    this.headers = headers
+    this.bytes = bytes
+  }
+
+  get text() {
+    return (this.#text ??= utf8.decode(this.bytes))
+  }
+
+  json() {
+    return (this.#parsed ??= parseObject(this.text))
+  }
+
+  /** The server's error code. */
+  get problem() {
+    const code = !this.ok && this.json()?.code
+    return typeof code === "string" ? code : undefined
+  }
+}
+
+/** A response that is not the server's own. It counts as an outage. */
+class NotFromServer extends Error {
+  /** @param {Reply} reply */
+  constructor({ ok, status, text }) {
+    const cause = ok ? ", or a proxy removes headers such as Stream-Next-Offset" : ""
+    const quote = JSON.stringify(text.slice(0, QUOTED_CHARACTERS))
+    super(`the response (${status}) is not from a stream server${cause}: ${quote}`)
+    this.status = status
+  }
+}
+
+/** @type {Carrier} */
+function byFetch(url, message) {
+  const aborter = new AbortController()
+  const init = { ...message, signal: aborter.signal, ...currentPool().options }
+  const head = Promise.resolve(fetch(url, /** @type {RequestInit} */ (init))).then((response) => {
+    const { status, headers, type } = response
+    return { status, headers, type, body: response.body?.getReader() ?? asOnePiece(response) }
+  })
+  return { head, abort: () => aborter.abort() }
+}
+
+/**
+ * The `fetch` of React Native has no `body`, and resolves only when all of it has arrived.
+ * @param {Response} response
+ */
+function asOnePiece(response) {
+  let isRead = false
+  async function read() {
+    if (isRead) return {}
+    isRead = true
+    return { value: new Uint8Array(await response.arrayBuffer()) }
+  }
+  return { read }
+}
+
+class Exchange {
+  #idleMs
+  #limitMs
+  /** @type {{ reason: unknown } | undefined} */
+  #closed
+  /** @type {((reason: unknown) => void) | undefined} */
+  #interrupt
+  /**
+   * Set until the response has ended.
+   * @type {(() => void) | undefined}
+   */
+  #abort
+  /** @type {import("./pool.js").Pool | undefined} */
+  #pool
+  /** @type {Head | undefined} */
+  #head
+
+  /** @param {number} idleMs the limit of each wait */
+  constructor(idleMs) {
+    this.#idleMs = this.#limitMs = idleMs
+  }
+
+  /** The headers of the response, whoever has sent it, once they have arrived. */
+  get headers() {
+    return this.#head?.headers
+  }
+
+  /**
+   * Returns the server's own response, or throws `NotFromServer`. The body of a live read is left
+   * for `read`.
+   *
+   * @param {string} url
+   * @param {Outgoing} outgoing
+   * @param {number} [firstByteMs] the limit until the body begins
+   */
+  async send(url, outgoing, firstByteMs = this.#idleMs) {
+    let { configured } = outgoing
+    for (let target = url, redirects = 0; ; redirects++) {
+      this.#limitMs = firstByteMs
+      const reply = await this.#receive(target, outgoing, configured)
+      const next = redirects < MAX_REDIRECTS && redirectOf(target, reply)
+      if (!next) {
+        if (isFromServer(outgoing, reply)) return reply
+        throw new NotFromServer(reply)
+      }
+      configured = next.origin === new URL(url).origin ? outgoing.configured : {}
+      target = next.href
+    }
+  }
+
+  /**
+   * @param {string} url
+   * @param {Outgoing} outgoing
+   * @param {Record<string, string>} configured
+   */
+  async #receive(url, outgoing, configured) {
+    const { method, body, credentials, cache, carrier = byFetch } = outgoing
+    const all = { ...configured, ...outgoing.headers }
+    /** @type {Message} */
+    const message = { method, headers: all, body, credentials, cache, redirect: "manual" }
+    let head = await this.#start(carrier, url, message)
+    if (head.type === "opaqueredirect") {
+      // A browser hides the status and the target. It would pass the headers to any origin, and
+      // might turn a write into a read.
+      if (Object.keys(configured).length || !["GET", "HEAD"].includes(method))
+        throw new Error("browsers follow no redirect for a write or `headers`. Use the final URL")
+      head = await this.#start(carrier, url, { ...message, redirect: "follow" })
+    }
+    this.#head = head
+    const { status, headers } = head
+    const isLive = status === 200 && outgoing.isLive && hasEvents(headers)
+    const hasData = status < 300 && (outgoing.result || headers.has("stream-next-offset"))
+    const maxBytes = hasData ? Infinity : MAX_ERROR_BYTES
+    const pieces = []
+    for (let piece, size = 0; !isLive && (piece = await this.read()); ) {
+      pieces.push(piece)
+      if ((size += piece.length) > maxBytes) break
+    }
+    if (!isLive) this.#hangUp()
+    return new Reply(head, join(pieces))
+  }
+
+  /**
+   * @param {Carrier} carrier
+   * @param {string} url
+   * @param {Message} message
+   */
+  #start(carrier, url, message) {
+    if (this.#closed) throw this.#closed.reason
+    const { head, abort } = carrier(url, message)
+    this.#head = undefined
+    this.#pool = currentPool()
+    this.#abort = abort
+    return this.wait(head)
+  }
+
+  /** @param {number} limitMs shortens the limit for the next piece of the body */
+  expectWithin(limitMs) {
+    this.#limitMs = Math.min(this.#limitMs, limitMs)
+  }
+
+  /** Returns the next piece of the body, or nothing at its end. */
+  async read() {
+    if (this.#closed) throw this.#closed.reason
+    const piece = (this.#abort && this.#head?.body.read()) ?? {}
+    const { value } = "then" in piece ? await this.wait(piece) : piece
+    this.#limitMs = this.#idleMs
+    if (!value) this.#abort = undefined
+    return value
+  }
+
+  /**
+   * @template T
+   * @param {T | Promise<T>} promise
+   * @returns {Promise<T>}
+   */
+  async wait(promise) {
+    const timer = this.#limitMs < Infinity ? setTimeout(this.#giveUp, this.#limitMs) : undefined
+    try {
+      return await new Promise((resolve, reject) => {
+        this.#interrupt = reject
+        if (this.#closed) reject(this.#closed.reason)
+        Promise.resolve(promise).then(resolve, reject)
+      })
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  #giveUp = () => {
+    replacePool(this.#pool)
+    this.close(new Error(`nothing has arrived for ${this.#limitMs} ms`))
+  }
+
+  /** @param {unknown} [reason] rejects the current wait, and all later ones */
+  close(reason) {
+    this.#closed ??= { reason }
+    this.#interrupt?.(reason)
+    this.#hangUp()
+  }
+
+  #hangUp() {
+    this.#abort?.()
+    this.#abort = undefined
+  }
+}
+
+module.exports = { Exchange, NotFromServer, Reply }

@@ -1,0 +1,3 @@
+// `streamkeeper/streams` for bundlers, which drop the lines that a page does not import.
+
+export { StreamError, follow, followMany } from "./readers.js"
