@@ -70,8 +70,13 @@ export interface InjectedFault {
   delayMs?: number
   /** Adds a random time up to this one to `delayMs`. */
   jitterMs?: number
-  /** Closes the connection without an answer. */
+  /** Closes the connection without an answer. The server does not receive the request. */
   dropConnection?: boolean
+  /**
+   * Closes the connection after the server has carried out the request, so that an append is stored
+   * but not acknowledged. Only Streamkeeper has this option.
+   */
+  dropResponse?: boolean
   /** Shortens the body. */
   truncateBodyBytes?: number
   /** Makes the body invalid JSON. */
@@ -94,6 +99,11 @@ export class DurableStreamTestServer {
   start(): Promise<string>
   /** Ends the server. Its streams are there again after the next `start()`. */
   stop(): Promise<void>
+  /**
+   * Ends the server as `kill -9` does. The next `start()` has the same URL and the same streams.
+   * Only Streamkeeper has this method.
+   */
+  kill(): Promise<void>
   /** Throws if the server has not started. */
   get url(): string
   /** Deletes all streams. */

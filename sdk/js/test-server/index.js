@@ -10,8 +10,10 @@ const { startProcess } = require("./process.js")
 const { Proxy } = require("./proxy.js")
 
 /**
- * @typedef {{ url: string, direct: string, stop: () => Promise<void> }} Running `direct` is the URL
- *   without the proxy.
+ * @typedef {object} Running
+ * @property {string} url
+ * @property {string} direct the URL without the proxy
+ * @property {(signal: NodeJS.Signals) => Promise<void>} stop
  */
 
 /** @implements {Omit<import("../index").DurableStreamTestServer, "store">} */
@@ -53,10 +55,22 @@ class DurableStreamTestServer {
   }
 
   async stop() {
+    await this.#end("SIGTERM")
+  }
+
+  async kill() {
+    const killed = await this.#end("SIGKILL")
+    // Its clients keep trying at this address.
+    if (killed) this.#options = { ...this.#options, port: Number(new URL(killed.url).port || 80) }
+  }
+
+  /** @param {NodeJS.Signals} signal */
+  async #end(signal) {
     const running = await this.#starting?.catch(() => undefined)
     this.#starting = undefined
     this.#running = undefined
-    await running?.stop()
+    await running?.stop(signal)
+    return running
   }
 
   get url() {
@@ -133,7 +147,8 @@ class DurableStreamTestServer {
     try {
       const server = await startProcess("127.0.0.1", 0, this.#flags())
       proxy.forwardTo(server.port)
-      const stop = async () => void (await Promise.all([proxy.close(), server.stop()]))
+      /** @type {Running["stop"]} */
+      const stop = async (signal) => void (await Promise.all([proxy.close(), server.stop(signal)]))
       return { url: `http://${authority}:${open}`, direct: `http://127.0.0.1:${server.port}`, stop }
     } catch (error) {
       await proxy.close()

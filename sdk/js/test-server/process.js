@@ -51,8 +51,9 @@ async function startProcess(host, port, flags) {
 
   return {
     port: await listening,
-    async stop() {
-      child.kill("SIGTERM")
+    /** @param {NodeJS.Signals} signal */
+    async stop(signal) {
+      child.kill(signal)
       await exited
     },
   }

@@ -92,6 +92,7 @@ class Proxy {
     }
     const answer = await this.#forward(incoming, outgoing)
     await this.#callHook(method, path, answer)
+    if (fault?.dropResponse) return void incoming.socket.destroy()
     await send(answer, outgoing, fault)
   }
 

@@ -11,6 +11,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from ._test_relay import Relay
+
 _START_SECONDS = 60
 
 # Standard input ends when this process does, however it ends. Each line is the id of the running
@@ -52,6 +54,7 @@ class TestServer:
 
     Args:
         flags: More flags of the binary, such as `"--keys", "keys.json"`.
+        faults: Puts a relay before the server, which `drop_response` needs.
     """
 
     __test__ = False  # keeps pytest from collecting it
@@ -61,8 +64,10 @@ class TestServer:
     `start`.
     """
 
-    def __init__(self, *flags: str | os.PathLike[str]) -> None:
+    def __init__(self, *flags: str | os.PathLike[str], faults: bool = False) -> None:
         self._flags = flags
+        self._has_faults = faults
+        self._relay: Relay | None = None
         self._port = 0
         self._process: subprocess.Popen[bytes] | None = None
         self._guard: subprocess.Popen[bytes] | None = None
@@ -127,7 +132,18 @@ class TestServer:
                 )
             time.sleep(0.01)
         self._port = int(found[2])
-        self.url = f"{found[1]}://127.0.0.1:{self._port}/v1/stream"
+        if self._has_faults and not self._relay:
+            self._relay = Relay(self._port)
+        port = self._relay.port if self._relay else self._port
+        self.url = f"{found[1]}://127.0.0.1:{port}/v1/stream"
+
+    def drop_response(self, method: str = "POST", count: int = 1) -> None:
+        """Loses the responses to the next requests with this method, by closing their connections.
+        The server carries them out first, so an append is stored but not acknowledged.
+        """
+        if not self._relay or self.url.startswith("https:"):
+            raise RuntimeError("this needs a started `TestServer(faults=True)` without TLS")
+        self._relay.drop_responses(method, count)
 
     def kill(self) -> None:
         """Ends the server as `kill -9` does, and keeps its data."""
@@ -140,6 +156,9 @@ class TestServer:
     def stop(self) -> None:
         """Ends the server, and removes its data."""
         self.kill()
+        if self._relay:
+            self._relay.close()
+            self._relay = None
         if self._guard:
             # A forked child may hold the guard's input open, so its end is not waited for.
             self._guard.kill()
