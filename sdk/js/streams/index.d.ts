@@ -159,6 +159,9 @@ export interface Updates<Message = unknown> {
  * * `forbidden`: the credential does not allow this read.
  * * `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
  * * `unavailable`: any other failure. It is only reported to `onStatus`, and never thrown.
+ * * `closed`: a writer has appended to a closed stream.
+ * * `superseded`: a later writer with the same name has taken over.
+ * * `too_large`: a message exceeds the limit of the server or a proxy.
  */
 export type StreamErrorCode =
   | "not_found"
@@ -169,6 +172,9 @@ export type StreamErrorCode =
   | "forbidden"
   | "refused"
   | "unavailable"
+  | "closed"
+  | "superseded"
+  | "too_large"
 
 /** A stream cannot be read. The message names the URL without its query, and the cause. */
 export class StreamError extends Error {

@@ -3,21 +3,20 @@
 import asyncio
 import json
 
-import httpcore
 import pytest
 
 from gateway import Gateway
 from kit import ROOT
 from streamkeeper import AnswerError, Answers
-from streamkeeper._client.connections import Reply
-from streamkeeper._client.responses import is_from_server
+from streamkeeper._client.responses import Reply, Request, is_from_server
 
 
 @pytest.mark.parametrize("case", json.loads((ROOT / "sdk/cases/responses.json").read_bytes()))
 def test_the_shared_cases_hold(case):
-    reply = Reply(httpcore.Response(case["status"], headers=case["headers"]))
-    reply.body = case["body"].encode()
-    assert is_from_server(case["method"], reply, case.get("result")) == case["isFromServer"]
+    flags = {"is_live": case.get("isLive", False), "is_endless": case.get("isEndless", False)}
+    request = Request(case["method"], "", result=case.get("result"), **flags)
+    reply = Reply(case["status"], case["headers"], case["body"].encode())
+    assert is_from_server(request, reply) == case["isFromServer"]
 
 
 def test_a_read_confirms_a_bare_404_to_a_head(server, answers, name):

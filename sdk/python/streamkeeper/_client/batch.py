@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from contextlib import suppress
 from typing import Any, Mapping, Protocol
 from weakref import WeakValueDictionary
 
-from .connections import NETWORK_ERRORS, Reply, send
+from .errors import AnswerError
+from .exchange import NotFromServer
 from .options import Options
+from .request import attempt
+from .responses import Reply, Request
 from .tasks import spawn
 
 MAX_ENTRY_BYTES = 64 << 10
@@ -135,20 +137,25 @@ class Batcher:
         self._schedule()
 
     async def _post(self, body: bytes, count: int) -> list[Result]:
-        with suppress(*NETWORK_ERRORS):
-            reply = await send(
-                self._options, "POST", self._url, {"content-type": "application/json"}, body
-            )
-            results = reply.member("results") if reply.status == 200 else None
+        headers = {"content-type": "application/json"}
+        wanted = Request("POST", self._url, headers, body, result="results")
+        outcome = await attempt(self._options, wanted)
+        if isinstance(outcome, AnswerError):
+            cause = outcome.__cause__
+            reply = cause.reply if isinstance(cause, NotFromServer) else outcome.reply
+        else:
+            reply = outcome
+            results = reply.member("results")
             if (
                 isinstance(results, list)
                 and len(results) == count
                 and all(type(each) is dict for each in results)
             ):
                 return results
-            self._learn_from(reply, len(body), count)
-            return [{"retryAfter": reply.retry_after}] * count
-        return [{}] * count
+        if not reply:
+            return [{}] * count
+        self._learn_from(reply, len(body), count)
+        return [{"retryAfter": reply.retry_after}] * count
 
     def _learn_from(self, failure: Reply, size: int, count: int) -> None:
         if failure.status == 413 and count > 1:

@@ -8,131 +8,122 @@ from __future__ import annotations
 
 import asyncio
 import functools
-import json
 import re
 import ssl
 import time
 import urllib.request
-from email.utils import mktime_tz, parsedate_tz
-from typing import Any, AsyncIterable, Mapping, cast
+from typing import Any, Mapping
 from weakref import WeakValueDictionary
 
 import httpcore
 import httpx
 
-from .options import Options
-from .sockets import Sockets
+from .options import Access
+from .responses import Reply
+from .sockets import BlockingSockets, Sockets
 from .tasks import spawn
-
-NETWORK_ERRORS = (OSError, httpcore.NetworkError, httpcore.ProtocolError, httpcore.ProxyError)
-"""Failures after which a request may be repeated. `ssl.SSLError` is an `OSError`."""
-
-ATTEMPT_SECONDS = 10.0
-MAX_REDIRECTS = 5
 
 _IDLE_SECONDS = 55.0
 """Below the 60 s of common load balancers. A new connection with TLS costs two round trips."""
+_OWN_IDLE_SECONDS = 5.0
+"""A reader sends its requests back to back, unless its loop is slow."""
 _MAX_IDLE = 128
 _MAX_APPENDS = 32
 _PLAIN_URL = re.compile(r"(https?://[^/?#]+)((?:/\.?[\w~-][\w.~-]*)+(?:\?[\w.=&-]+)?)", re.ASCII)
 """A URL whose path and query need no normalization, which would cost a sixth of a request."""
 
-_pools: WeakValueDictionary[object, Pool] = WeakValueDictionary()
+_pools: WeakValueDictionary[object, SharedPool] = WeakValueDictionary()
 """A pool exists while a request uses it, or its task waits to close idle connections."""
-
-
-class StaleConnection(httpcore.NetworkError):
-    """A connection from the pool has failed before a response. The peer may have closed it
-    unnoticed, as while a function was frozen. The request may still have been applied.
-    """
-
-
-class Reply:
-    """A response. The names of its headers are in lower case."""
-
-    def __init__(self, response: httpcore.Response) -> None:
-        self.status = response.status
-        self.is_success = 200 <= response.status < 300
-        self.headers = {
-            name.decode().lower(): value.decode("latin-1") for name, value in response.headers
-        }
-        self.pieces = cast(AsyncIterable[bytes], response.stream)
-        self.body = b""
-
-    def member(self, name: str) -> Any:
-        """A member of a JSON body, such as the `code` of an error; `None` if there is none."""
-        try:
-            return json.loads(self.body)[name]
-        except (ValueError, LookupError, TypeError):
-            return None
-
-    @property
-    def retry_after(self) -> float:
-        """The seconds of `Retry-After`, or 0."""
-        text = self.headers.get("retry-after", "")
-        if text.isdecimal():
-            return float(text)
-        date = parsedate_tz(text)
-        return max(mktime_tz(date) - time.time(), 0) if date else 0
 
 
 class Connection:
     """One connection, which the first request opens."""
 
-    def __init__(self, options: Options, url: str) -> None:
+    _KINDS: Any = (
+        Sockets,
+        httpcore.AsyncHTTPConnection,
+        httpcore.AsyncHTTPProxy,
+        httpcore.AsyncSOCKSProxy,
+    )
+
+    def __init__(self, access: Access, url: str) -> None:
+        new_sockets, direct, by_proxy, by_socks = self._KINDS
         target, host = _parse(url)
-        self.sockets = Sockets()
-        tls = (options.tls or _default_tls()) if target.scheme == b"https" else None
-        shared: dict[str, Any] = {"ssl_context": tls, "network_backend": self.sockets}
-        self._http: httpcore.AsyncHTTPConnection | httpcore.AsyncConnectionPool
-        if options.trust_env and (proxy := _proxy_for(target.scheme.decode(), host)):
-            kind = (
-                httpcore.AsyncSOCKSProxy
-                if proxy.url.scheme.startswith("socks")
-                else httpcore.AsyncHTTPProxy
-            )
+        self.sockets: Sockets | BlockingSockets = new_sockets()
+        tls = (access.tls or _default_tls()) if target.scheme == b"https" else None
+        shared = {"ssl_context": tls, "network_backend": self.sockets}
+        if access.trust_env and (proxy := _proxy_for(target.scheme.decode(), host)):
+            kind = by_socks if proxy.url.scheme.startswith("socks") else by_proxy
             self._http = kind(str(proxy.url), proxy_auth=proxy.raw_auth, **shared)
         else:
-            self._http = httpcore.AsyncHTTPConnection(target.origin, **shared)
+            self._http = direct(target.origin, **shared)
 
     async def start(
-        self, method: str, url: str, headers: Mapping[str, str], body: bytes, timeout: float
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes, seconds: float
     ) -> Reply:
-        """Sends a request, and reads the head of its response. `timeout` limits each wait for the
+        """Sends a request, and reads the head of its response. `seconds` limits each wait for the
         network.
         """
         target, host = _parse(url)
-        fields = {"host": host, **headers}
-        if method in ("POST", "PUT"):
+        fields = {"host": host, "user-agent": "streamkeeper", **headers}
+        if body or method in ("POST", "PUT"):
             fields["content-length"] = str(len(body))
-        limits = {"timeout": {"connect": timeout, "read": timeout}}
+        limits = {"timeout": {"connect": seconds, "read": seconds, "write": seconds}}
         request = httpcore.Request(
             method, target, headers=list(fields.items()), content=body, extensions=limits
         )
-        self._response = await self._http.handle_async_request(request)
-        return Reply(self._response)
+        self.sockets.limit_reads(None)
+        response = await self._send(request)
+        return Reply(
+            response.status,
+            {name.decode().lower(): value.decode("latin-1") for name, value in response.headers},
+        )
 
-    async def finish(self) -> bytes:
-        """Reads the body of the response."""
-        body = await self._response.aread()
-        await self._response.aclose()
-        return body
+    async def read(self, seconds: float) -> bytes | None:
+        """The next piece of the body, or `None` at its end."""
+        self.sockets.limit_reads(seconds)
+        return await self._next_piece()
+
+    async def _send(self, request: httpcore.Request) -> Any:
+        self._response = await self._http.handle_async_request(request)
+        self._pieces = self._response.stream.__aiter__()
+        return self._response
+
+    async def _next_piece(self) -> bytes | None:
+        try:
+            piece: bytes = await self._pieces.__anext__()
+        except StopAsyncIteration:
+            await self._response.aclose()
+            return None
+        return piece
+
+
+class BlockingConnection(Connection):
+    """A connection whose coroutines block instead of suspending, and so need no event loop."""
+
+    _KINDS = (BlockingSockets, httpcore.HTTPConnection, httpcore.HTTPProxy, httpcore.SOCKSProxy)
+
+    async def _send(self, request: httpcore.Request) -> Any:
+        self._response = self._http.handle_request(request)
+        self._pieces = iter(self._response.stream)
+        return self._response
+
+    async def _next_piece(self) -> bytes | None:
+        piece = next(self._pieces, None)
+        if piece is None:
+            self._response.close()
+        return piece
 
 
 class Pool:
-    """Opens a connection whenever none is idle. Needs no cleanup: idle connections are closed
-    within a minute.
+    """The idle connections to one server.
 
     Their age is that of the wall clock, because the monotonic one may stop in a frozen function.
     """
 
-    def __init__(self) -> None:
-        self.appends = asyncio.Semaphore(_MAX_APPENDS)
-        """Limits concurrent appends: under load they get larger, and `keep` and `stop` stay
-        quick.
-        """
+    def __init__(self, idle_seconds: float) -> None:
+        self._idle_seconds = idle_seconds
         self._idle: list[tuple[Connection, float]] = []
-        self._closer: asyncio.Task[None] | None = None
 
     def take(self) -> Connection | None:
         """Removes the connection that was used last."""
@@ -145,17 +136,32 @@ class Pool:
 
     def put(self, connection: Connection) -> None:
         """Keeps a connection for the next request."""
-        self._idle.append((connection, time.time() + _IDLE_SECONDS))
+        self._idle.append((connection, time.time() + self._idle_seconds))
         if len(self._idle) > _MAX_IDLE:
             self._idle.pop(0)[0].sockets.close()
-        if self._closer is None:
-            self._closer = spawn(self._close_unused())
-            self._closer.add_done_callback(self._close_all)
 
     def clear(self) -> None:
         """Closes the idle connections."""
         while self._idle:
             self._idle.pop()[0].sockets.close()
+
+
+class SharedPool(Pool):
+    """A pool that needs no cleanup: its connections are closed within a minute."""
+
+    def __init__(self) -> None:
+        super().__init__(_IDLE_SECONDS)
+        self.appends = asyncio.Semaphore(_MAX_APPENDS)
+        """Limits concurrent appends: under load they get larger, and `keep` and `stop` stay
+        quick.
+        """
+        self._closer: asyncio.Task[None] | None = None
+
+    def put(self, connection: Connection) -> None:
+        super().put(connection)
+        if self._closer is None:
+            self._closer = spawn(self._close_unused())
+            self._closer.add_done_callback(self._close_all)
 
     async def _close_unused(self) -> None:
         pause = _IDLE_SECONDS
@@ -173,59 +179,37 @@ class Pool:
         self.clear()
 
 
-def pool(options: Options, url: str) -> Pool:
+def pool(access: Access, url: str) -> SharedPool:
     """The connections of the running event loop to the server of a URL."""
-    key = (asyncio.get_running_loop(), _origin(url), options.trust_env, options.tls)
+    key = (asyncio.get_running_loop(), origin_of(url), access.trust_env, access.tls)
     found = _pools.get(key)
     if found is None:
-        found = _pools[key] = Pool()
+        found = _pools[key] = SharedPool()
     return found
 
 
-async def send(
-    options: Options,
-    method: str,
-    url: str,
-    headers: Mapping[str, str],
-    body: bytes,
-    wait: float = 0,
-) -> Reply:
-    """Sends a request once, and reads the whole response. Follows only redirects that keep method
-    and body.
-    """
-    home = _origin(url)
-    for _ in range(MAX_REDIRECTS):
-        # The credential is only for the configured server.
-        own = options.headers if _origin(url) == home else {}
-        idle = pool(options, url)
-        reused = idle.take()
-        connection = reused or Connection(options, url)
-        try:
-            reply = await connection.start(
-                method, url, {**own, **headers}, body, ATTEMPT_SECONDS + wait
-            )
-            reused = None
-            reply.body = await connection.finish()
-        except BaseException as error:
-            connection.sockets.close()
-            if not reused or not isinstance(error, NETWORK_ERRORS):
-                raise
-            # The others have been idle for even longer.
+class Connections:
+    """The source of an exchange's connections: the pools that an event loop shares."""
+
+    kind = Connection
+
+    def pool(self, access: Access, url: str) -> Pool:
+        return pool(access, url)
+
+
+class OwnConnections(Connections):
+    """The connections of one loop of a reader, which closes them at its end."""
+
+    def __init__(self, kind: type[Connection]) -> None:
+        self.kind = kind
+        self._pools: dict[str, Pool] = {}
+
+    def pool(self, access: Access, url: str) -> Pool:
+        return self._pools.setdefault(origin_of(url), Pool(_OWN_IDLE_SECONDS))
+
+    def close(self) -> None:
+        for idle in self._pools.values():
             idle.clear()
-            raise StaleConnection(str(error)) from error
-        idle.put(connection)
-        if reply.status not in (307, 308) or not (location := _location(url, reply)):
-            break
-        url = location
-    return reply
-
-
-def _location(url: str, reply: Reply) -> str | None:
-    try:
-        location = httpx.URL(url).join(reply.headers["location"])
-    except (KeyError, ValueError, httpx.InvalidURL):
-        return None
-    return str(location) if location.scheme in ("http", "https") else None
 
 
 @functools.lru_cache(maxsize=64)
@@ -243,7 +227,7 @@ def _parse(url: str) -> tuple[httpcore.URL, str]:
     return target, parts.netloc.decode()
 
 
-def _origin(url: str) -> str:
+def origin_of(url: str) -> str:
     target, host = _parse(url)
     return f"{target.scheme.decode()}://{host}"
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Literal
 
+from .responses import Reply
+
 ErrorCode = Literal[
     "unauthorized",
     "forbidden",
@@ -30,6 +32,9 @@ class AnswerError(Exception):
 
     status: int | None
     """The HTTP status of the server's response, if there was one."""
+
+    reply: Reply | None = None
+    """The response with which the server has refused. It is no part of the stable interface."""
 
     def __init__(self, code: ErrorCode, message: str, status: int | None = None) -> None:
         # All arguments are passed on so that the error can be pickled, as job queues do.

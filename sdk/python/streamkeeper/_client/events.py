@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
-import httpx
+from typing import Mapping, NamedTuple
 
 
 class Event(NamedTuple):
@@ -13,8 +11,8 @@ class Event(NamedTuple):
     id: bytes
 
 
-def has_events(headers: httpx.Headers) -> bool:
-    return str(headers.get("content-type")).startswith("text/event-stream")
+def has_events(headers: Mapping[str, str]) -> bool:
+    return headers.get("content-type", "").startswith("text/event-stream")
 
 
 class EventParser:

@@ -11,9 +11,10 @@ from contextlib import suppress
 from typing import Awaitable, Callable, Literal
 from urllib.parse import urlencode
 
-from .connections import NETWORK_ERRORS, Connection
 from .events import EventParser
+from .exchange import NETWORK_ERRORS, Exchange
 from .feed import Feed, feed_of
+from .responses import Request
 from .stream import Incarnation, Page, Stream
 
 Outcome = Literal["closed", "gone", "silent", "failed"]
@@ -104,24 +105,22 @@ class Follower:
 
     async def _listen(self, max_silence: float) -> None:
         """Follows by server-sent events, until the connection ends or is silent."""
-        options = self._stream.options
         before = self.page
         url = f"{self._stream.url}?{urlencode({'offset': before.offset, 'live': 'sse'})}"
-        connection = Connection(options, url)
+        exchange = Exchange(self._stream.options)
         parser = _Pages()
-        greeting = asyncio.get_running_loop().call_later(
-            _GREETING_SECONDS, connection.sockets.close
-        )
+        greeting = asyncio.get_running_loop().call_later(_GREETING_SECONDS, exchange.close)
         try:
-            pieces = None
+            has_text = False
             with suppress(*NETWORK_ERRORS):
-                reply = await connection.start("GET", url, options.headers, b"", max_silence)
-                if reply.status == 200 and "stream-sse-data-encoding" not in reply.headers:
-                    pieces = reply.pieces.__aiter__()
-            while pieces and not self.page.closed:
+                reply = await exchange.send(Request("GET", url, limit=max_silence, is_live=True))
+                has_text = reply.status == 200 and "stream-sse-data-encoding" not in reply.headers
+            while has_text and not self.page.closed:
                 try:
-                    pages = parser.feed(await pieces.__anext__())
-                except (*NETWORK_ERRORS, StopAsyncIteration, ValueError, LookupError):
+                    if (piece := await exchange.read()) is None:
+                        break
+                    pages = parser.feed(piece)
+                except (*NETWORK_ERRORS, ValueError, LookupError):
                     break
                 if pages and pages[0].offset < self.page.offset:
                     break
@@ -134,7 +133,7 @@ class Follower:
                     break
         finally:
             greeting.cancel()
-            connection.sockets.close()
+            exchange.close()
         if self.page is before:
             self._polls_until = time.monotonic() + _POLLING_SECONDS
 

@@ -22,11 +22,26 @@ _HEADER_VALUE = re.compile(r"([!-~]+([ \t]+[!-~]+)*)?")
 
 
 @dataclass(frozen=True)
-class Options:
-    """The arguments of `Answers`. `headers` includes the credential."""
+class Access:
+    """How a client reaches a server. `headers` includes the credential."""
+
+    headers: Mapping[str, str] = field(repr=False)
+    tls: ssl.SSLContext | None
+    trust_env: bool
+
+    @property
+    def identity(self) -> object:
+        """All by which the server may know the client. Only answers that agree in it share
+        anything.
+        """
+        return frozenset(self.headers.items()), self.tls, self.trust_env
+
+
+@dataclass(frozen=True)
+class Options(Access):
+    """The arguments of `Answers`."""
 
     url: str
-    headers: Mapping[str, str] = field(repr=False)
     format: Format | None
     ttl: int
     heartbeat: float
@@ -42,8 +57,6 @@ class Options:
     run_ahead: bool
     last_event: Callable[[Any, str], str | None] | None
     history: Any
-    trust_env: bool
-    tls: ssl.SSLContext | None
     is_resumable: bool
     """Whether the request shows that its client is `resumableFetch`."""
 
@@ -96,13 +109,6 @@ class Options:
             self.tls is None or isinstance(self.tls, ssl.SSLContext),
             "tls must be an ssl.SSLContext",
         )
-
-    @property
-    def identity(self) -> object:
-        """All by which the server may know the client. Only answers that agree in it share
-        anything.
-        """
-        return frozenset(self.headers.items()), self.tls, self.trust_env
 
     def report(self, error: Exception) -> None:
         """Calls `on_error`, which may be `async`. If that fails, both errors are logged. Never

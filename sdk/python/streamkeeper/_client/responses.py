@@ -5,34 +5,109 @@ has its cases.
 
 from __future__ import annotations
 
-from .connections import Reply
+import json
+import time
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
+from typing import Any, Awaitable, Callable, Collection, Mapping, NamedTuple
+
+from .events import has_events
 
 MISSING = (404, 410)
 """Statuses for a stream that is deleted, or whose name belongs to a newer one."""
 
+_FINAL = (301, 400, 413, 414, 431)
+"""Statuses that no retry changes, whoever has sent them."""
 
-def says_missing(body: bytes) -> bool:
+_LONGEST_RETRY_AFTER_SECONDS = 3600.0
+
+
+class Request(NamedTuple):
+    method: str
+    url: str
+    """Includes the query."""
+    headers: Mapping[str, str] = {}
+    """They replace the configured headers of the same name, and follow a redirect."""
+    body: bytes = b""
+    accept: Collection[int] = ()
+    """The statuses besides 2xx that are no error."""
+    result: str | None = None
+    """A member of the JSON that a success contains in place of an offset."""
+    limit: float = 10.0
+    """Seconds of each wait for the network. A machine that has lost power reports no error."""
+    wait: float = 0
+    """Further seconds for which the server may hold the request."""
+    renew: Callable[[], Awaitable[tuple[str, Mapping[str, str]]]] | None = None
+    """Returns the URL and the configured headers, before each attempt."""
+    is_live: bool = False
+    """Whether it asks for server-sent events."""
+    is_endless: bool = False
+    """Whether it is repeated without a limit. Its caller then waits out a proxy's 401 or 403."""
+    is_bulk: bool = False
+    """Whether it counts for the limit of concurrent appends."""
+
+
+class Reply:
+    """A response. The names of its headers are in lower case."""
+
+    def __init__(self, status: int, headers: dict[str, str], body: bytes = b"") -> None:
+        self.status = status
+        self.is_success = 200 <= status < 300
+        self.headers = headers
+        self.body = body
+
+    def member(self, name: str) -> Any:
+        """A member of a JSON body; `None` if there is none."""
+        try:
+            return json.loads(self.body)[name]
+        except (ValueError, LookupError, TypeError):
+            return None
+
+    @property
+    def problem(self) -> str | None:
+        """The server's error code."""
+        code = None if self.is_success else self.member("code")
+        return code if isinstance(code, str) else None
+
+    @property
+    def retry_after(self) -> float:
+        """The seconds that `Retry-After` asks for, as a number or as a date; otherwise 0."""
+        text = self.headers.get("retry-after", "")
+        seconds = 0.0
+        if text.isdecimal():
+            seconds = float(text)
+        elif text:
+            with suppress(ValueError, OverflowError, IndexError):
+                date = parsedate_tz(text)
+                seconds = mktime_tz(date) - time.time() if date else 0
+        return min(max(seconds, 0), _LONGEST_RETRY_AFTER_SECONDS)
+
+
+def is_from_server(request: Request, reply: Reply) -> bool:
+    headers = reply.headers
+    status = reply.status
+    if reply.is_success and request.is_live:
+        return status == 204 or has_events(headers)
+    if "stream-next-offset" in headers or "producer-epoch" in headers:
+        return True
+    if reply.is_success and request.method == "DELETE":
+        return status == 204
+    if reply.is_success:
+        return request.result is not None and reply.member(request.result) is not None
+    content_type = headers.get("content-type", "")
+    is_problem = content_type.startswith("application/problem+json")
+    if is_problem and (request.method == "HEAD" or reply.problem):
+        return True
+    if status in (409, 412):
+        # Other servers report conflicts in plain text.
+        return not content_type.startswith("text/html")
+    if status in MISSING:
+        return "stream-earliest-offset" in headers or _says_missing(reply.body)
+    return status in _FINAL if request.is_endless else status not in (302, 303)
+
+
+def _says_missing(body: bytes) -> bool:
     """Other servers of the protocol send no error code for a missing stream, but a sentence. This
     is the only decision that rests on the text of another program.
     """
     return body.lower().startswith((b"stream not found", b"stream is gone"))
-
-
-def is_from_server(method: str, reply: Reply, result: str | None = None) -> bool:
-    """`result` is a member of the JSON that a success contains in place of an offset."""
-    headers = reply.headers
-    if "stream-next-offset" in headers or "producer-epoch" in headers:
-        return True
-    if reply.is_success and method == "DELETE":
-        return reply.status == 204
-    if reply.is_success:
-        return result is not None and reply.member(result) is not None
-    content_type = headers.get("content-type", "")
-    if reply.status in (409, 412):
-        # Other servers report conflicts in plain text.
-        return not content_type.startswith("text/html")
-    if reply.status not in MISSING:
-        return reply.status not in (302, 303)
-    if content_type.startswith("application/problem+json"):
-        return method == "HEAD" or isinstance(reply.member("code"), str)
-    return "stream-earliest-offset" in headers or says_missing(reply.body)

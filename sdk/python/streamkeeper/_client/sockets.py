@@ -1,5 +1,5 @@
-"""Sockets of asyncio for httpcore. Its default ones, of anyio, cost more than all the rest of a
-request.
+"""Sockets for httpcore, with a time limit that can change while a body arrives. For asyncio, its
+default ones, of anyio, also cost more than all the rest of a request.
 """
 
 from __future__ import annotations
@@ -80,6 +80,11 @@ class Sockets(httpcore.AsyncNetworkBackend):
         """Whether an idle connection can take another request."""
         return self._socket is not None and not self._socket.get_extra_info("is_readable")
 
+    def limit_reads(self, seconds: float | None) -> None:
+        """Replaces the time limit of the request."""
+        if self._socket:
+            self._socket.read_seconds = seconds
+
     def close(self) -> None:
         """Closes the socket without waiting, so this also works in a cancelled task."""
         if self._socket:
@@ -116,6 +121,7 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
         self._unsent = 0
+        self.read_seconds: float | None = None
 
     async def connect(self, address: str, port: int) -> None:
         await self._loop.create_connection(lambda: self, address, port)
@@ -145,8 +151,8 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
             self._output.clear()
         while not self._input and self._transport:
             self._waiter = self._loop.create_future()
-            if timeout:
-                self._limit(timeout)
+            if seconds := self.read_seconds or timeout:
+                self._limit(seconds)
             await self._waiter
         data = self._input
         self._input = b""
@@ -216,3 +222,54 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         else:
             self._error = TimeoutError("timed out")
             self.close()
+
+
+class BlockingSockets(httpcore.NetworkBackend, httpcore.NetworkStream):
+    """Like `Sockets`, for a thread without an event loop. It is also the socket that it opens."""
+
+    def __init__(self) -> None:
+        self._socket = httpcore.NetworkStream()
+        self._is_connected = False
+        self._read_seconds: float | None = None
+
+    def connect_tcp(
+        self,
+        host: str,
+        port: int,
+        timeout: float | None = None,
+        local_address: Any = None,
+        socket_options: Any = None,
+    ) -> BlockingSockets:
+        self._socket = httpcore.SyncBackend().connect_tcp(host, port, timeout)
+        self._is_connected = True
+        return self
+
+    def start_tls(
+        self,
+        ssl_context: ssl.SSLContext,
+        server_hostname: str | None = None,
+        timeout: float | None = None,
+    ) -> BlockingSockets:
+        self._socket = self._socket.start_tls(ssl_context, server_hostname, timeout)
+        return self
+
+    def write(self, buffer: bytes, timeout: float | None = None) -> None:
+        self._socket.write(buffer, timeout)
+
+    def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
+        return self._socket.read(max_bytes, self._read_seconds or timeout)
+
+    def get_extra_info(self, info: str) -> Any:
+        return self._socket.get_extra_info(info)
+
+    @property
+    def is_open(self) -> bool:
+        return self._is_connected and not self.get_extra_info("is_readable")
+
+    def limit_reads(self, seconds: float | None) -> None:
+        self._read_seconds = seconds
+
+    def close(self) -> None:
+        if self._is_connected:
+            self._is_connected = False
+            self._socket.close()

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-import http.client
-import time
-from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from typing import AsyncIterator, Collection, Mapping, NamedTuple
 from urllib.parse import unquote, urlencode
 
-from .connections import NETWORK_ERRORS, Reply, StaleConnection, pool, send
-from .errors import AnswerError, ErrorCode
+from .errors import AnswerError
 from .options import Options
+from .request import refusal, request
 from .responses import MISSING as MISSING
-from .responses import is_from_server
+from .responses import Reply, Request
 
 START = "-1"
 
@@ -70,85 +66,22 @@ class Stream:
         is_bulk: bool = False,
     ) -> Reply:
         """Sends a request that is safe to repeat. Returns the server's own success, or its status
-        of `accept`.
-
-        `result` is a member of the JSON that a success contains in place of an offset. `wait` is
-        the time of a long-poll. With `is_bulk`, the request counts for the limit of concurrent
-        appends.
+        of `accept`. `Request` describes the arguments.
         """
         url = f"{self.url}?{urlencode(query)}" if query else self.url
         headers = {
             **(headers or {}),
             **({"stream-incarnation": incarnation} if incarnation else {}),
         }
-        deadline = None
-        pause = 0.05
-        while True:
-            try:
-                # The variable keeps the pool alive while the request waits for its turn.
-                shared = pool(self.options, url) if is_bulk else None
-                async with shared.appends if shared else AsyncExitStack():
-                    reply = await send(self.options, method, url, headers, body, wait)
-            except NETWORK_ERRORS as cause:
-                error = self._silence(method, cause)
-                wanted_pause = 0.0
-                if isinstance(cause, StaleConnection) and deadline is None:
-                    # That is no outage, so the first repetition is immediate.
-                    deadline = time.monotonic() + retry_for
-                    self.retries += 1
-                    continue
-            else:
-                verdict = await self._judge(method, reply, accept, result)
-                if isinstance(verdict, Reply):
-                    return verdict
-                error = verdict
-                wanted_pause = reply.retry_after
-                if error.code != "unavailable":
-                    raise error
-            deadline = deadline or time.monotonic() + retry_for
-            if time.monotonic() >= deadline:
-                raise error
-            self.retries += 1
-            await asyncio.sleep(min(max(pause, wanted_pause), deadline - time.monotonic()))
-            pause = min(2 * pause, 1.0)
+        wanted = Request(method, url, headers, body, accept, result, wait=wait, is_bulk=is_bulk)
+        return await request(self.options, wanted, retry_for, self._count_retry)
 
-    async def _judge(
-        self, method: str, reply: Reply, accept: Collection[int], result: str | None
-    ) -> Reply | AnswerError:
-        """Every response passes this method."""
-        if is_from_server(method, reply, result):
-            # With this code, the server has no such route, and says nothing about the stream.
-            is_accepted = reply.status in accept and reply.member("code") != "not_found"
-            return reply if reply.is_success or is_accepted else self.refusal(method, reply)
-        if method == "HEAD" and reply.status in MISSING:
-            # The response to a HEAD has no body that could show who has sent it.
-            try:
-                read = await self.request("GET", 0, query={"offset": "now"}, accept=accept)
-            except AnswerError as error:
-                return error
-            if not read.is_success:
-                return read
-        detail = f"the response ({reply.status}) is not from a stream server. Check STREAM_URL"
-        return AnswerError("unavailable", f"{method} {self.url}: {detail}")
+    def _count_retry(self) -> None:
+        self.retries += 1
 
     def refusal(self, method: str, reply: Reply) -> AnswerError:
         """The error for a response that the caller cannot use."""
-        status = reply.status
-        detail = str(reply.member("detail") or http.client.responses.get(status, ""))
-        code: ErrorCode = "unavailable" if _is_temporary(status) else "refused"
-        if 300 <= status < 400:
-            detail = (
-                f"a redirect to {reply.headers.get('location')!r:.200}. "
-                "Set STREAM_URL to the final address"
-            )
-        elif status == 401:
-            code = "unauthorized"
-            detail = f"{detail}. Set STREAM_AUTH, or the option auth, to a valid key"
-        elif status == 403:
-            code = "forbidden"
-        elif reply.member("code") == "invalid_stream_name":
-            code = "invalid_name"
-        return AnswerError(code, f"{method} {self.url}: {status} {detail:.500}", status)
+        return refusal(Request(method, self.url), reply)
 
     async def create(
         self, content_type: str, ttl: int | None = None, body: bytes = b""
@@ -215,16 +148,6 @@ class Stream:
         offset = reply.headers["stream-next-offset"]
         is_closed = reply.headers.get("stream-closed") == "true"
         return Incarnation(self, _incarnation_of(reply), offset, content_type, route, is_closed)
-
-    def _silence(self, method: str, cause: Exception) -> AnswerError:
-        text = f"{type(cause).__name__}: {cause}".rstrip(": ")
-        message = (
-            f"{method} {self.url}: Streamkeeper does not answer ({text}). Start it, "
-            "or check STREAM_URL"
-        )
-        error = AnswerError("unavailable", message)
-        error.__cause__ = cause
-        return error
 
 
 class Route(NamedTuple):
@@ -295,12 +218,3 @@ def _incarnation_of(reply: Reply) -> str | None:
     return reply.headers.get("stream-incarnation") or (
         tag.partition('"')[2].partition(":")[0] if ":" in tag else None
     )
-
-
-def _is_temporary(status: int) -> bool:
-    """Whether a request is repeated, and fails as `unavailable`.
-
-    This includes every status after which it may have been applied (sdk/cases/error-codes.json).
-    Any other refusal has written nothing.
-    """
-    return status in (408, 429) or (status >= 500 and status not in (501, 507))

@@ -9,8 +9,8 @@ For pages, the file `static/streams.js` of this package has the same functions.
 """
 
 # `_one` and `_many` decide what to request, and turn responses into batches. `_session` adds the
-# rules that they share, and `_follower` does the I/O, for both kinds of loop. A reader moves its
-# offset only together with the data before it, so a connection may break at any byte.
+# rules that they share, and `_follower` sends the requests, for both kinds of loop. A reader
+# moves its offset only together with the data before it, so a connection may break at any byte.
 
 from ._errors import StreamError, StreamErrorCode
 from ._follower import Follower

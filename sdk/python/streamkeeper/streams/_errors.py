@@ -1,14 +1,10 @@
-"""The error of a reader, and the rule for which responses are the server's own refusals."""
+"""The error of the functions for streams, and what the server's refusals mean for them."""
 
 from __future__ import annotations
 
-import json
-from contextlib import suppress
-from typing import Any, Literal
+from typing import Literal
 
-import httpx
-
-from .._client.responses import says_missing
+from .._client.responses import Reply
 
 StreamErrorCode = Literal[
     "not_found",
@@ -19,6 +15,9 @@ StreamErrorCode = Literal[
     "forbidden",
     "refused",
     "unavailable",
+    "closed",
+    "superseded",
+    "too_large",
 ]
 """The reason for a `StreamError`. Later versions may add codes.
 
@@ -30,6 +29,9 @@ StreamErrorCode = Literal[
 * `forbidden`: the credential does not allow this read.
 * `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
 * `unavailable`: any other failure. It is only reported to `on_status`, and never raised.
+* `closed`: a writer has appended to a closed stream.
+* `superseded`: a later writer with the same name has taken over.
+* `too_large`: a message exceeds the limit of the server or a proxy.
 """
 
 _CODES: dict[str, StreamErrorCode] = {
@@ -79,53 +81,32 @@ class Detour(Exception):
     """Ends a request without a report or a pause, because another kind of request must follow."""
 
 
-def error_of(status: int, headers: httpx.Headers, body: bytes) -> StreamError:
-    """Describes a response without data. It is `unavailable` unless the server itself has refused:
-    a proxy may send any status while the server restarts.
-    """
-    if advice := _advice_for(status, headers):
-        return StreamError("refused", f"{status} {advice}", status)
-    problem = _problem(headers, body)
-    earliest = headers.get("stream-earliest-offset")
-    code = _code_of(status, problem.get("code") or _implied_code(body, earliest))
-    if problem.get("code"):
-        detail = f"{problem['code']}: {problem.get('detail')}"
+def error_of(reply: Reply) -> StreamError:
+    """Describes a response that has passed the rule of `responses`, and is no success."""
+    status = reply.status
+    earliest = reply.headers.get("stream-earliest-offset")
+    # Other servers of the protocol send no code.
+    code = _code_of(status, reply.problem or ("offset_trimmed" if earliest else "stream_not_found"))
+    if reply.problem:
+        detail = f"{reply.problem}: {reply.member('detail')}"
     else:
-        prefix = "without stream data: " if code == "unavailable" else ""
-        detail = prefix + repr(body.decode(errors="replace"))
-    return StreamError(code, f"{status} {detail[:_QUOTED_CHARACTERS]}", status, earliest)
+        detail = repr(reply.body.decode(errors="replace"))
+    message = f"{status} {_advice_for(reply) or detail[:_QUOTED_CHARACTERS]}"
+    return StreamError(code, message, status, earliest)
 
 
-def _advice_for(status: int, headers: httpx.Headers) -> str | None:
+def _advice_for(reply: Reply) -> str | None:
     """The cure for a status that no retry changes, whoever has sent it."""
-    if status == 301:
-        return f"moved to {headers.get('location', '').partition('?')[0]}. Use that URL"
-    return TOO_LONG if status in (414, 431) else None
+    if reply.status == 301:
+        return f"moved to {reply.headers.get('location', '').partition('?')[0]}. Use that URL"
+    return TOO_LONG if reply.status in (414, 431) else None
 
 
-def _problem(headers: httpx.Headers, body: bytes) -> dict[str, Any]:
-    if headers.get("content-type", "").startswith("application/problem+json"):
-        with suppress(ValueError):
-            problem = json.loads(body)
-            if isinstance(problem, dict):
-                return problem
-    return {}
-
-
-def _implied_code(body: bytes, earliest_offset: str | None) -> str | None:
-    """Other servers of the protocol send no code, but a sentence or a header."""
-    if earliest_offset:
-        return "offset_trimmed"
-    return "stream_not_found" if says_missing(body) else None
-
-
-def _code_of(status: int, problem: object) -> StreamErrorCode:
-    if not isinstance(problem, str):
-        return "unavailable"
+def _code_of(status: int, problem: str) -> StreamErrorCode:
     if status in (404, 410):
         return _CODES.get(problem, "unavailable")
     if status == 401:
         return "unauthorized"
     if status == 403:
         return "forbidden"
-    return "refused" if 400 <= status < 500 and status not in (408, 429) else "unavailable"
+    return "unavailable" if status >= 500 or status in (408, 429) else "refused"

@@ -1,21 +1,21 @@
-"""Sends the requests of a reader, in a synchronous or an asynchronous loop."""
+"""Sends the requests of a reader, in a synchronous or an asynchronous loop.
+
+Both are the same generator. For `for`, each of its waits blocks, so it runs without an event loop.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import inspect
-import socket
 import ssl
-import threading
 import time
-from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from typing import Any, AsyncGenerator, Awaitable, Callable, Generator, Generic, Iterator, TypeVar
+from typing import Any, AsyncGenerator, Callable, Generator, Generic, TypeVar
 
-import httpx
-
-from .._client.connections import _default_tls
-from .._client.tasks import logger, spawn
+from .._client.connections import BlockingConnection, Connection, OwnConnections
+from .._client.exchange import Exchange
+from .._client.options import Access
+from .._client.tasks import logger, spawn, within
 from ._reader import Reader
 from ._session import FAILURES, Session, failed_function
 from ._types import Status
@@ -33,9 +33,6 @@ class Settings:
     idle_timeout: float
     tls: ssl.SSLContext | None
     trust_env: bool
-
-    def client_options(self) -> dict[str, Any]:
-        return {"verify": self.tls or _default_tls(), "trust_env": self.trust_env}
 
     def report(self, status: Status) -> None:
         """Calls `on_status`, which may be `async`. Logs its exception."""
@@ -62,96 +59,96 @@ class Follower(Generic[Item]):
         self._settings = settings
 
     def __iter__(self) -> Generator[Item, None, None]:
-        settings = self._settings
-        if inspect.iscoroutinefunction(settings.on_status):
+        if inspect.iscoroutinefunction(self._settings.on_status):
             raise TypeError("an async `on_status` needs `async for`")
-        session = Session(
-            self._new_reader(), settings.idle_timeout, settings.report, settings.trust_env
-        )
-        with httpx.Client(**settings.client_options()) as client:
-            while not session.reader.is_finished:
-                failure = None
-                try:
-                    url = _renew(settings.url)
-                    request = session.prepare(client, url, _renew(settings.headers))
-                    with closing(_send(session, client, request)) as response:
-                        yield from _read(session, response)
-                except FAILURES as error:
-                    failure = error
-                time.sleep(session.end(failure))
+        items = self._read(_Blocking())
+        try:
+            while (item := _run(_next(items))) is not None:
+                yield item
+        finally:
+            _run(items.aclose())
 
-    async def __aiter__(self) -> AsyncGenerator[Item, None]:
+    def __aiter__(self) -> AsyncGenerator[Item, None]:
+        return self._read(_Suspending())
+
+    async def _read(self, waits: _Suspending | _Blocking) -> AsyncGenerator[Item, None]:
         # This is one generator, because Python would close nested ones in any order.
         settings = self._settings
         session = Session(
             self._new_reader(), settings.idle_timeout, settings.report, settings.trust_env
         )
-        async with httpx.AsyncClient(**settings.client_options()) as client:
+        connections = OwnConnections(waits.connection)
+        try:
             while not session.reader.is_finished:
                 failure = None
-                response = None
+                exchange = None
                 try:
-                    url = await _renew_async(settings.url, settings.idle_timeout)
-                    headers = await _renew_async(settings.headers, settings.idle_timeout)
-                    response = await client.send(session.prepare(client, url, headers), stream=True)
-                    while request := session.redirected(response):
-                        await response.aclose()
-                        response = await client.send(request, stream=True)
-                    session.begin(response)
-                    pieces = response.aiter_bytes()
+                    url = await waits.renew(settings.url, settings.idle_timeout)
+                    headers = await waits.renew(settings.headers, settings.idle_timeout)
+                    request, fields = session.prepare(url, headers)
+                    access = Access(fields, settings.tls, settings.trust_env)
+                    exchange = Exchange(access, connections)
+                    reply = await exchange.send(request, session.first_byte_seconds)
+                    for item in session.begin(reply):
+                        yield item
                     while not session.reader.is_finished:
-                        piece = await _within(session.next_piece_seconds(), _next(pieces))
-                        if piece is None:
+                        if (piece := await exchange.read()) is None:
                             break
                         for item in session.take(piece):
                             yield item
-                    for item in session.finish():
-                        yield item
+                        # The server sends whole events, but a proxy may hold the rest until its
+                        # buffer is full.
+                        if session.is_inside_event:
+                            exchange.expect_within(session.first_byte_seconds)
                 except FAILURES as error:
                     failure = error
                 finally:
-                    if response:
-                        await response.aclose()
-                await asyncio.sleep(session.end(failure))
+                    if exchange:
+                        exchange.close()
+                await waits.sleep(session.end(exchange.head if exchange else None, failure))
+        finally:
+            connections.close()
 
 
-def _send(session: Session[Item], client: httpx.Client, request: httpx.Request) -> httpx.Response:
-    response = client.send(request, stream=True)
-    while redirected := session.redirected(response):
-        response.close()
-        response = client.send(redirected, stream=True)
-    return response
+class _Suspending:
+    """The waits of `async for`."""
+
+    connection = Connection
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def renew(self, value: Any, seconds: float) -> Any:
+        result = _call(value)
+        try:
+            return await within(seconds, result) if inspect.isawaitable(result) else result
+        except Exception as cause:
+            raise failed_function(cause) from cause
 
 
-def _read(session: Session[Item], response: httpx.Response) -> Generator[Item, None, None]:
-    session.begin(response)
-    pieces = response.iter_bytes()
-    while not session.reader.is_finished:
-        piece = _next_within(session.next_piece_seconds(), pieces, response)
-        if piece is None:
-            break
-        yield from session.take(piece)
-    yield from session.finish()
+class _Blocking:
+    """The waits of `for`."""
+
+    connection = BlockingConnection
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # noqa: ASYNC251
+
+    async def renew(self, value: Any, seconds: float) -> Any:
+        result = _call(value)
+        if inspect.iscoroutine(result):
+            result.close()
+            raise TypeError("an async function for `url` or `headers` needs `async for`")
+        return result
 
 
-def _next_within(
-    seconds: float | None, pieces: Iterator[bytes], response: httpx.Response
-) -> bytes | None:
-    if seconds is None:
-        return next(pieces, None)
-    timer = threading.Timer(seconds, _hang_up, [response])
-    timer.daemon = True
-    timer.start()
+def _run(work: Any) -> Any:
+    """The result of a coroutine that never suspends."""
     try:
-        return next(pieces, None)
-    finally:
-        timer.cancel()
-
-
-def _hang_up(response: httpx.Response) -> None:
-    """Ends a read in another thread."""
-    with suppress(OSError):
-        response.extensions["network_stream"].get_extra_info("socket").shutdown(socket.SHUT_RDWR)
+        work.send(None)
+    except StopIteration as stop:
+        return stop.value
+    raise AssertionError("a blocking read has suspended")
 
 
 def _call(value: Any) -> Any:
@@ -161,45 +158,11 @@ def _call(value: Any) -> Any:
         raise failed_function(cause) from cause
 
 
-def _renew(value: Any) -> Any:
-    result = _call(value)
-    if inspect.iscoroutine(result):
-        result.close()
-        raise TypeError("an async function for `url` or `headers` needs `async for`")
-    return result
-
-
-async def _renew_async(value: Any, seconds: float) -> Any:
-    result = _call(value)
+async def _next(items: AsyncGenerator[Item, None]) -> Item | None:
     try:
-        return await _within(seconds, result) if inspect.isawaitable(result) else result
-    except Exception as cause:
-        raise failed_function(cause) from cause
-
-
-async def _next(pieces: Any) -> Any:
-    try:
-        return await pieces.__anext__()
+        return await items.__anext__()
     except StopAsyncIteration:
         return None
-
-
-async def _within(seconds: float | None, work: Awaitable[Any]) -> Any:
-    """Before Python 3.12, `wait_for` drops a cancellation that comes together with the result."""
-    if seconds is None:
-        return await work
-    task = asyncio.ensure_future(work)
-    try:
-        await asyncio.wait([task], timeout=seconds)
-        if not task.done():
-            raise TimeoutError(f"nothing has arrived for {seconds} s")
-        return task.result()
-    finally:
-        if task.cancel():
-            await asyncio.wait([task])
-        if not task.cancelled():
-            # Otherwise asyncio logs a failure that has coincided with a cancellation.
-            task.exception()
 
 
 def _log_failed_callback(error: Exception) -> None:

@@ -5,14 +5,14 @@ from __future__ import annotations
 import time
 from base64 import b64decode
 from codecs import IncrementalDecoder
-from typing import Any, Sequence
+from typing import Any, Mapping, Sequence
 
 import httpx
 
-from .._client.events import Event, has_events
+from .._client.events import Event
 from ._content import parse_json, parse_marked, text_decoder, without_blanks
 from ._errors import QUERY_ADVICE, Detour, StreamError
-from ._reader import Form, Plan, Verdict
+from ._reader import Plan, Verdict
 from ._types import Update, Updates
 
 
@@ -58,16 +58,17 @@ class ManyStreams:
         self._late_at = time.monotonic() + idle_seconds / 2
         # There are no long-polls. A proxy that buffers passes the events on when the server ends
         # the connection, by default after a minute.
-        return Plan(query, (2 if self._may_be_buffered else 1) * idle_seconds, is_live=True)
+        first_byte_seconds = (2 if self._may_be_buffered else 1) * idle_seconds
+        return Plan(query, first_byte_seconds, is_live=True, has_events=True)
 
-    def form_of(self, status: int, headers: httpx.Headers) -> Form | None:
-        # New streams may appear below a prefix, so only a proxy sends 204 there.
-        if status == 204 and self._selection.prefix is None:
-            return "page"
-        return "events" if has_events(headers) else None
+    def begin_events(self, headers: Mapping[str, str]) -> None:
+        """Each update names its own encoding."""
 
-    def take_page(self, headers: httpx.Headers, body: bytes) -> None:
+    def take_page(self, headers: Mapping[str, str], body: bytes) -> None:
         """The only page is the empty one which says that all streams are closed."""
+        # New streams may appear below a prefix, so only a proxy sends 204 there.
+        if self._selection.prefix is not None:
+            raise ValueError("204 for a prefix")
         self.is_finished = True
 
     def take_event(self, event: Event) -> Updates | None:

@@ -7,14 +7,14 @@ from __future__ import annotations
 import json
 import time
 from base64 import b64decode
-from typing import Literal, NamedTuple
+from typing import Literal, Mapping, NamedTuple
 
 import httpx
 
-from .._client.events import Event, has_events
+from .._client.events import Event
 from ._content import Content, Data, parse_messages
 from ._errors import QUERY_ADVICE, Detour, StreamError
-from ._reader import Form, Plan, Verdict
+from ._reader import Plan, Verdict
 from ._types import Batch
 
 _FIRST_EVENT_SECONDS = 3.0
@@ -89,18 +89,15 @@ class OneStream:
         self._has_event = False
         self._pending = []
         first_byte_seconds = min(_FIRST_EVENT_SECONDS, idle_seconds)
-        return Plan(query, first_byte_seconds, is_live=True, accept=_EXACT_EVENTS)
+        return Plan(query, first_byte_seconds, is_live=True, has_events=True, accept=_EXACT_EVENTS)
 
-    def form_of(self, status: int, headers: httpx.Headers) -> Form | None:
-        if self._mode != "sse":
-            return "page" if "stream-next-offset" in headers else None
-        if not has_events(headers):
-            return None
-        if self._content.is_json or "stream-sse-data-encoding" in headers:
-            return "events"
-        raise Detour
+    def begin_events(self, headers: Mapping[str, str]) -> None:
+        if not self._content.is_json and "stream-sse-data-encoding" not in headers:
+            raise Detour
 
-    def take_page(self, headers: httpx.Headers, body: bytes) -> Batch | None:
+    def take_page(self, headers: Mapping[str, str], body: bytes) -> Batch | None:
+        if self._mode == "sse":
+            raise Detour
         if self._mode == "look-back":
             self._content.decode(body, is_last=False)
             self._look_back = "past"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, NamedTuple, Protocol, TypeVar
+from typing import Mapping, NamedTuple, Protocol, TypeVar
 
 import httpx
 
@@ -11,8 +11,6 @@ from ._errors import Detour, StreamError
 
 Item = TypeVar("Item", covariant=True)
 
-Form = Literal["page", "events"]
-
 
 class Plan(NamedTuple):
     """The next request."""
@@ -20,6 +18,7 @@ class Plan(NamedTuple):
     query: httpx.QueryParams
     first_byte_seconds: float
     is_live: bool = False
+    has_events: bool = False
     accept: str | None = None
 
 
@@ -38,10 +37,10 @@ class Reader(Protocol[Item]):
     def prepare(self, query: httpx.QueryParams, idle_seconds: float) -> Plan:
         """Completes the query of the user's URL."""
 
-    def form_of(self, status: int, headers: httpx.Headers) -> Form | None:
-        """`None` if a successful response is not the server's."""
+    def begin_events(self, headers: Mapping[str, str]) -> None:
+        """Takes the head of server-sent events. May raise a `Detour`."""
 
-    def take_page(self, headers: httpx.Headers, body: bytes) -> Item | None:
+    def take_page(self, headers: Mapping[str, str], body: bytes) -> Item | None:
         """Returns the news in a whole response."""
 
     def take_event(self, event: Event) -> Item | None:

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
-from contextlib import suppress
-from email.utils import mktime_tz, parsedate_tz
 
 from ._errors import Detour, StreamError
 from ._reader import Verdict
@@ -15,7 +12,6 @@ _SHORT_SECONDS = 0.25
 
 _FIRST_PAUSE_SECONDS = 0.1
 _LONGEST_PAUSE_SECONDS = 4.0
-_LONGEST_RETRY_AFTER_SECONDS = 3600.0
 
 
 class Retries:
@@ -51,15 +47,3 @@ class Retries:
         pause = self._pause * random.uniform(0.5, 1)
         self._pause = min(2 * self._pause, _LONGEST_PAUSE_SECONDS)
         return pause
-
-
-def retry_after(header: str) -> float:
-    """The seconds that `Retry-After` asks for, as a number or as a date."""
-    seconds = 0.0
-    if header.isdecimal():
-        seconds = float(header)
-    elif header:
-        with suppress(ValueError, OverflowError, IndexError):
-            date = parsedate_tz(header)
-            seconds = mktime_tz(date) - time.time() if date else 0
-    return min(max(seconds, 0), _LONGEST_RETRY_AFTER_SECONDS)

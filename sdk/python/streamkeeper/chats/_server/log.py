@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Awaitable, Callable, NamedTuple, TypeVar
 
-from ..._client.connections import Reply
 from ..._client.errors import AnswerError
+from ..._client.responses import Reply
 from ..._client.stream import MISSING, START, Incarnation, Page, Stream
 from .._json import is_equal, serialize
 from .._records import EMPTY, Record

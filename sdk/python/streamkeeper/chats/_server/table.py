@@ -14,8 +14,8 @@ import json
 from typing import Any, Iterable, NamedTuple
 
 from ..._answers.names import spare_of
-from ..._client.connections import Reply
 from ..._client.errors import AnswerError
+from ..._client.responses import Reply
 from ..._client.stream import MISSING, Incarnation, Stream
 from .._json import Members, member, pick, serialize
 from .._order import Row, sorted_rows
