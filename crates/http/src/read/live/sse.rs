@@ -76,9 +76,7 @@ pub(in crate::read) async fn handle(
     if encoding == DataEncoding::Protocol(SseEncoding::Base64) {
         headers.insert(header::STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
     }
-    if !is_usual {
-        header::add_vary(headers, "Accept");
-    }
+    header::add_vary(headers, "Accept");
     Ok(response)
 }
 

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use http::header::{ACCEPT, HeaderMap};
+use mime::MimeIter;
 use streamkeeper::ContentType;
 use streamkeeper_protocol::Charset;
 use streamkeeper_protocol::sse::{SseEncoding, data_event};
@@ -16,15 +17,25 @@ pub(in crate::read) enum DataEncoding {
     Latin1,
 }
 
-/// Whether a request has `Accept: text/event-stream; encoding=base64`. A query parameter would
-/// invalidate a signed URL, and a header of our own would cost a CORS preflight.
+/// Whether a request prefers `text/event-stream; encoding=base64` (RFC 9110, section 12.5.1). A
+/// query parameter would invalidate a signed URL, and a header of our own would cost a CORS
+/// preflight.
 pub(super) fn accepts_base64(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|range| {
-        let mut parts = range.split(';').map(str::trim);
-        parts.next().is_some_and(|kind| kind.eq_ignore_ascii_case("text/event-stream"))
-            && parts.any(|parameter| parameter.eq_ignore_ascii_case("encoding=base64"))
-    })
+    // HTTP allows white space in more places than the parser does.
+    let list = values.collect::<Vec<_>>().join(",").replace([' ', '\t'], "");
+    let mut base64 = 0.0_f32;
+    let mut plain = 0.0_f32;
+    let ranges = MimeIter::new(&list).flatten();
+    for range in ranges.filter(|range| range.essence_str() == "text/event-stream") {
+        let weight = range.get_param("q").map_or(1.0, |q| q.as_str().parse().unwrap_or(0.0));
+        match range.get_param("encoding") {
+            Some(name) if name.as_str().eq_ignore_ascii_case("base64") => base64 = weight,
+            Some(_) => {}
+            None => plain = weight,
+        }
+    }
+    base64 > 0.0 && base64 >= plain
 }
 
 impl DataEncoding {
@@ -89,6 +100,24 @@ mod tests {
         ] {
             let parsed = ContentType::parse(content_type).unwrap();
             assert_eq!(DataEncoding::of(&parsed), expected, "{content_type}");
+        }
+    }
+
+    #[test]
+    fn base64_is_sent_if_the_reader_prefers_it() {
+        for (accept, expected) in [
+            ("text/event-stream; encoding=base64", true),
+            ("*/*, Text/Event-Stream ;Encoding=\"Base64\", text/plain", true),
+            ("text/event-stream;q=0.5, text/event-stream;encoding=base64;q=0.6", true),
+            ("text/event-stream, text/event-stream; encoding=base64", true),
+            ("text/event-stream, text/event-stream; encoding=base64; q=0.5", false),
+            ("text/event-stream; encoding=base64; q=0", false),
+            ("text/event-stream; x=\"a,text/event-stream;encoding=base64\"", false),
+            ("text/plain; encoding=base64", false),
+            ("", false),
+        ] {
+            let headers = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
+            assert_eq!(accepts_base64(&headers), expected, "{accept}");
         }
     }
 
