@@ -5,8 +5,8 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use streamkeeper::{Offset, Page};
-use streamkeeper_protocol::json;
 use streamkeeper_protocol::sse::SseEncoding;
+use streamkeeper_protocol::{Charset, json};
 
 use super::event_id::Positions;
 use crate::read::live::sse::charset::{DataEncoding, latin1_text};
@@ -16,6 +16,9 @@ const BEGINNING: &[u8] = b"data:{\"updates\":[";
 
 /// The text with which the ending of an event begins.
 const UP_TO_DATE: &str = ",\"upToDate\":";
+
+/// The charset from which [`latin1_text`] converts.
+const LATIN1: &str = "windows-1252";
 
 /// A change of a stream that is not a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -156,7 +159,7 @@ impl Event {
     }
 }
 
-/// The member of an update that contains the messages of a rendered page, if it has any.
+/// The members of an update that contain the messages of a rendered page, if it has any.
 ///
 /// Text that is not whole, because an append ended within a character, is sent as base64. So
 /// nothing is held back or replaced.
@@ -167,16 +170,31 @@ pub(super) fn messages(page: &Page) -> Vec<u8> {
         DataEncoding::Protocol(SseEncoding::Json) => {
             [&b",\"messages\":"[..], &json::wrap_to_vec(&stored)].concat()
         }
-        DataEncoding::Latin1 => member("text", Some(latin1_text(&stored))),
+        DataEncoding::Latin1 => {
+            [member("text", Some(latin1_text(&stored))), member("charset", Some(LATIN1))].concat()
+        }
         DataEncoding::Protocol(encoding) => {
             let whole =
                 if let [only] = &stored[..] { only.clone() } else { stored.concat().into() };
             match std::str::from_utf8(&whole) {
                 Ok(whole) if encoding == SseEncoding::Text => member("text", Some(whole)),
-                _ => member("base64", Some(BASE64.encode(&whole))),
+                _ => [member("base64", Some(BASE64.encode(&whole))), decoding(page)].concat(),
             }
         }
     }
+}
+
+/// The members that a reader needs to decode the bytes of a text stream.
+fn decoding(page: &Page) -> Vec<u8> {
+    if page.content_type.sse_encoding() != SseEncoding::Text {
+        return Vec::new();
+    }
+    let charset = match page.content_type.charset() {
+        Some(Charset::Other(name)) => name.to_ascii_lowercase(),
+        _ => "utf-8".to_owned(),
+    };
+    let from_start = (page.start.position() == 0).then_some(true);
+    [member("charset", Some(charset)), member("fromStart", from_start)].concat()
 }
 
 /// A member of an object that follows others, if it has a value.
@@ -243,19 +261,37 @@ mod tests {
     fn the_content_type_decides_the_form_of_messages() {
         for (content_type, payload, expected) in [
             ("text/plain", &b"a\r\n \"b\""[..], json!({ "text": "a\r\n \"b\"" })),
-            ("text/plain", b"caf\xc3", json!({ "base64": "Y2Fmww==" })),
-            ("text/plain; charset=latin1", b"caf\xe9", json!({ "text": "caf\u{e9}" })),
+            (
+                "text/plain",
+                b"caf\xc3",
+                json!({ "base64": "Y2Fmww==", "charset": "utf-8", "fromStart": true }),
+            ),
+            (
+                "text/csv; charset=Shift_JIS",
+                b"ab",
+                json!({ "base64": "YWI=", "charset": "shift_jis", "fromStart": true }),
+            ),
+            (
+                "text/plain; charset=latin1",
+                b"caf\xe9",
+                json!({ "text": "caf\u{e9}", "charset": "windows-1252" }),
+            ),
             ("image/png", b"\x89PNG", json!({ "base64": "iVBORw==" })),
         ] {
             let mut event = Event::default();
             let page = page(content_type, payload, true);
             event.add("a", None, Some(&messages(&page)), Some(Status::Closed));
             let mut update = data(&event.encode())["updates"][0].take();
-            assert_eq!(update["status"], "closed");
-            let members = expected.as_object().unwrap();
-            for (name, value) in members {
-                assert_eq!(update[name].take(), *value, "{content_type}");
-            }
+            let members = update.as_object_mut().unwrap();
+            assert_eq!(members.remove("status"), Some(json!("closed")));
+            members.remove("stream");
+            assert_eq!(update, expected, "{content_type}");
         }
+    }
+
+    #[test]
+    fn only_the_first_bytes_of_a_stream_are_marked() {
+        let page = Page { start: Offset::new(2), ..page("text/plain", b"\xac", false) };
+        assert_eq!(messages(&page), br#","base64":"rA==","charset":"utf-8""#);
     }
 }
