@@ -48,10 +48,8 @@ fn append(producer: Option<Producer>) -> Append {
     Append {
         content_type: Some(text()),
         batch: Batch::one(Bytes::from_static(&[b'x'; 100])),
-        if_match: None,
         producer,
-        seq: None,
-        close: false,
+        ..Append::default()
     }
 }
 

@@ -82,6 +82,7 @@ impl Stream {
         let record = Record::Appended {
             batch: Batch::one(Bytes::from_static(&[b'x'; 100])),
             producer: None,
+            note: None,
             seq: None,
             closes: false,
             at: NOW,

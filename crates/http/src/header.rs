@@ -32,6 +32,8 @@ headers! {
         STREAM_BATCH = name::STREAM_BATCH,
     }
     in_responses {
+        // In every response, so that clients can distinguish it from that of a proxy.
+        STREAM_SERVER = "stream-server",
         STREAM_NEXT_OFFSET = name::STREAM_NEXT_OFFSET,
         STREAM_START_OFFSET = name::STREAM_START_OFFSET,
         STREAM_UP_TO_DATE = name::STREAM_UP_TO_DATE,
@@ -64,6 +66,7 @@ headers! {
         RATELIMIT_POLICY = "ratelimit-policy",
         PRODUCER_EPOCH = name::PRODUCER_EPOCH,
         PRODUCER_SEQ = name::PRODUCER_SEQ,
+        PRODUCER_NOTE = name::PRODUCER_NOTE,
         PRODUCER_EXPECTED_SEQ = name::PRODUCER_EXPECTED_SEQ,
         PRODUCER_RECEIVED_SEQ = name::PRODUCER_RECEIVED_SEQ,
     }

@@ -378,6 +378,7 @@ impl From<AppendError> for Problem {
             AppendError::Rejected(rejection) => rejection.into(),
             AppendError::InvalidJson(error) => error.into(),
             AppendError::EmptyArray => Self::invalid("empty_array", error),
+            AppendError::NotesUnsupported => Self::invalid("notes_unsupported", error),
             AppendError::OverLimit { .. } => Self::stream_limit_reached(error),
             AppendError::Unavailable(error) => error.into(),
             _ => Self::unmapped(error),
@@ -399,6 +400,8 @@ impl From<AppendRejection> for Problem {
             AppendRejection::NotFound => Self::stream_not_found(),
             AppendRejection::Gone => Self::gone(),
             AppendRejection::Empty => Self::invalid("empty_body", detail),
+            AppendRejection::NoteWithoutProducer => Self::invalid("invalid_note", detail),
+            AppendRejection::InvalidClaim => Self::invalid("invalid_claim", detail),
             AppendRejection::MissingContentType => Self::invalid("missing_content_type", detail),
             AppendRejection::Closed { next_offset } => Self::conflict("stream_closed", detail)
                 .with(header::STREAM_CLOSED, true)

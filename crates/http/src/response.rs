@@ -104,7 +104,7 @@ fn with_body(status: StatusCode, body: Body) -> Response {
 }
 
 /// Room for the headers of a page, including those of CORS, so that their map does not grow.
-pub(crate) const USUAL_HEADERS: usize = 12;
+pub(crate) const USUAL_HEADERS: usize = 13;
 
 /// An empty response.
 pub(crate) fn empty(status: StatusCode) -> Response {

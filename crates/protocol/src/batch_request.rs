@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use self::json::Base64;
 pub use self::response::{BatchResponse, EntryResult};
 use crate::header_name::{
-    PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_INCARNATION, STREAM_SEQ,
+    PRODUCER_CLAIM, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_NOTE, PRODUCER_SEQ, STREAM_CLOSED,
+    STREAM_INCARNATION, STREAM_SEQ,
 };
 use crate::{Charset, ContentType};
 
@@ -49,6 +50,12 @@ pub struct BatchEntry {
     /// The idempotent producer.
     #[serde(default, deserialize_with = "json::producer", skip_serializing_if = "is_default")]
     pub producer: Option<EntryProducer>,
+    /// The value of `Producer-Note`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub note: Option<String>,
+    /// The value of `Producer-Claim`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claim: bool,
     /// The value of `Stream-Incarnation`.
     #[serde(skip_serializing_if = "is_default")]
     pub incarnation: Option<String>,
@@ -124,6 +131,8 @@ impl BatchEntry {
             base64: text.is_none().then(|| Base64(data.to_vec())),
             text,
             producer: producer.map(|((id, epoch), seq)| EntryProducer { id, epoch, seq }),
+            note: header(PRODUCER_NOTE),
+            claim: header(PRODUCER_CLAIM).is_some(),
             incarnation: header(STREAM_INCARNATION),
             if_match: header("if-match"),
             seq: header(STREAM_SEQ),
@@ -140,6 +149,8 @@ impl BatchEntry {
             (PRODUCER_ID, producer.map(|producer| &producer.id as _)),
             (PRODUCER_EPOCH, producer.map(|producer| &producer.epoch as _)),
             (PRODUCER_SEQ, producer.map(|producer| &producer.seq as _)),
+            (PRODUCER_NOTE, self.note.as_ref().map(|text| text as _)),
+            (PRODUCER_CLAIM, self.claim.then_some(&true as _)),
             (STREAM_INCARNATION, self.incarnation.as_ref().map(|text| text as _)),
             ("if-match", self.if_match.as_ref().map(|text| text as _)),
             (STREAM_SEQ, self.seq.as_ref().map(|text| text as _)),
@@ -155,7 +166,8 @@ impl BatchEntry {
 
     /// The length of the data and of all texts, in bytes.
     pub fn size(&self) -> usize {
-        let options = [&self.content_type, &self.incarnation, &self.if_match, &self.seq];
+        let options =
+            [&self.content_type, &self.incarnation, &self.if_match, &self.seq, &self.note];
         let texts = options.into_iter().flatten().chain(self.producer.as_ref().map(|it| &it.id));
         self.data_len() + self.stream.len() + texts.map(String::len).sum::<usize>()
     }

@@ -5,6 +5,7 @@
 mod decimal;
 mod expires_at;
 mod if_match;
+mod note;
 mod producer;
 mod retention;
 mod size_limit;
@@ -14,6 +15,7 @@ mod ttl;
 
 pub use expires_at::{InvalidExpiresAt, expires_at};
 pub use if_match::{IfMatch, InvalidIfMatch, MAX_IF_MATCH_TAGS};
+pub use note::{InvalidProducerNote, MAX_PRODUCER_NOTE_BYTES, ProducerNote};
 pub use producer::{
     InvalidProducer, MAX_PRODUCER_ID_BYTES, MAX_PRODUCER_NUMBER, Producer, ProducerId,
 };

@@ -7,6 +7,7 @@
 //! the same state again.
 
 mod append;
+mod claim;
 mod config;
 mod create;
 mod delete;
@@ -26,6 +27,7 @@ mod size_limit;
 mod state;
 
 pub use append::{Append, AppendDecision, AppendRejection, decide_append, decide_unexpired_append};
+pub use claim::{ASKING_EPOCH, ClaimDecision};
 pub use config::{StreamConfig, StreamId};
 pub use create::{Create, CreateDecision, CreateRejection, ForkRequest, Mismatch, decide_create};
 pub use delete::{DeleteRejection, decide_delete, decide_expire, decide_truncate};

@@ -14,8 +14,8 @@ use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
 use crate::format::{
-    FORMAT_KEY, ID_KEY, IMPORTING, MAX_SHARDS, RESTORE_KEY, SHARDS, WITH_JOURNAL, check_format,
-    shard_count, shards_value,
+    FORMAT_KEY, ID_KEY, IMPORTING, LATEST, MAX_SHARDS, RESTORE_KEY, SHARDS, check_format,
+    shard_count, shards_value, version,
 };
 use crate::nats::link::NatsLink;
 use crate::nats::options::{ConnectError, JetStreamOptions};
@@ -48,8 +48,8 @@ pub(crate) struct Connected {
     /// The identity of the cluster.
     pub(crate) id: u64,
     pub(crate) restore: Option<RestoreId>,
-    /// Whether the format has a journal.
-    pub(crate) has_journal: bool,
+    /// The version of the format.
+    pub(crate) format: u32,
     /// The check that the servers have passed, if the purpose is to serve.
     pub(crate) servers: Option<ServerCheck>,
 }
@@ -78,9 +78,9 @@ pub(crate) async fn open(
     };
     let jetstream = jetstream::new(link.client.clone());
     let bucket = open_bucket(&jetstream, &names, options, purpose).await?;
-    let format = StoredFormat::of(&link.client, names.clone());
-    let has_journal = agree_on_format(&link, &bucket, &format, purpose).await?;
-    let shards = agree_on_shards(&link, &bucket, options.shards, has_journal, purpose).await?;
+    let stored = StoredFormat::of(&link.client, names.clone());
+    let format = agree_on_format(&link, &bucket, &stored, purpose).await?;
+    let shards = agree_on_shards(&link, &bucket, options.shards, format, purpose).await?;
     let stored_id = number(&link, &bucket, ID_KEY).await?;
     let restore = number(&link, &bucket, RESTORE_KEY).await?;
     let may_create = stored_id.is_none() && purpose != Purpose::Read;
@@ -96,7 +96,7 @@ pub(crate) async fn open(
     }
     tracing::info!(version = link.client.server_info().version, shards, "connected to JetStream");
     let source = Source { link: Arc::new(link), names, spool: None, loads: Default::default() };
-    Ok(Connected { source, bucket, shards, id, restore, has_journal, servers })
+    Ok(Connected { source, bucket, shards, id, restore, format, servers })
 }
 
 async fn open_bucket(
@@ -150,21 +150,21 @@ fn bucket_error(name: &str, reason: String) -> ConnectError {
     ConnectError::JetStream { what: format!("the bucket {name}"), reason }
 }
 
-/// Checks the format, and returns whether it has a journal. A new cluster gets the latest format.
+/// Checks the format, and returns its version. A new cluster gets the latest format.
 async fn agree_on_format(
     link: &NatsLink,
     bucket: &kv::Store,
     stored: &StoredFormat,
     purpose: Purpose,
-) -> Result<bool, ConnectError> {
+) -> Result<u32, ConnectError> {
     let found = patiently(TIMEOUT, || link.value(bucket, FORMAT_KEY), |_| true).await;
     match found.map_err(|error| bucket_error(&bucket.name, reason(&error)))? {
-        Some((format, _)) if purpose == Purpose::Import && format == IMPORTING => Ok(false),
+        Some((format, _)) if purpose == Purpose::Import && format == IMPORTING => Ok(1),
         Some((format, _)) => {
             check_format(&format).map_err(ConnectError::Format)?;
-            Ok(format == WITH_JOURNAL)
+            Ok(version(Some(&format)))
         }
-        None if purpose == Purpose::Read => Ok(false),
+        None if purpose == Purpose::Read => Ok(1),
         None => {
             let is_temporary = |error: &PublishError| {
                 matches!(
@@ -174,12 +174,12 @@ async fn agree_on_format(
             };
             // Only the bucket of a new cluster has no revision.
             if patiently(TIMEOUT, || stored.upgrade_after(0), is_temporary).await.unwrap_or(false) {
-                return Ok(true);
+                return Ok(LATEST);
             }
             // Another node may be first. The key may also stay absent, which means the same as 1:
             // JetStream may be full.
             drop(bucket.create(FORMAT_KEY, "1".into()).await);
-            Ok(stored.has_journal().await.unwrap_or(false))
+            Ok(stored.version().await.unwrap_or(1))
         }
     }
 }
@@ -189,11 +189,11 @@ async fn agree_on_shards(
     link: &NatsLink,
     bucket: &kv::Store,
     wanted: u32,
-    has_journal: bool,
+    format: u32,
     purpose: Purpose,
 ) -> Result<u32, ConnectError> {
     let failed = |reason| bucket_error(&bucket.name, reason);
-    let wanted_value = shards_value(wanted, if has_journal { WITH_JOURNAL } else { "1" });
+    let wanted_value = shards_value(wanted, &format.to_string());
     for _ in 0..ATTEMPTS {
         if let Ok(Some((value, _))) = link.value(bucket, SHARDS).await {
             let invalid = || failed(format!("the key {SHARDS} holds {value:?}"));

@@ -10,10 +10,12 @@ pub(crate) mod places;
 
 /// The key in the bucket that has the version of the format. `FORMAT.md` lists the versions.
 pub const FORMAT_KEY: &str = "format";
-/// The latest version that this release reads.
-pub(crate) const LATEST: u32 = 3;
-/// The value of [`FORMAT_KEY`] from which on writers use a journal. New clusters have it.
-pub(crate) const WITH_JOURNAL: &str = "3";
+/// The version from which on writers use a journal.
+pub(crate) const WITH_JOURNAL: u32 = 3;
+/// The version from which on producers may have notes.
+pub(crate) const WITH_NOTES: u32 = 4;
+/// The latest version that this release reads. New clusters have it.
+pub(crate) const LATEST: u32 = WITH_NOTES;
 /// The header of an announcement with the latest version that the owner reads.
 pub(crate) const FORMAT_HEADER: &str = "Sk-Format";
 /// The header of an announcement whose owner keeps the checkpoints of its shard valid, and their
@@ -51,6 +53,11 @@ pub(crate) fn shard_count(value: &[u8]) -> Option<u32> {
 /// The value of the key [`SHARDS`] in a format.
 pub(crate) fn shards_value(count: u32, format: &str) -> String {
     if format == "1" { count.to_string() } else { format!("{count} format={format}") }
+}
+
+/// The version in a value of [`FORMAT_KEY`] or [`FORMAT_HEADER`], or else the first one.
+pub(crate) fn version(value: Option<&[u8]>) -> u32 {
+    value.and_then(|value| str::from_utf8(value).ok()?.parse().ok()).unwrap_or(1)
 }
 
 /// Checks the value of [`FORMAT_KEY`].

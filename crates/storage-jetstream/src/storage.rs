@@ -29,8 +29,10 @@ use self::acquire::{PAUSE, announce, scan};
 use self::listen::listen;
 use self::shard::{Owned, Shard};
 use crate::connect::{self, Connected, Purpose};
+use crate::format::WITH_NOTES;
 use crate::format::names::shard_of;
 use crate::nats::NatsOptions;
+use crate::nats::errors::failed;
 use crate::nats::link::NatsLink;
 use crate::nats::options::{AcquireError, ConnectError, JetStreamOptions, Term};
 use crate::servers::ServerCheck;
@@ -83,11 +85,11 @@ impl JetStreamStorage {
     }
 
     pub(crate) fn start(connected: Connected, options: JetStreamOptions) -> Self {
-        let Connected { source, shards, restore, has_journal, servers, .. } = connected;
+        let Connected { source, shards, restore, format, servers, .. } = connected;
         let stored = ShardStreams::of(&source.link.client, source.names.clone(), shards);
         let watcher = Background::start("looking for lost shards", move || stored.clone().watch());
         let streams = Arc::new(Streams::new(source, &options));
-        streams.has_journal.store(has_journal, Ordering::Relaxed);
+        streams.format.store(format, Ordering::Relaxed);
         let node = Arc::new(Node {
             streams: streams.clone(),
             shards: (0..shards).map(|_| Shard::default()).collect(),
@@ -338,7 +340,8 @@ impl Storage for JetStreamStorage {
 
     fn import(&self, name: StreamName, state: StreamState, batch: Option<Batch>) -> Commit {
         let at = state.appended_at;
-        let record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+        let record =
+            Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at };
         self.node.submit(Entry { name, id: state.id, follows: 0, record }, Some(Box::new(state)))
     }
 
@@ -431,6 +434,20 @@ impl Storage for JetStreamStorage {
 
     fn last_restore(&self) -> Option<RestoreId> {
         self.restore
+    }
+
+    fn refuses_producer_notes(&self) -> bool {
+        self.node.streams.format() < WITH_NOTES
+    }
+
+    async fn allow_producer_notes(&self) -> Result<bool, StorageError> {
+        let streams = &self.node.streams;
+        let not_ready = |error| failed(error).before_it_began();
+        let is_alone = streams.notifier.get().is_none() && self.owns_all();
+        if is_alone && streams.refresh_format().await.map_err(not_ready)? < WITH_NOTES {
+            streams.upgrade_alone().await.map_err(not_ready)?;
+        }
+        Ok(streams.refresh_format().await.map_err(not_ready)? >= WITH_NOTES)
     }
 
     fn eraser(&self) -> Option<&dyn Eraser> {

@@ -22,7 +22,7 @@ pub(crate) mod sweeper;
 pub(crate) mod takeover;
 pub(crate) mod trim;
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use streamkeeper_protocol::stream::StreamState;
@@ -59,9 +59,9 @@ pub(crate) struct Streams {
     pub(crate) ancestors: Ancestors,
     /// Maximum number of messages in an atomic batch, as reported by the servers so far.
     pub(crate) batch_messages: AtomicUsize,
-    /// Whether the format of the cluster lets a shard begin a journal. One that exists is always
-    /// read.
-    pub(crate) has_journal: AtomicBool,
+    /// The version of the cluster's format, which limits what a shard may write. A shard reads all
+    /// versions regardless.
+    pub(crate) format: AtomicU32,
     /// Locked by each step of an erasure, and shared by sweeps: a message that is purged cannot be
     /// overwritten any more.
     pub(crate) erasing: RwLock<()>,
@@ -81,7 +81,7 @@ impl Streams {
             snapshots: Snapshots::default(),
             ancestors: Ancestors::default(),
             batch_messages: AtomicUsize::new(BATCH_MESSAGES),
-            has_journal: AtomicBool::new(false),
+            format: AtomicU32::new(1),
             erasing: RwLock::default(),
             notifier: OnceLock::new(),
         }

@@ -19,7 +19,9 @@ use crate::connect::{self, Connected, Purpose};
 use crate::format::label::{Kind, Label};
 use crate::format::limits::SMALL_BYTES;
 use crate::format::names::parse_subject;
-use crate::format::{FORMAT_KEY, IMPORTING, RESTORE_KEY, SHARDS, WITH_JOURNAL, shards_value};
+use crate::format::{
+    FORMAT_KEY, IMPORTING, LATEST, RESTORE_KEY, SHARDS, WITH_NOTES, shards_value, version,
+};
 use crate::nats::answer::sequence;
 use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::nats::retry::patiently;
@@ -210,8 +212,8 @@ pub struct JetStreamImport {
     bucket: kv::Store,
     /// The revision of the format in the bucket. A later import changes it, and this one fails.
     revision: u64,
-    /// Whether the cluster existed in a format without a journal, which it keeps.
-    is_older: bool,
+    /// The version of the format after the import. A cluster keeps its own if it can.
+    format: u32,
 }
 
 impl JetStreamImport {
@@ -225,7 +227,7 @@ impl JetStreamImport {
         let source = connected.source.clone();
         let bucket = connected.bucket.clone();
         let storage = JetStreamStorage::start(connected, options);
-        Ok(Self { storage, source, bucket, revision: 0, is_older: false })
+        Ok(Self { storage, source, bucket, revision: 0, format: LATEST })
     }
 
     /// Removes the data of an interrupted import, and takes over all shards.
@@ -238,9 +240,9 @@ impl JetStreamImport {
             "it has streams already, and nothing was imported: choose another --cluster-name";
         let format = self.bucket.entry(FORMAT_KEY).await?;
         self.revision = format.as_ref().map_or(0, |format| format.revision);
-        let has_format = |value| format.as_ref().is_some_and(|format| format.value == value);
-        let is_repeated = has_format(IMPORTING);
-        self.is_older = !is_repeated && !has_format(WITH_JOURNAL);
+        let format = format.map(|format| format.value);
+        let is_repeated = format.as_ref().is_some_and(|format| format == IMPORTING);
+        self.format = if is_repeated { LATEST } else { version(format.as_deref()) };
         if is_repeated {
             self.set_format(IMPORTING).await?;
         }
@@ -286,18 +288,24 @@ impl JetStreamImport {
         }
     }
 
+    /// Declares that imported producers have notes, which older releases cannot read.
+    pub fn expect_notes(&mut self) {
+        self.format = self.format.max(WITH_NOTES);
+    }
+
     /// Lets nodes serve the streams. Their states may have restore points.
     ///
     /// # Errors
     ///
     /// Another import has begun, or JetStream does not answer.
     pub async fn finish(mut self, has_restore_points: bool) -> Result<(), Failure> {
-        let older = if has_restore_points { "2" } else { "1" };
-        self.set_format(if self.is_older { older } else { WITH_JOURNAL }).await
+        let needed = if has_restore_points { 2 } else { 1 };
+        self.set_format(&self.format.max(needed).to_string()).await
     }
 
-    async fn set_format(&mut self, format: &'static str) -> Result<(), Failure> {
-        self.revision = self.bucket.update(FORMAT_KEY, format.into(), self.revision).await?;
+    async fn set_format(&mut self, format: &str) -> Result<(), Failure> {
+        let value = format.to_owned().into();
+        self.revision = self.bucket.update(FORMAT_KEY, value, self.revision).await?;
         self.set_value(SHARDS, shards_value(self.storage.shard_count(), format).into()).await
     }
 }

@@ -1,4 +1,4 @@
-//! The version of the format in the bucket: reads it, and raises it to the one with a journal.
+//! The version of the format in the bucket: reads it, and raises it to the latest one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
-use crate::format::{FORMAT_HEADER, FORMAT_KEY, SHARDS, WITH_JOURNAL, shard_count, shards_value};
+use crate::format::{
+    FORMAT_HEADER, FORMAT_KEY, LATEST, SHARDS, shard_count, shards_value, version,
+};
 use crate::nats::answer::ANSWER;
 use crate::nats::direct;
 use crate::streams::Streams;
@@ -40,16 +42,20 @@ impl StoredFormat {
         Some(Self::of(client, ClusterNames::new(prefix)?))
     }
 
-    /// Whether the format has a journal.
+    /// Whether the cluster has the latest format.
     ///
     /// # Errors
     ///
     /// JetStream does not answer.
-    pub async fn has_journal(&self) -> Result<bool, Failure> {
-        Ok(self.value(FORMAT_KEY).await?.is_some_and(|format| format == WITH_JOURNAL))
+    pub async fn is_latest(&self) -> Result<bool, Failure> {
+        Ok(self.version().await? >= LATEST)
     }
 
-    /// A shard whose latest owner cannot read a journal, with the name of that owner. This also
+    pub(crate) async fn version(&self) -> Result<u32, Failure> {
+        Ok(version(self.value(FORMAT_KEY).await?.as_deref()))
+    }
+
+    /// A shard whose latest owner cannot read the latest format, with the name of that owner. This also
     /// finds a server without a name, which writes no heartbeats.
     ///
     /// # Errors
@@ -59,8 +65,11 @@ impl StoredFormat {
         for shard in 0..self.shard_count().await? {
             let stream = self.jetstream.get_stream_no_info(self.names.stream(shard)).await?;
             let announcement = last_message(&stream, &self.names.owner(shard)).await?;
-            if let Some(older) = announcement.filter(|it| it.headers.get(FORMAT_HEADER).is_none()) {
-                return Ok(Some((shard, String::from_utf8_lossy(&older.payload).into_owned())));
+            let Some(announcement) = announcement else { continue };
+            let readable = announcement.headers.get(FORMAT_HEADER);
+            if version(readable.map(|value| value.as_str().as_bytes())) < LATEST {
+                let owner = String::from_utf8_lossy(&announcement.payload);
+                return Ok(Some((shard, owner.into_owned())));
             }
         }
         Ok(None)
@@ -72,11 +81,11 @@ impl StoredFormat {
     ///
     /// JetStream does not answer.
     pub async fn prepare_upgrade(&self) -> Result<u64, Failure> {
-        let value = shards_value(self.shard_count().await?, WITH_JOURNAL);
+        let value = shards_value(self.shard_count().await?, &LATEST.to_string());
         Ok(self.jetstream.publish(self.names.key(SHARDS), value.into()).await?.await?.sequence)
     }
 
-    /// Sets the format with a journal, unless anything was written to the bucket after a revision.
+    /// Sets the latest format, unless anything was written to the bucket after a revision.
     /// Returns whether it did. So an older node either has a heartbeat up to that revision, or
     /// reads the new version before it takes a shard.
     ///
@@ -84,8 +93,9 @@ impl StoredFormat {
     ///
     /// JetStream does not answer, or is full.
     pub async fn upgrade_after(&self, revision: u64) -> Result<bool, PublishError> {
-        let message =
-            PublishMessage::build().payload(WITH_JOURNAL.into()).expected_last_sequence(revision);
+        let message = PublishMessage::build()
+            .payload(LATEST.to_string().into())
+            .expected_last_sequence(revision);
         match self.jetstream.send_publish(self.names.key(FORMAT_KEY), message).await?.await {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => Ok(false),
@@ -139,15 +149,41 @@ impl StoredFormat {
     }
 }
 
-/// Lets the writers use their journals once the cluster is upgraded. Never returns.
-pub(crate) async fn watch(streams: Arc<Streams>) {
-    let format = StoredFormat::of(&streams.source.link.client, streams.source.names.clone());
-    while !streams.has_journal.load(Ordering::Relaxed) {
-        sleep(INTERVAL).await;
-        if format.has_journal().await.unwrap_or(false) {
-            tracing::info!("the cluster was upgraded to format {WITH_JOURNAL}");
-            streams.has_journal.store(true, Ordering::Relaxed);
+impl Streams {
+    /// The version of the cluster's format, as far as this node knows.
+    pub(crate) fn format(&self) -> u32 {
+        self.format.load(Ordering::Relaxed)
+    }
+
+    fn stored_format(&self) -> StoredFormat {
+        StoredFormat::of(&self.source.link.client, self.source.names.clone())
+    }
+
+    /// Reads the version of the format again, and returns it.
+    pub(crate) async fn refresh_format(&self) -> Result<u32, Failure> {
+        let version = self.stored_format().version().await?;
+        if self.format.fetch_max(version, Ordering::Relaxed) < version {
+            tracing::info!("the cluster was upgraded to format {version}");
         }
+        Ok(self.format())
+    }
+
+    /// Sets the latest format. Only for a server that owns all shards, and so has no older peers.
+    pub(crate) async fn upgrade_alone(&self) -> Result<(), Failure> {
+        let format = self.stored_format();
+        if !format.upgrade_after(format.prepare_upgrade().await?).await? {
+            return Err("the bucket has changed during the upgrade of the format".into());
+        }
+        format.republish_only_owners().await
+    }
+}
+
+/// Lets the writers use the latest format once the cluster is upgraded. Never returns.
+pub(crate) async fn watch(streams: Arc<Streams>) {
+    while streams.format() < LATEST {
+        sleep(INTERVAL).await;
+        // The next turn repeats a failed request.
+        _ = streams.refresh_format().await;
     }
     std::future::pending().await
 }

@@ -277,6 +277,24 @@ pub trait Storage: Send + Sync + 'static {
         self.wrapped().is_some_and(Storage::keeps_notes)
     }
 
+    /// Whether the backend must not get a record with the note of a producer, because older
+    /// releases may still read its data. Does not block.
+    #[doc(hidden)]
+    fn refuses_producer_notes(&self) -> bool {
+        self.wrapped().is_some_and(Storage::refuses_producer_notes)
+    }
+
+    /// Raises the stored format, so that the backend no longer
+    /// [refuses notes](Self::refuses_producer_notes). Returns `false` if an older release still
+    /// uses the data.
+    #[doc(hidden)]
+    async fn allow_producer_notes(&self) -> Result<bool, StorageError> {
+        match self.wrapped() {
+            Some(wrapped) => wrapped.allow_producer_notes().await,
+            None => Ok(true),
+        }
+    }
+
     /// The part of the backend that erases messages; `None` if it cannot remove every copy of one.
     fn eraser(&self) -> Option<&dyn Eraser> {
         self.wrapped()?.eraser()

@@ -47,6 +47,7 @@ pub use self::subscriptions::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, CreatedSubscription,
     SubscriptionError, Subscriptions,
 };
+pub use self::write::claim::ProducerClaim;
 pub use self::write::decide::DecideError;
 pub use self::write::erase::{
     EraseError, ErasePrefix, ErasePrefixReport, EraseReport, EraseRequest,

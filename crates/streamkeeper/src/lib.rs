@@ -217,7 +217,7 @@ pub use keeper::{
 pub use keeper::{
     DecideError, LoadError, ProgressError, Projection, ProjectionError, ProjectionProgress, Values,
 };
-pub use keeper::{DiskUsage, UsageEntry, UsageTotals};
+pub use keeper::{DiskUsage, ProducerClaim, UsageEntry, UsageTotals};
 pub use keeper::{MAX_TREE_CHILDREN, NodeKind, SupervisorInfo, TreeNode};
 pub use message::{Message, Messages};
 pub use name::IntoStreamName;

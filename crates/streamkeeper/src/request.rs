@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use streamkeeper_protocol::stream::{Expiry, ProducerState, Retention, StreamId};
 use streamkeeper_protocol::{
-    ContentType, IfMatch, Offset, Producer, StreamName, StreamSeq, Timestamp, Ttl,
+    ContentType, IfMatch, Offset, Producer, ProducerNote, StreamName, StreamSeq, Timestamp, Ttl,
 };
 
 use crate::trace_parent::TraceContext;
@@ -179,6 +179,11 @@ pub struct AppendRequest {
     pub if_match: Option<IfMatch>,
     /// The idempotent producer (section 5.2.1).
     pub producer: Option<Producer>,
+    /// Our extension: the text to store with the producer, see [`note`](Self::note).
+    pub note: Option<ProducerNote>,
+    /// Whether the request is one step of a [claim](crate::Streamkeeper::claim_producer).
+    #[doc(hidden)]
+    pub claim: bool,
     /// The writer's sequence number, scoped to the stream.
     pub seq: Option<StreamSeq>,
     /// Whether to close the stream.
@@ -250,6 +255,13 @@ impl AppendRequest {
     /// [`MAX_PRODUCERS`](crate::protocol::stream::MAX_PRODUCERS) it rejects new ones.
     pub fn producer(self, producer: Producer) -> Self {
         Self { producer: Some(producer), ..self }
+    }
+
+    /// Stores a text with the producer, atomically with the append. The producer's next
+    /// [claim](crate::Streamkeeper::claim_producer) returns it. The request needs no messages.
+    /// An append with messages and without a note removes the note.
+    pub fn note(self, note: ProducerNote) -> Self {
+        Self { note: Some(note), ..self }
     }
 
     /// Appends only if the stream's tail is at this offset: no other append has happened since it
@@ -336,13 +348,17 @@ pub struct Appended {
     pub closed: bool,
     /// The stored state of the producer, if the append has one.
     pub producer: Option<ProducerState>,
+    /// The note of the producer, if the request was one step of a claim.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub note: Option<ProducerNote>,
 }
 
 /// The effect of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AppendOutcome {
-    /// Messages were appended, and the stream may have been closed.
+    /// Messages were appended, and the stream may have been closed. Or only a note was stored.
     Appended,
     /// The stream was closed, by this request or earlier.
     Closed,

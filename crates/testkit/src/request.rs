@@ -52,6 +52,11 @@ impl Request {
             .header("Producer-Seq", seq.to_string())
     }
 
+    /// Adds the note of the producer.
+    pub fn note(self, note: &str) -> Self {
+        self.header("Producer-Note", note)
+    }
+
     /// Sets the body, which is sent with its `Content-Length`.
     pub fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
         self.body = Some(body.into());

@@ -78,6 +78,19 @@ impl Stream {
         Request::new("POST", &self.path).header("Stream-Closed", "true")
     }
 
+    /// One step of a claim, with the note `0` for a new producer.
+    pub fn post_claim(&self, id: &str, epoch: u64, seq: u64) -> Request {
+        self.post("").producer(id, epoch, seq).note("0").header("Producer-Claim", "true")
+    }
+
+    /// Claims an epoch, whose first append has sequence number 1. Returns it with the note.
+    pub async fn claim(&self, id: &str) -> (u64, Option<String>) {
+        let offered = self.send(&self.post_claim(id, 0, 0)).await.expect(204);
+        let epoch = offered.number("producer-epoch").expect("an offer");
+        let taken = self.send(&self.post_claim(id, epoch, 0)).await.expect(204);
+        (epoch, taken.header("producer-note").map(str::to_owned))
+    }
+
     /// Builds a PUT that forks another stream.
     pub fn put_fork(&self, source: &Self) -> Request {
         Request::new("PUT", &self.path).header("Stream-Forked-From", &source.path)

@@ -2,6 +2,7 @@
 
 mod batch_equivalence;
 mod batches;
+mod claims;
 mod content_encoding;
 mod json_fidelity;
 mod live_appends;

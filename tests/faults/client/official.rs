@@ -146,6 +146,7 @@ async fn fill(storage: &MemoryStorage, name: &StreamName) {
     let appended = (0..MAX_PRODUCERS).map(|number| Record::Appended {
         batch: None,
         producer: Some(producer(&format!("old {number}"))),
+        note: None,
         seq: None,
         closes: false,
         at,

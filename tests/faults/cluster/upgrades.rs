@@ -185,7 +185,7 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
     let size =
         metrics.lines().find_map(|it| it.strip_prefix("streamkeeper_cluster_journal_bytes "));
     assert_ne!(size.unwrap(), "0");
-    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=3"));
+    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=4"));
     let republish = shard.info().await.unwrap().config.republish.clone();
     assert_eq!(republish.unwrap().source, "streamkeeper.5._owner");
     let written = chat.text().await;
@@ -199,10 +199,10 @@ async fn nodes_refuse_data_of_a_later_format() {
     let running = cluster.node("n1");
     running.until_shards(&[("n1", SHARDS)]).await;
     let jetstream = connect(&cluster).await;
-    jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "4".into()).await.unwrap();
+    jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "5".into()).await.unwrap();
     jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
     let error = cluster.try_node("n2").unwrap_err().to_string();
-    assert!(error.contains("has format \"4\"") && error.contains("newer streamkeeper"), "{error}");
+    assert!(error.contains("has format \"5\"") && error.contains("newer streamkeeper"), "{error}");
     running.until_shards(&[("n1", 0)]).await;
 }
 

@@ -201,7 +201,7 @@ async fn offsets_that_a_restore_has_lost_stay_refused() {
         sample.tool(&["log", "check", "restored"]);
         sample.serves("restored", &recorded, &[]).await;
         let format = std::fs::read_to_string(sample.dir.join("restored/FORMAT")).unwrap();
-        assert_eq!(format, "streamkeeper-log 4\n");
+        assert_eq!(format, "streamkeeper-log 5\n");
     }
     stored.tool(&["log", "import", "restored.jsonl", "imported"]);
     forget_revisions(&mut recorded);

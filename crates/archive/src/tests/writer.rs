@@ -43,7 +43,14 @@ impl Writer {
                     let config = StreamConfig::default();
                     Record::Created { id, config, origin: None, batch, closed: false, at }
                 }
-                Some(_) => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+                Some(_) => Record::Appended {
+                    batch,
+                    producer: None,
+                    note: None,
+                    seq: None,
+                    closes: false,
+                    at,
+                },
             };
             let follows = self.state.as_ref().map_or(0, |state| state.version);
             let name = StreamName::new("s").unwrap();

@@ -50,8 +50,8 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
         findings.report(Severity::Warning, &warning);
     }
     if bucket.has_latest_format().await == Some(false) {
-        let text = "the stored format is that of older releases; `upgrade-format` makes appends \
-                    cheaper, once you will not go back";
+        let text = "the stored format is that of older releases; run `upgrade-format` once you will \
+                    not go back";
         findings.report(Severity::Ok, text);
     }
     let shards = bucket.replicas().await;

@@ -27,6 +27,8 @@ const STATE_BYTES: (u64, u64) = (4096, 128);
 #[derive(Default)]
 struct Checked {
     report: ImportReport,
+    /// Whether a producer has a note.
+    has_notes: bool,
     /// The number of messages of each stream that has several lines of them.
     counts: HashMap<StreamId, u64>,
     restore: Option<RestoreId>,
@@ -44,11 +46,14 @@ pub(crate) async fn import<R: BufRead>(
     let keys = keys.map(|file| fs::read(file).map_err(|error| named(file, &error))).transpose()?;
     let checked = check(input()?).map_err(|error| named(name, &error))?;
     let begun = streamkeeper_server::cluster::begin_import(nats, keys).await;
-    let import = begun.map_err(|error| failed(nats, &error))?;
+    let mut import = begun.map_err(|error| failed(nats, &error))?;
     let incomplete =
         |error| failed(nats, &error).then("No node starts until the import is repeated");
     write(&import.storage, input()?, &checked.counts).await.map_err(incomplete)?;
     import.set_restore(checked.restore).await.map_err(incomplete)?;
+    if checked.has_notes {
+        import.expect_notes();
+    }
     import.finish(checked.restore.is_some()).await.map_err(incomplete)?;
     Ok(checked.report)
 }
@@ -75,6 +80,7 @@ fn check(input: impl BufRead) -> Result<Checked, ImportError> {
         if lines > 1 {
             checked.counts.insert(state.id, count);
         }
+        checked.has_notes |= state.producers.has_notes();
         totals.add(name.as_str(), bytes);
         checked.restore = checked.restore.max(state.last_restore());
     }

@@ -22,7 +22,7 @@ async fn store_producers(directory: &Path, ids: impl Iterator<Item = String>) {
     let appends = ids.map(|id| {
         let id = ProducerId::parse(id.as_bytes()).expect("an id");
         let producer = Some(Producer { id, epoch: 0, seq: 0 });
-        Record::Appended { batch: None, producer, seq: None, closes: false, at }
+        Record::Appended { batch: None, producer, note: None, seq: None, closes: false, at }
     });
     let records = std::iter::once(created).chain(appends);
     let mut commits = Vec::new();

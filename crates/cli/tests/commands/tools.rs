@@ -150,7 +150,7 @@ fn every_command_rejects_data_of_newer_versions_and_leaves_it_unchanged() {
     let home = home.path();
     written(home);
     succeeds(&["log", "export", "data", "-o", "all.jsonl"], home);
-    fs::write(home.join("data/FORMAT"), "streamkeeper-log 5\n").expect("a newer format");
+    fs::write(home.join("data/FORMAT"), "streamkeeper-log 6\n").expect("a newer format");
     let before = files(home);
     for command in [
         &["serve", "--storage", "log", "--data-dir", "data"][..],
@@ -162,14 +162,14 @@ fn every_command_rejects_data_of_newer_versions_and_leaves_it_unchanged() {
     ] {
         let refused = tool(command, home);
         assert!(!refused.status.success(), "{command:?}");
-        for part in ["`streamkeeper-log 5`", "`streamkeeper-log 4`", "Use the newer version"] {
+        for part in ["`streamkeeper-log 6`", "`streamkeeper-log 5`", "Use the newer version"] {
             assert!(said(&refused).contains(part), "{command:?}: {}", said(&refused));
         }
         assert!(files(home) == before, "{command:?} has changed something");
     }
 
     // Keys of webhooks and exports have numbers of their own.
-    fs::write(home.join("data/FORMAT"), "streamkeeper-log 3\n").expect("the present format");
+    fs::write(home.join("data/FORMAT"), "streamkeeper-log 5\n").expect("the present format");
     let keys = home.join("data/keys/webhook-keys.json");
     let newer =
         fs::read_to_string(&keys).expect("the keys").replace("\"version\": 1", "\"version\": 7");

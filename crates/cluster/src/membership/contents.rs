@@ -47,6 +47,8 @@ pub(crate) struct Contents {
     pub(crate) members: Vec<(String, Option<Member>)>,
     /// The listed nodes whose version is below [`LEAST_VERSION`]. A silent one may only be paused.
     pub(crate) outdated: BTreeSet<String>,
+    /// The listed nodes whose version is below [`VERSION`]. They cannot read the latest format.
+    pub(crate) older: BTreeSet<String>,
     /// The digest of each node's retention rules.
     pub(crate) rules: BTreeMap<String, String>,
     /// The digest of each node's quotas, if it announces them.
@@ -94,10 +96,14 @@ impl Contents {
         if let Some(node) = key.strip_prefix(NODE) {
             // The marker of a deletion is empty.
             let heartbeat: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
-            if is_there && heartbeat["version"].as_u64().unwrap_or(1) < LEAST_VERSION {
-                self.outdated.insert(node.to_owned());
-            } else {
-                self.outdated.remove(node);
+            let version = heartbeat["version"].as_u64().unwrap_or(1);
+            for (below, limit) in [(&mut self.outdated, LEAST_VERSION), (&mut self.older, VERSION)]
+            {
+                if is_there && version < limit {
+                    below.insert(node.to_owned());
+                } else {
+                    below.remove(node);
+                }
             }
             let digest = heartbeat["retention_rules"].as_str().unwrap_or(rules::NO_RULES);
             self.rules.insert(node.to_owned(), digest.to_owned());

@@ -10,7 +10,7 @@ use crate::membership::assignment::assign;
 
 /// The version of the requests that this node understands, which its heartbeats have beside the
 /// fields of [`Member`]. Heartbeats without one have version 1.
-pub(crate) const VERSION: u64 = 3;
+pub(crate) const VERSION: u64 = 4;
 /// The oldest version that can share a cluster with this one.
 pub(crate) const LEAST_VERSION: u64 = 3;
 

@@ -43,7 +43,7 @@ fn failed(error: impl Display) -> UpgradeError {
 impl ClusterBucket {
     /// Whether the cluster has the latest format; `None` if JetStream does not answer.
     pub async fn has_latest_format(&self) -> Option<bool> {
-        self.format().ok()?.has_journal().await.ok()
+        self.format().ok()?.is_latest().await.ok()
     }
 
     /// Switches the cluster to the latest format while it runs. Older releases cannot open it
@@ -64,7 +64,7 @@ impl ClusterBucket {
 
     async fn try_upgrade(&self) -> Result<(), UpgradeError> {
         let format = self.format()?;
-        if !format.has_journal().await.map_err(failed)? {
+        if !format.is_latest().await.map_err(failed)? {
             self.check_nodes(0).await?;
             if let Some((shard, node)) = format.older_owner().await.map_err(failed)? {
                 return Err(UpgradeError::OlderOwner(shard, node));
@@ -85,7 +85,7 @@ impl ClusterBucket {
         if let Some(reason) = contents.unreadable {
             return Err(UpgradeError::Unreadable(reason));
         }
-        contents.outdated.pop_first().map_or(Ok(()), |node| Err(UpgradeError::OlderNode(node)))
+        contents.older.pop_first().map_or(Ok(()), |node| Err(UpgradeError::OlderNode(node)))
     }
 
     fn format(&self) -> Result<StoredFormat, UpgradeError> {

@@ -110,6 +110,7 @@ impl CorsPolicy {
 
     /// Adds the headers that every response has, errors included.
     pub fn add_headers(self, headers: &mut HeaderMap) {
+        headers.insert(header::STREAM_SERVER, const { HeaderValue::from_static("streamkeeper") });
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("cross-origin"));
         match self {

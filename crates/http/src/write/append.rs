@@ -21,7 +21,7 @@ pub(crate) struct ParsedAppend {
 /// An append that has its place in the order of its stream.
 pub(crate) struct SubmittedAppend<'a> {
     pending: PendingAppend<'a>,
-    is_bound: bool,
+    sent: Sent,
     /// The room in the quotas, held until the outcome is known.
     reservation: Reservation,
     /// The output of `pending`, if [`release_room`](Self::release_room) has received it.
@@ -31,7 +31,15 @@ pub(crate) struct SubmittedAppend<'a> {
 /// An append that is durable.
 pub(crate) struct AcceptedAppend {
     pub(crate) appended: Appended,
-    is_bound: bool,
+    sent: Sent,
+}
+
+/// The parts of a request on which its response depends.
+#[derive(Clone, Copy)]
+struct Sent {
+    incarnation: bool,
+    producer: bool,
+    body: bool,
 }
 
 impl ParsedAppend {
@@ -67,15 +75,19 @@ impl ParsedAppend {
         name: &'r StreamName,
         reservation: Reservation,
     ) -> impl Future<Output = Result<SubmittedAppend<'a>, Problem>> + use<'a, 'r> {
-        let is_bound = self.incarnation.is_some();
+        let sent = Sent {
+            incarnation: self.incarnation.is_some(),
+            producer: self.request.producer.is_some(),
+            body: !self.request.body.is_empty(),
+        };
         let submitted = api.keeper.submit_append(name, self.request, self.incarnation, self.permit);
         let submitted = submitted.map_ok(move |pending| SubmittedAppend {
             pending,
-            is_bound,
+            sent,
             reservation,
             answer: None,
         });
-        submitted.or_else(move |error| Box::pin(fail(api, name, is_bound, error.into())))
+        submitted.or_else(move |error| Box::pin(fail(api, name, sent.incarnation, error.into())))
     }
 }
 
@@ -99,30 +111,30 @@ impl SubmittedAppend<'_> {
         api: &Api,
         name: &StreamName,
     ) -> Result<AcceptedAppend, Problem> {
-        let Self { pending, is_bound, reservation: _held, answer } = self;
+        let Self { pending, sent, reservation: _held, answer } = self;
         let answer = match answer {
             Some(answer) => *answer,
             None => pending.await,
         };
         let problem = match answer {
-            Ok(appended) => return Ok(AcceptedAppend { appended, is_bound }),
+            Ok(appended) => return Ok(AcceptedAppend { appended, sent }),
             Err(error) => error.into(),
         };
-        Box::pin(fail(api, name, is_bound, problem)).await
+        Box::pin(fail(api, name, sent.incarnation, problem)).await
     }
 }
 
 impl AcceptedAppend {
     /// The incarnation to report. A producer that may only append has no other way to learn it.
     pub(crate) fn unknown_incarnation(&self) -> Option<StreamId> {
-        (self.appended.producer.is_some() && !self.is_bound).then_some(self.appended.id)
+        (self.sent.producer && !self.sent.incarnation).then_some(self.appended.id)
     }
-}
 
-/// 200 for new data of a producer, otherwise 204 (section 5.2.1).
-pub(crate) fn status(appended: &Appended) -> StatusCode {
-    let is_fresh = appended.outcome == AppendOutcome::Appended && appended.producer.is_some();
-    if is_fresh { StatusCode::OK } else { StatusCode::NO_CONTENT }
+    /// 200 for new data of a producer, otherwise 204 (section 5.2.1).
+    pub(crate) fn status(&self) -> StatusCode {
+        let is_new = self.sent.body && self.appended.outcome == AppendOutcome::Appended;
+        if is_new && self.sent.producer { StatusCode::OK } else { StatusCode::NO_CONTENT }
+    }
 }
 
 async fn fail<T>(

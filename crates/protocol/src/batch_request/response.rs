@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{is_default, present};
 use crate::header_name::{
-    PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_RECEIVED_SEQ, PRODUCER_SEQ, STREAM_CLOSED,
-    STREAM_INCARNATION, STREAM_NEXT_OFFSET,
+    PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_NOTE, PRODUCER_RECEIVED_SEQ, PRODUCER_SEQ,
+    STREAM_CLOSED, STREAM_INCARNATION, STREAM_NEXT_OFFSET,
 };
 
 /// The body of a response.
@@ -45,6 +45,9 @@ pub struct EntryResult {
     /// The value of `Producer-Seq`.
     #[serde(skip_serializing_if = "is_default")]
     pub producer_seq: Option<u64>,
+    /// The value of `Producer-Note`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub note: Option<String>,
     /// The value of `Producer-Expected-Seq`.
     #[serde(skip_serializing_if = "is_default")]
     pub expected_seq: Option<u64>,
@@ -73,6 +76,7 @@ impl EntryResult {
                 // With 200 they only repeat the entry.
                 PRODUCER_EPOCH if status != 200 => result.producer_epoch = value.parse().ok(),
                 PRODUCER_SEQ if status != 200 => result.producer_seq = value.parse().ok(),
+                PRODUCER_NOTE => result.note = Some(value.to_owned()),
                 PRODUCER_EXPECTED_SEQ => result.expected_seq = value.parse().ok(),
                 PRODUCER_RECEIVED_SEQ => result.received_seq = value.parse().ok(),
                 "retry-after" => result.retry_after = value.parse().ok(),
@@ -91,6 +95,7 @@ impl EntryResult {
             (STREAM_INCARNATION, self.incarnation.clone()),
             (PRODUCER_EPOCH, text(self.producer_epoch)),
             (PRODUCER_SEQ, text(self.producer_seq)),
+            (PRODUCER_NOTE, self.note.clone()),
             (PRODUCER_EXPECTED_SEQ, text(self.expected_seq)),
             (PRODUCER_RECEIVED_SEQ, text(self.received_seq)),
             ("retry-after", text(self.retry_after)),

@@ -1,9 +1,10 @@
 //! Append and close (sections 5.2 and 5.3), including idempotent producers (5.2.1).
 
+use super::claim::{ClaimDecision, decide_claim};
 use super::size_limit::check_size;
 use super::{MAX_PRODUCERS, ProducerState, Record, SizeLimitReached, StreamId, StreamState};
 use crate::offset::MAX_POSITION;
-use crate::{Batch, ContentType, IfMatch, Offset, Producer, StreamSeq, Timestamp};
+use crate::{Batch, ContentType, IfMatch, Offset, Producer, ProducerNote, StreamSeq, Timestamp};
 
 /// A request to append messages, to close the stream, or both at once.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -16,6 +17,11 @@ pub struct Append {
     pub if_match: Option<IfMatch>,
     /// The idempotent producer.
     pub producer: Option<Producer>,
+    /// Our extension: the text to store with the producer. An append with messages and without a
+    /// note removes the producer's note.
+    pub note: Option<ProducerNote>,
+    /// Our extension: whether the request is a [claim](ClaimDecision) of the producer.
+    pub claim: bool,
     /// The writer's sequence number, scoped to the stream.
     pub seq: Option<StreamSeq>,
     /// Whether to close the stream in the same atomic step.
@@ -34,6 +40,8 @@ pub enum AppendDecision {
     },
     /// A request that only closes a stream, which is closed already; nothing to write.
     AlreadyClosed,
+    /// The request is a claim.
+    Claim(ClaimDecision),
 }
 
 /// The reason for rejecting an append.
@@ -49,6 +57,15 @@ pub enum AppendRejection {
     /// The request has no messages and does not close the stream.
     #[error("the body is empty, and the request does not close the stream")]
     Empty,
+    /// The request has a note, but no producer.
+    #[error("Producer-Note needs Producer-Id, Producer-Epoch and Producer-Seq")]
+    NoteWithoutProducer,
+    /// A claim has no producer, or asks for more than an epoch.
+    #[error(
+        "a claim needs Producer-Id, Producer-Epoch and Producer-Seq, and takes no body, Stream-Closed, If-Match or \
+         Stream-Seq"
+    )]
+    InvalidClaim,
     /// The request has messages but no content type.
     #[error("an append needs a Content-Type")]
     MissingContentType,
@@ -115,7 +132,7 @@ pub enum AppendRejection {
     SizeLimit(#[from] SizeLimitReached),
 }
 
-enum ProducerCheck {
+pub(super) enum ProducerCheck {
     Fresh,
     Duplicate(ProducerState),
 }
@@ -144,7 +161,13 @@ pub fn decide_unexpired_append(
     if state.soft_deleted {
         return Err(AppendRejection::Gone);
     }
-    if append.batch.is_none() && !append.close {
+    if append.claim {
+        return decide_claim(state, append, now).map(AppendDecision::Claim);
+    }
+    if append.note.is_some() && append.producer.is_none() {
+        return Err(AppendRejection::NoteWithoutProducer);
+    }
+    if append.batch.is_none() && !append.close && append.note.is_none() {
         return Err(AppendRejection::Empty);
     }
     let producer = match (&append.producer, &append.if_match) {
@@ -173,11 +196,15 @@ pub fn decide_unexpired_append(
     check_seq(state, &append)?;
     check_room(state, &append)?;
     check_size(state.config.size_limit, state.stored_bytes(), append.batch.as_ref())?;
-    let Append { batch, producer, seq, close, .. } = append;
-    Ok(AppendDecision::Write(Record::Appended { batch, producer, seq, closes: close, at: now }))
+    let Append { batch, producer, mut note, seq, close: closes, .. } = append;
+    if let (Some(producer), None, None) = (&producer, &batch, &note) {
+        // The note still describes all messages of the producer.
+        note = state.producers.note(&producer.id).cloned();
+    }
+    Ok(AppendDecision::Write(Record::Appended { batch, producer, note, seq, closes, at: now }))
 }
 
-fn check_producer(
+pub(super) fn check_producer(
     state: &StreamState,
     producer: &Producer,
     now: Timestamp,

@@ -13,14 +13,21 @@ use self::invented::{Kind, MAX_EPOCH_LEAD, UseOrder};
 use super::Ancestor;
 use super::shared_map::SharedMap;
 use crate::header::MAX_PRODUCER_NUMBER;
-use crate::{Producer, ProducerId, Timestamp};
+use crate::{Producer, ProducerId, ProducerNote, Timestamp};
 
 /// Maximum number of producers of a stream. Beyond it, an append of a new producer is rejected with
 /// [`TooManyProducers`](super::AppendRejection::TooManyProducers). Known producers can still append.
 /// The limit does not apply to ids that Streamkeeper invents, such as [`ProducerId::temporary`].
 ///
-/// A producer takes about 55 bytes of memory plus its id, while the stream's task runs.
+/// A producer takes about 70 bytes of memory plus its id and note, while the stream's task runs.
 pub const MAX_PRODUCERS: usize = 500_000;
+
+/// Lead of a producer's epoch over the clock, in milliseconds, that claims in quick succession can
+/// cause. A restore takes longer, so the clock has passed such an epoch afterwards.
+const SMALL_LEAD: u64 = 100;
+
+/// Period in milliseconds after which the offers repeat while the clock is behind the epoch.
+const OFFER_PERIOD: u64 = 1 << 24;
 
 /// The state of one idempotent producer (section 5.2.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,16 +52,24 @@ pub struct Producers {
 /// At least one producer.
 #[derive(Debug, Clone, Default)]
 struct Known {
-    by_id: SharedMap<ProducerId, (ProducerState, Timestamp)>,
+    by_id: SharedMap<ProducerId, Entry>,
     /// An index of the invented producers in `by_id`.
     invented: Option<Box<UseOrder>>,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Entry {
+    state: ProducerState,
+    seen: Timestamp,
+    note: Option<ProducerNote>,
+}
+
 impl Known {
-    fn insert(&mut self, id: &ProducerId, state: ProducerState, seen: Timestamp) {
-        let previous = self.by_id.insert(id.clone(), (state, seen));
+    fn insert(&mut self, id: &ProducerId, entry: Entry) {
+        let Entry { state, seen, .. } = entry;
+        let previous = self.by_id.insert(id.clone(), entry);
         if let Some(invented) = &mut self.invented
-            && let Some((state, seen)) = previous
+            && let Some(Entry { state, seen, .. }) = previous
             && let Some(kind) = Kind::of(id, state.epoch)
         {
             invented.remove(kind, kind.last_use(state, seen), id.clone());
@@ -77,7 +92,21 @@ impl Eq for Known {}
 impl Producers {
     /// Returns the state of a producer, if it is known.
     pub fn get(&self, id: &ProducerId) -> Option<ProducerState> {
-        self.known.as_ref()?.by_id.get(id).map(|(state, _)| *state)
+        self.known.as_ref()?.by_id.get(id).map(|entry| entry.state)
+    }
+
+    /// Returns the note of a producer, if it has one.
+    pub fn note(&self, id: &ProducerId) -> Option<&ProducerNote> {
+        self.known.as_ref()?.by_id.get(id)?.note.as_ref()
+    }
+
+    /// Whether any producer has a note. Looks at all of them.
+    pub fn has_notes(&self) -> bool {
+        self.entries().any(|(_, entry)| entry.note.is_some())
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (&ProducerId, &Entry)> {
+        self.known.iter().flat_map(|known| known.by_id.iter())
     }
 
     /// Number of known producers.
@@ -132,6 +161,22 @@ impl Producers {
             && producer.epoch.saturating_sub(self.current_epoch(now)) > MAX_EPOCH_LEAD
     }
 
+    /// The epoch to offer to a claim. It depends on the clock, because the state may be a restored
+    /// one, which does not know the epochs that were taken since.
+    pub(super) fn offer(&self, id: &ProducerId, now: Timestamp) -> u64 {
+        let known = self.get(id).map_or(0, |known| known.epoch);
+        if Kind::of(id, known) == Some(Kind::Temporary) {
+            return known.max(self.current_epoch(now)) + 1;
+        }
+        let millis = u64::try_from(now.as_millis()).unwrap_or(0);
+        let above = if known < millis + SMALL_LEAD {
+            known.max(millis)
+        } else {
+            known.saturating_add(millis % OFFER_PERIOD)
+        };
+        above.min(MAX_PRODUCER_NUMBER - 1) + 1
+    }
+
     /// The epoch that a new temporary producer must exceed.
     fn current_epoch(&self, now: Timestamp) -> u64 {
         let forgotten = self.invented().and_then(UseOrder::highest_forgotten_epoch);
@@ -159,8 +204,7 @@ impl Producers {
 
     /// All producers with the time of their last append, sorted by id.
     pub fn by_id(&self) -> impl Iterator<Item = (&ProducerId, ProducerState, Timestamp)> {
-        let known = self.known.iter().flat_map(|known| known.by_id.iter());
-        known.map(|(id, (state, seen))| (id, *state, *seen))
+        self.entries().map(|(id, entry)| (id, entry.state, entry.seen))
     }
 
     /// All producers with the time of their last append, least recently used first. Sorts them;
@@ -177,9 +221,20 @@ impl Producers {
     /// Restores a producer from storage, regardless of the limit. Returns `false` if it is known
     /// already.
     pub fn restore(&mut self, id: ProducerId, state: ProducerState, last_seen: Timestamp) -> bool {
+        self.restore_with_note(id, state, last_seen, None)
+    }
+
+    /// Like [`restore`](Self::restore), for a producer that may have a note.
+    pub fn restore_with_note(
+        &mut self,
+        id: ProducerId,
+        state: ProducerState,
+        seen: Timestamp,
+        note: Option<ProducerNote>,
+    ) -> bool {
         let is_new = self.get(&id).is_none();
         if is_new {
-            self.known.get_or_insert_default().insert(&id, state, last_seen);
+            self.known.get_or_insert_default().insert(&id, Entry { state, seen, note });
         }
         is_new
     }
@@ -188,8 +243,8 @@ impl Producers {
     /// [`forget_idle`](Self::forget_idle) afterwards: `newer` does not say whom it has forgotten.
     pub fn update(&mut self, newer: &Self) {
         self.epochs = newer.epochs.clone().or(self.epochs.take());
-        for (id, state, last_seen) in newer.by_id() {
-            self.record(id, state, last_seen);
+        for (id, entry) in newer.entries() {
+            self.record(id, entry.clone());
         }
     }
 
@@ -199,23 +254,28 @@ impl Producers {
             return self.clone();
         };
         let mut changed = Self { known: None, epochs: self.epochs.clone() };
-        for (id, (state, seen)) in known.by_id.changed_since(&before.by_id) {
-            changed.known.get_or_insert_default().insert(id, *state, *seen);
+        for (id, entry) in known.by_id.changed_since(&before.by_id) {
+            changed.known.get_or_insert_default().insert(id, entry.clone());
         }
         changed
     }
 
     /// Applies an append of a producer to its state.
-    pub(super) fn accept(&mut self, producer: &Producer, at: Timestamp) {
-        let accepted = ProducerState { epoch: producer.epoch, last_seq: producer.seq };
-        self.record(&producer.id, accepted, at);
+    pub(super) fn accept(
+        &mut self,
+        producer: &Producer,
+        note: Option<ProducerNote>,
+        at: Timestamp,
+    ) {
+        let state = ProducerState { epoch: producer.epoch, last_seq: producer.seq };
+        self.record(&producer.id, Entry { state, seen: at, note });
     }
 
-    fn record(&mut self, id: &ProducerId, state: ProducerState, at: Timestamp) {
+    fn record(&mut self, id: &ProducerId, entry: Entry) {
         let known = self.known.get_or_insert_default();
         // Unlike the clock, this time never moves back: it proves which epochs are not forgotten.
-        let seen = known.by_id.get(id).map_or(at, |(_, seen)| at.max(*seen));
-        known.insert(id, state, seen);
+        let seen = known.by_id.get(id).map_or(entry.seen, |before| entry.seen.max(before.seen));
+        known.insert(id, Entry { seen, ..entry });
     }
 }
 
@@ -237,9 +297,9 @@ mod tests {
     #[test]
     fn a_producer_is_known_however_long_it_stays_away_and_however_many_follow() {
         let mut producers = Producers::default();
-        producers.accept(&producer(0, 7), at(0));
+        producers.accept(&producer(0, 7), None, at(0));
         for id in 1..=10_001 {
-            producers.accept(&producer(id, 0), at(id as u64 * 86_400));
+            producers.accept(&producer(id, 0), None, at(id as u64 * 86_400));
         }
         let kept = ProducerState { epoch: 0, last_seq: 7 };
         assert_eq!(producers.get(&producer(0, 0).id), Some(kept));
@@ -249,10 +309,10 @@ mod tests {
     #[test]
     fn an_earlier_collection_and_the_changes_make_the_current_one() {
         let mut producers = Producers::default();
-        (0..100).for_each(|id| producers.accept(&producer(id, 1), at(1)));
+        (0..100).for_each(|id| producers.accept(&producer(id, 1), None, at(1)));
         let earlier = producers.clone();
         assert!(producers.changed_since(&earlier).is_empty());
-        [7, 200].iter().for_each(|id| producers.accept(&producer(*id, 2), at(2)));
+        [7, 200].iter().for_each(|id| producers.accept(&producer(*id, 2), None, at(2)));
         let changed = producers.changed_since(&earlier);
         assert_eq!(changed.len(), 2);
         let mut updated = earlier;
@@ -265,7 +325,7 @@ mod tests {
         fn what_is_restored_is_what_was_there(uses in prop::collection::vec((0..9usize, 0..9u64), 0..64)) {
             let mut producers = Producers::default();
             for (nth, (id, days)) in uses.into_iter().enumerate() {
-                producers.accept(&producer(id, nth as u64), at(days * 86_400));
+                producers.accept(&producer(id, nth as u64), None, at(days * 86_400));
                 prop_assert!(producers.get(&producer(id, 0).id).unwrap().last_seq == nth as u64);
             }
             let mut copy = Producers::default();

@@ -1,7 +1,7 @@
 //! Records: the changes of a stream. Each is written atomically.
 
 use super::{Origin, StreamConfig, StreamId};
-use crate::{Batch, Producer, StreamSeq, Timestamp};
+use crate::{Batch, Producer, ProducerNote, StreamSeq, Timestamp};
 
 /// A change of a stream.
 ///
@@ -24,12 +24,15 @@ pub enum Record {
         /// The time of the creation.
         at: Timestamp,
     },
-    /// Messages were appended, or the stream was closed, or both.
+    /// Messages were appended, the stream was closed, a producer has advanced, or several of these.
     Appended {
-        /// The messages; `None` if the stream is only closed.
+        /// The messages, if there are any.
         batch: Option<Batch>,
         /// The idempotent producer that sent the append.
         producer: Option<Producer>,
+        /// The note that the producer has from now on, even if it is unchanged. So a backend can
+        /// apply the record to a state that lacks its producers.
+        note: Option<ProducerNote>,
         /// The writer's sequence number.
         seq: Option<StreamSeq>,
         /// Whether the append closes the stream.

@@ -192,7 +192,14 @@ mod tests {
         let mut loaded = stored.clone();
         loaded.note_restore(restore);
         let batch = Batch::one(vec![0; 10].into());
-        let append = Record::Appended { batch, producer: None, seq: None, closes: false, at: AT };
+        let append = Record::Appended {
+            batch,
+            producer: None,
+            note: None,
+            seq: None,
+            closes: false,
+            at: AT,
+        };
         for record in loaded.restore_record().into_iter().chain([append]) {
             loaded.apply(&record);
             stored.apply(&record);

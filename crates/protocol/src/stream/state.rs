@@ -144,14 +144,14 @@ impl StreamState {
     /// Applies a record that does not end the stream (see [`ends_with`](Self::ends_with)).
     pub fn apply(&mut self, record: &Record) {
         match record {
-            Record::Appended { batch, producer, seq, closes, at } => {
+            Record::Appended { batch, producer, note, seq, closes, at } => {
                 self.add(batch.as_ref(), *at);
                 match batch {
                     Some(_) => self.touch(*at),
                     None => self.record_use(*at),
                 }
                 if let Some(producer) = producer {
-                    self.producers.accept(producer, self.touched_at);
+                    self.producers.accept(producer, note.clone(), self.touched_at);
                 }
                 if seq.is_some() {
                     self.last_seq.clone_from(seq);

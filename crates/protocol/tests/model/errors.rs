@@ -19,6 +19,7 @@ fn used(closed: bool) -> StreamState {
     let appended = Record::Appended {
         batch: batch("abc"),
         producer: Some(producer("p", 2, 5)),
+        note: None,
         seq: Some(seq("m")),
         closes: closed,
         at: at(0),

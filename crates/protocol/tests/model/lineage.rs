@@ -143,6 +143,7 @@ fn a_fork_of_a_truncated_source_begins_where_its_source_does() {
     let text = |text| Record::Appended {
         batch: batch(text),
         producer: None,
+        note: None,
         seq: None,
         closes: false,
         at: at(0),

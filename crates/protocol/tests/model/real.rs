@@ -141,6 +141,8 @@ impl Real {
                     batch: batch(content_type.as_ref(), body),
                     content_type,
                     if_match: None,
+                    note: None,
+                    claim: false,
                     producer: who.zip(resolved.place).map(|((who, _), (epoch, number))| {
                         producer(["p", "q"][who], epoch, number)
                     }),
@@ -234,6 +236,7 @@ impl Real {
                 self.streams[stream].as_mut().unwrap().touch(now);
                 return words("closed already");
             }
+            Ok(AppendDecision::Claim(claim)) => panic!("no command claims: {claim:?}"),
             Err(rejection) => rejection,
         };
         self.expire(stream);

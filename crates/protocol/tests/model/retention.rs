@@ -33,7 +33,7 @@ fn append(state: &mut StreamState, batch: Option<Batch>, now: Timestamp) {
     let producer = None;
     let seq = None;
     let closes = false;
-    state.apply(&Record::Appended { batch, producer, seq, closes, at: now });
+    state.apply(&Record::Appended { batch, producer, note: None, seq, closes, at: now });
 }
 
 /// Compacts the stream like a compaction worker.

@@ -116,7 +116,7 @@ mod tests {
     fn appended(text: &'static str) -> Record {
         let at = Timestamp::from_millis(1);
         let batch = Batch::one(text.into());
-        Record::Appended { batch, producer: None, seq: None, closes: false, at }
+        Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
     }
 
     #[test]

@@ -153,7 +153,7 @@ mod tests {
     fn appended(text: &str) -> Record {
         let batch = Batch::one(text.to_owned().into());
         let at = Timestamp::from_millis(1);
-        Record::Appended { batch, producer: None, seq: None, closes: false, at }
+        Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
     }
 
     fn key() -> JournalKey {

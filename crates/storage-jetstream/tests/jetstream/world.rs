@@ -159,8 +159,14 @@ impl Writer {
     ) -> Result<(), StorageError> {
         let batch = Batch::one(text.to_owned().into());
         let at = Timestamp::from_millis(2);
-        let record =
-            Record::Appended { batch, producer: None, seq: seq.cloned(), closes: false, at };
+        let record = Record::Appended {
+            batch,
+            producer: None,
+            note: None,
+            seq: seq.cloned(),
+            closes: false,
+            at,
+        };
         self.write(storage, record).await
     }
 

@@ -26,7 +26,7 @@ pub(crate) const FORMAT: &str = "FORMAT";
 const TEMPORARY: &str = "FORMAT.tmp";
 const PREFIX: &str = "streamkeeper-log ";
 const OLDEST: u64 = 1;
-pub(crate) const CURRENT: u64 = 3;
+pub(crate) const CURRENT: u64 = 5;
 /// The version of a log after a restore that may have lost data. Release 0.1.1 would drop its
 /// restore points, and so give old offsets another meaning.
 pub(crate) const RESTORED: u64 = 4;
@@ -73,7 +73,7 @@ impl Format {
         let number = text.strip_prefix(PREFIX).and_then(|rest| rest.split_whitespace().next());
         let number = number.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
         match number.map(|number| number.parse().unwrap_or(u64::MAX)) {
-            Some(version) if version > RESTORED => {
+            Some(version) if version > CURRENT => {
                 Err(newer(&format!("the data directory has the format `{}`", text.trim())))
             }
             Some(version) if version >= OLDEST && content == text_of(version).as_bytes() => {
@@ -95,9 +95,9 @@ impl Format {
         }
     }
 
-    /// Marks the directory with the current version, durably. [`RESTORED`] stays.
+    /// Marks the directory with the current version, durably.
     pub(crate) fn mark(&self, env: &dyn Env, dir: &Path) -> io::Result<()> {
-        let text = if self.is_current() { self.text() } else { text_of(CURRENT) };
+        let text = text_of(CURRENT);
         let path = dir.join(FORMAT);
         if let Self::Known(_) = self {
             // Overwrites the file in place, because that also works on a full disk: the text keeps
@@ -119,7 +119,7 @@ impl Format {
 
     /// Whether it is marked with the current version.
     pub(crate) fn is_current(&self) -> bool {
-        matches!(self, Self::Known(CURRENT | RESTORED))
+        *self == Self::Known(CURRENT)
     }
 
     /// Content of the file in a copy of the directory.
@@ -169,7 +169,7 @@ fn text_of(version: u64) -> String {
 fn newer(found: &str) -> OpenError {
     OpenError::Format(format!(
         "{found}, which a newer version of streamkeeper wrote; this version reads \
-         `{PREFIX}{OLDEST}` to `{PREFIX}{RESTORED}`. No data was changed. Use the newer version, or \
+         `{PREFIX}{OLDEST}` to `{PREFIX}{CURRENT}`. No data was changed. Use the newer version, or \
          restore a backup from before the upgrade"
     ))
 }
@@ -252,7 +252,7 @@ mod tests {
         for damaged in ["", "\n", "streamkeeper-lof 4\n"] {
             assert_eq!(known(damaged), Format::Damaged(damaged.to_owned()));
         }
-        for number in ["5\n", "5", "5\r\n", "10\n", "99999999999999999999999\n", "5 with more\n"] {
+        for number in ["6\n", "6", "6\r\n", "10\n", "99999999999999999999999\n", "6 with more\n"] {
             let refused = Format::parse(format!("streamkeeper-log {number}").as_bytes());
             assert!(matches!(refused, Err(OpenError::Format(_))), "{number:?}");
         }

@@ -148,7 +148,7 @@ impl Fixture {
         let seq = seq.map(|seq| StreamSeq::parse(seq).unwrap());
         let at = Timestamp::from_millis(2_000);
         let batch = batch(messages);
-        self.write(name, Record::Appended { batch, producer, seq, closes, at })
+        self.write(name, Record::Appended { batch, producer, note: None, seq, closes, at })
     }
 
     /// Forks a stream at a position, with two records as the server writes them.

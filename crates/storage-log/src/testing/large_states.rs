@@ -65,7 +65,8 @@ async fn a_large_state_is_compacted_opened_checked_and_exported() {
         storage.settle();
         let batch = Batch::one("x".into());
         let at = Timestamp::from_millis(1_000);
-        let record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+        let record =
+            Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at };
         let follows = expected.version;
         expected.apply(&record);
         storage

@@ -81,12 +81,12 @@ fn sound() -> SimEnv {
 #[test]
 fn a_newer_directory_is_refused_by_everything_and_stays_as_it_is() {
     let log = log();
-    fs::write(log.path().join(FORMAT), "streamkeeper-log 5\n").unwrap();
+    fs::write(log.path().join(FORMAT), "streamkeeper-log 6\n").unwrap();
     assert!(matches!(check_format(&log.path()), Err(OpenError::Format(_))));
     for said in refusals(&log) {
         for part in [
-            "`streamkeeper-log 5`",
-            "`streamkeeper-log 1` to `streamkeeper-log 4`",
+            "`streamkeeper-log 6`",
+            "`streamkeeper-log 1` to `streamkeeper-log 5`",
             "Use the newer",
         ] {
             assert!(said.contains(part), "{said}");
@@ -97,7 +97,7 @@ fn a_newer_directory_is_refused_by_everything_and_stays_as_it_is() {
 /// Newer segments are detected even if `FORMAT` is missing or damaged.
 #[test]
 fn newer_segments_are_refused_by_everything_and_stay_as_they_are() {
-    for format in [Some("streamkeeper-log 3\n"), Some("?"), None] {
+    for format in [Some("streamkeeper-log 5\n"), Some("?"), None] {
         for folder in ["journal", "filed"] {
             let log = log();
             let path = log.files(folder).remove(0);
@@ -152,7 +152,7 @@ fn read_only_tools_do_not_upgrade_a_directory() {
     let before = log.contents();
     let format = log.path().join(FORMAT);
     let text = || fs::read_to_string(&format).unwrap();
-    assert_eq!(text(), "streamkeeper-log 3\n", "a new directory");
+    assert_eq!(text(), "streamkeeper-log 5\n", "a new directory");
     fs::write(&format, "streamkeeper-log 1\n").unwrap();
     assert!(check(&log.path(), Repair::Mark, &mut |_, _| {}).unwrap().is_clean());
     export(&log.path(), "", &mut Vec::new(), &mut |_, _| {}).unwrap();
@@ -213,7 +213,7 @@ fn an_upgrade_that_is_cut_short_is_done_again() {
         let whole = opened.is_ok() && !disk.is_down();
         disk.crash();
         match &disk.read_file(format).unwrap()[..] {
-            b"streamkeeper-log 3\n" => {}
+            b"streamkeeper-log 5\n" => {}
             b"streamkeeper-log 1\n" => {
                 assert!(segments(&disk).iter().all(|path| known.contains(path)), "call {nth}");
             }
@@ -223,7 +223,7 @@ fn an_upgrade_that_is_cut_short_is_done_again() {
             check_in(Arc::new(disk.clone()), dir, Repair::Nothing, &mut |_, _| {}).unwrap();
         assert!(report.is_clean(), "call {nth}: {report:#?}");
         assert_eq!(contents_in(Arc::new(disk.clone()), dir), before, "call {nth}");
-        assert_eq!(disk.read_file(format).unwrap(), b"streamkeeper-log 3\n");
+        assert_eq!(disk.read_file(format).unwrap(), b"streamkeeper-log 5\n");
         if whole {
             assert!(nth > 10, "only {nth} calls");
             return;

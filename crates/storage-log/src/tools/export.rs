@@ -35,7 +35,7 @@
 //! | `marks` | with a retention policy: list of `position`, `messages`, `at`, see below |
 //! | `unmarked_since` | with a retention policy: time of the first append after the last mark |
 //! | `version` | number of records folded into it |
-//! | `producers` | list of `id`, `epoch`, `seq`, `last_seen`, least recently seen first |
+//! | `producers` | list of `id`, `epoch`, `seq`, `last_seen`, `note` (version 4); least recently seen first |
 //! | `last_seq` | the last `Stream-Seq`, in base64, if there was one |
 //! | `origin` | for a fork: its source, see below |
 //! | `forks` | list of `id`, `keeps`: its forks, and the position from which each may read |
@@ -70,7 +70,7 @@ use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::files::history::History;
 use crate::tools::check::{Catalog, Depth, Stream, check_loaded, holes, intact, start};
-use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_OMITTED};
+use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_NOTES, WITH_OMITTED};
 
 /// The totals of an export, without the server's notes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -141,10 +141,12 @@ pub fn export_in(
     let (chosen, ancestors) = choose(&catalog, prefix);
     let streams = || chosen.iter().filter_map(|id| catalog.stream(*id));
     let mut has_omitted = false;
+    let mut has_notes = false;
     let mut bytes = 0;
     let mut needs_version_2 = false;
     for stream in streams() {
-        let Some(state) = &stream.outline() else { continue };
+        let Some(state) = &stream.state() else { continue };
+        has_notes |= state.producers.has_notes();
         has_omitted |= !omitted(stream, state).is_empty();
         bytes += size(&catalog, stream, state);
         needs_version_2 |= state.config.folded || state.restore_points().next().is_some();
@@ -155,6 +157,7 @@ pub fn export_in(
     let is_newer = restore.is_some() || needs_version_2;
     let version = if is_newer { 2 } else { 1 };
     let version = if has_omitted { WITH_OMITTED } else { version };
+    let version = if has_notes { WITH_NOTES } else { version };
     let mut writer = ExportWriter::new(output, version, chosen.len() as u64, bytes)?;
     let mut done = 0;
     let mut totals = Totals::default();

@@ -36,6 +36,8 @@ pub const LINE_BYTES: usize = 1 << 20;
 
 /// The version of a log's export in which streams may omit messages.
 pub(crate) const WITH_OMITTED: u64 = 3;
+/// The version of a log's export in which producers may have notes.
+pub(crate) const WITH_NOTES: u64 = 4;
 
 /// The first line. A newer version may have other keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,7 +156,7 @@ impl<R: BufRead> LineReader<R> {
         let line = reader.line()?;
         reader.header = serde_json::from_str(&line).unwrap_or_default();
         let latest = match reader.header.format.as_str() {
-            OF_LOG => WITH_OMITTED,
+            OF_LOG => WITH_NOTES,
             OF_SERVER => 1,
             _ => return Err(reader.wrong("the file does not begin as an export")),
         };

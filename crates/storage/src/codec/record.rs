@@ -4,7 +4,7 @@
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
-use streamkeeper_protocol::header::{Producer, ProducerId, StreamSeq};
+use streamkeeper_protocol::header::{Producer, ProducerId, ProducerNote, StreamSeq};
 use streamkeeper_protocol::stream::{Ancestor, Expiry, Origin, Record, Retention, StreamConfig};
 use streamkeeper_protocol::{Batch, ContentType, Lengths, MaxAge, Offset, StreamName, Ttl};
 
@@ -18,6 +18,8 @@ const FORK_ADDED: u8 = 5;
 const FORK_RELEASED: u8 = 6;
 const SOFT_DELETED: u8 = 7;
 const DELETED: u8 = 8;
+/// [`APPENDED`], followed by the note of the producer.
+const APPENDED_WITH_NOTE: u8 = 9;
 
 /// Appends a record without its messages.
 pub fn encode_record(buffer: &mut Vec<u8>, record: &Record) {
@@ -32,13 +34,16 @@ pub fn encode_record(buffer: &mut Vec<u8>, record: &Record) {
             w.bool(*closed);
             w.time(*at);
         }
-        Record::Appended { batch, producer, seq, closes, at } => {
-            w.u8(APPENDED);
+        Record::Appended { batch, producer, note, seq, closes, at } => {
+            w.u8(if note.is_some() { APPENDED_WITH_NOTE } else { APPENDED });
             lengths(&mut w, batch.as_ref());
             w.option(producer.as_ref(), self::producer);
             w.option(seq.as_ref(), |w, seq| w.bytes(seq.as_bytes()));
             w.bool(*closes);
             w.time(*at);
+            if let Some(note) = note {
+                w.bytes(note.as_str().as_bytes());
+            }
         }
         Record::Touched { at } => {
             w.u8(TOUCHED);
@@ -74,12 +79,13 @@ pub fn decode_record(r: &mut Reader<'_>, payload: Bytes) -> Result<Record, Malfo
             closed: r.bool()?,
             at: r.time()?,
         },
-        APPENDED => Record::Appended {
+        kind @ (APPENDED | APPENDED_WITH_NOTE) => Record::Appended {
             batch: read_batch(r, payload)?,
             producer: r.option(read_producer)?,
             seq: r.option(read_seq)?,
             closes: r.bool()?,
             at: r.time()?,
+            note: (kind == APPENDED_WITH_NOTE).then(|| read_note(r)).transpose()?,
         },
         TOUCHED => Record::Touched { at: r.time()? },
         TRUNCATED => Record::Truncated { before: r.varint()?, messages: r.varint()? },
@@ -102,7 +108,7 @@ pub fn decode_lengths(
 ) -> Result<(), Malformed> {
     let all = lengths.total() + size as u64;
     match r.u8()? {
-        APPENDED => {}
+        APPENDED | APPENDED_WITH_NOTE => {}
         CREATED => {
             r.id()?;
             read_config(r)?;
@@ -231,6 +237,10 @@ pub(super) fn producer(w: &mut Writer<'_>, producer: &Producer) {
 pub(super) fn read_producer(r: &mut Reader<'_>) -> Result<Producer, Malformed> {
     let id = ProducerId::parse(r.bytes()?).map_err(|_| Malformed("not a producer id"))?;
     Ok(Producer { id, epoch: r.varint()?, seq: r.varint()? })
+}
+
+pub(super) fn read_note(r: &mut Reader<'_>) -> Result<ProducerNote, Malformed> {
+    ProducerNote::parse(r.bytes()?).map_err(|_| Malformed("not a note of a producer"))
 }
 
 pub(super) fn read_seq(r: &mut Reader<'_>) -> Result<StreamSeq, Malformed> {

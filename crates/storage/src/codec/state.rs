@@ -5,7 +5,7 @@ use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::header::ProducerId;
 use streamkeeper_protocol::stream::{Mark, Marks, ProducerState, Producers, StreamId, StreamState};
 
-use super::record::{FOLDED, config, origin, read_config, read_origin, read_seq};
+use super::record::{FOLDED, config, origin, read_config, read_note, read_origin, read_seq};
 use super::{Malformed, Reader, Writer};
 
 /// The first format, without the times when producers were last seen.
@@ -14,14 +14,24 @@ const FORMAT_1: u8 = 1;
 const FORMAT: u8 = 2;
 /// [`FORMAT`], followed by restore points. Only streams that have any are written in it.
 const RESTORED: u8 = 3;
+/// Flag in the byte of the format: each producer ends with an optional note. Only streams that
+/// have a note are written with it.
+const WITH_NOTES: u8 = 0x20;
 const CORRUPT: u8 = 0xda;
+
+/// Whether this version reads states that begin with a byte.
+fn is_known(format: u8) -> bool {
+    format == FORMAT_1 || matches!(format & !WITH_NOTES, FORMAT | RESTORED)
+}
 
 /// Writes a state. The same state gives the same bytes.
 pub fn encode_state(state: &StreamState) -> Vec<u8> {
     let mut buffer = Vec::with_capacity(96);
     let mut w = Writer(&mut buffer);
     let points = state.restore_points().count();
-    w.u8(if points == 0 { FORMAT } else { RESTORED });
+    let has_notes = state.producers.has_notes();
+    let flags = if has_notes { WITH_NOTES } else { 0 };
+    w.u8(flags | if points == 0 { FORMAT } else { RESTORED });
     // This comes first, so that it can be read without decoding the rest.
     w.bool(state.is_scheduled());
     w.id(state.id);
@@ -43,6 +53,9 @@ pub fn encode_state(state: &StreamState) -> Vec<u8> {
         w.varint(producer.epoch);
         w.varint(producer.last_seq);
         w.time(last_seen);
+        if has_notes {
+            w.option(state.producers.note(id), |w, note| w.bytes(note.as_str().as_bytes()));
+        }
     }
     w.option(state.last_seq.as_ref(), |w, seq| w.bytes(seq.as_bytes()));
     w.varint(state.forks.len() as u64);
@@ -60,24 +73,21 @@ pub fn encode_state(state: &StreamState) -> Vec<u8> {
 
 /// Whether time alone can change the stream of an encoded state.
 pub fn is_scheduled(bytes: &[u8]) -> bool {
-    matches!(bytes, [FORMAT_1 | FORMAT | RESTORED, 1, ..])
+    matches!(bytes, [format, 1, ..] if is_known(*format))
 }
 
 /// Whether the stream of an encoded state is a folded table, and is not marked as damaged.
 pub fn is_folded(bytes: &[u8]) -> bool {
-    let [FORMAT | RESTORED, _, rest @ ..] = bytes else { return false };
+    let [format, _, rest @ ..] = bytes else { return false };
     let mut r = Reader(rest);
     let flags = r.id().and_then(|_| r.varint()).and_then(|_| r.bytes()).and_then(|_| r.u8());
-    flags.is_ok_and(|flags| flags & FOLDED != 0)
+    is_known(*format) && flags.is_ok_and(|flags| flags & FOLDED != 0)
 }
 
 /// The format of an encoded state, if it is one that this version does not read: a newer one wrote
 /// it.
 pub fn unknown_format(bytes: &[u8]) -> Option<u8> {
-    bytes
-        .first()
-        .copied()
-        .filter(|format| !matches!(*format, FORMAT_1 | FORMAT | RESTORED | CORRUPT))
+    bytes.first().copied().filter(|format| !is_known(*format) && *format != CORRUPT)
 }
 
 /// Marks an encoded state as damaged, so that it is not taken for the stream's current state. A
@@ -107,7 +117,7 @@ pub fn unmark(bytes: &[u8]) -> Result<(Option<&str>, &[u8]), Malformed> {
 pub fn without_id(state: &[u8], id: StreamId) -> Option<([u8; 2], &[u8])> {
     let (begin, rest) = state.split_first_chunk::<2>()?;
     let rest = rest.strip_prefix(id.as_uuid().as_bytes())?;
-    matches!(begin[0], FORMAT_1 | FORMAT | RESTORED).then_some((*begin, rest))
+    is_known(begin[0]).then_some((*begin, rest))
 }
 
 /// Restores a state that [`without_id`] has shortened, from its joined pieces.
@@ -121,7 +131,7 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
     let mut r = Reader(bytes);
     let format = r.u8()?;
     match format {
-        FORMAT_1 | FORMAT | RESTORED => drop(r.bool()?),
+        _ if is_known(format) => drop(r.bool()?),
         CORRUPT => return Err(Malformed("a part of the stream is lost")),
         _ => return Err(Malformed("an unknown format of state")),
     }
@@ -147,7 +157,7 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
         appended_at: r.time()?,
         marks: read_marks(&mut r)?,
         closed: r.bool()?,
-        producers: read_producers(&mut r, seen)?,
+        producers: read_producers(&mut r, format, seen)?,
         last_seq: r.option(read_seq)?,
         forks: {
             let count = r.count()?;
@@ -155,7 +165,7 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
         },
         soft_deleted: r.bool()?,
     };
-    for _ in 0..if format == RESTORED { r.count()? } else { 0 } {
+    for _ in 0..if format & !WITH_NOTES == RESTORED { r.count()? } else { 0 } {
         if !state.add_restore_point(r.id()?) {
             return Err(Malformed("not a restore point"));
         }
@@ -245,6 +255,9 @@ fn skip_producers(r: &mut Reader<'_>, format: u8) -> Result<(), Malformed> {
         if format != FORMAT_1 {
             r.time()?;
         }
+        if format & WITH_NOTES != 0 {
+            r.option(Reader::bytes)?;
+        }
     }
     Ok(())
 }
@@ -259,7 +272,7 @@ struct Head {
 /// Reads a state up to its earliest position.
 fn read_head(r: &mut Reader<'_>) -> Result<Head, Malformed> {
     let format = r.u8()?;
-    if !matches!(format, FORMAT_1 | FORMAT | RESTORED) {
+    if !is_known(format) {
         return Err(Malformed("not a state of this format"));
     }
     r.bool()?;
@@ -293,14 +306,19 @@ fn read_marks(r: &mut Reader<'_>) -> Result<Marks, Malformed> {
 
 /// Reads the producers. `seen` is the time when all of them were last seen, if the format does not
 /// contain it.
-fn read_producers(r: &mut Reader<'_>, seen: Option<Timestamp>) -> Result<Producers, Malformed> {
+fn read_producers(
+    r: &mut Reader<'_>,
+    format: u8,
+    seen: Option<Timestamp>,
+) -> Result<Producers, Malformed> {
     let count = r.count()?;
     let mut producers = Producers::default();
     for _ in 0..count {
         let id = ProducerId::parse(r.bytes()?).map_err(|_| Malformed("not a producer id"))?;
         let state = ProducerState { epoch: r.varint()?, last_seq: r.varint()? };
         let last_seen = seen.map_or_else(|| r.time(), Ok)?;
-        if !producers.restore(id, state, last_seen) {
+        let note = if format & WITH_NOTES == 0 { None } else { r.option(read_note)? };
+        if !producers.restore_with_note(id, state, last_seen, note) {
             return Err(Malformed("a producer is there twice"));
         }
     }
@@ -313,7 +331,7 @@ mod tests {
 
     use streamkeeper_protocol::header::Producer;
     use streamkeeper_protocol::stream::{Expiry, Record, Retention, StreamConfig};
-    use streamkeeper_protocol::{Batch, MaxAge};
+    use streamkeeper_protocol::{Batch, MaxAge, ProducerNote};
     use uuid::Uuid;
 
     use super::*;
@@ -340,7 +358,8 @@ mod tests {
             let batch = Batch::one("x".into());
             let seq = None;
             let closes = false;
-            let record = Record::Appended { batch, producer, seq, closes, at: at(seen) };
+            let record =
+                Record::Appended { batch, producer, note: None, seq, closes, at: at(seen) };
             StreamState::fold(&mut state, &record);
         }
         state.unwrap()
@@ -379,6 +398,28 @@ mod tests {
             assert_eq!(decode_state(&rest), Ok(expected));
         }
         assert!(without_producers(&mark_corrupt("bit rot", FIRST)).is_err());
+    }
+
+    #[test]
+    fn notes_are_kept_and_can_be_skipped() {
+        let mut state = state();
+        let plain = encode_state(&state);
+        let id = ProducerId::parse(b"a").unwrap();
+        state.apply(&Record::Appended {
+            batch: None,
+            producer: Some(Producer { id, epoch: 2, seq: 9 }),
+            note: ProducerNote::parse(b"17").ok(),
+            seq: None,
+            closes: false,
+            at: Timestamp::from_millis(4_000),
+        });
+        let noted = encode_state(&state);
+        assert_eq!((plain[0], noted[0]), (0x02, 0x22));
+        assert!(is_scheduled(&noted) && unknown_format(&noted).is_none());
+        assert_eq!(Extent::read(&noted), Ok(Extent::of(&state)));
+        let outline = StreamState { producers: Producers::default(), ..state.clone() };
+        assert_eq!(decode_state(&without_producers(&noted).unwrap()), Ok(outline));
+        assert_eq!(decode_state(&noted), Ok(state));
     }
 
     #[test]

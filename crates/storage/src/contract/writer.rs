@@ -100,7 +100,7 @@ pub(super) fn append_record(
     seq: Option<StreamSeq>,
     closes: bool,
 ) -> Record {
-    Record::Appended { batch, producer, seq, closes, at: Timestamp::from_millis(2) }
+    Record::Appended { batch, producer, note: None, seq, closes, at: Timestamp::from_millis(2) }
 }
 
 /// The bytes of consecutive chunks as text; panics at a gap.

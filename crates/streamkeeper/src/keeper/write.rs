@@ -1,6 +1,7 @@
 //! The operations that change streams.
 
 mod append;
+pub(super) mod claim;
 mod create;
 pub(super) mod decide;
 mod delete;

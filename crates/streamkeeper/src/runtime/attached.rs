@@ -277,6 +277,15 @@ impl Storage for AttachedStorage {
         self.ask("keeps_notes", |storage| storage.keeps_notes()).unwrap_or(false)
     }
 
+    fn refuses_producer_notes(&self) -> bool {
+        self.ask("refuses_producer_notes", |storage| storage.refuses_producer_notes())
+            .unwrap_or(true)
+    }
+
+    async fn allow_producer_notes(&self) -> Outcome<bool> {
+        self.call("allow_producer_notes", async { self.get()?.allow_producer_notes().await }).await
+    }
+
     fn has_stream(&self, name: &StreamName) -> bool {
         self.ask("has_stream", |storage| storage.has_stream(name)).unwrap_or(false)
     }

@@ -241,6 +241,15 @@ impl Storage for CombinedStorage {
         self.of(name).has_stream(name)
     }
 
+    fn refuses_producer_notes(&self) -> bool {
+        self.all().any(Storage::refuses_producer_notes)
+    }
+
+    async fn allow_producer_notes(&self) -> Outcome<bool> {
+        let allowed = try_join_all(self.all().map(Storage::allow_producer_notes)).await?;
+        Ok(!allowed.contains(&false))
+    }
+
     fn eraser(&self) -> Option<&dyn Eraser> {
         self.all().any(|storage| storage.eraser().is_some()).then_some(self)
     }

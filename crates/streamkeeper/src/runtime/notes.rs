@@ -103,7 +103,8 @@ impl Notes for StoredNotes {
             let created = Record::Created { id, config, origin: None, batch, closed: false, at };
             return commit(id, 0, created).await;
         };
-        let appended = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+        let appended =
+            Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at };
         commit(state.id, state.version, appended).await?;
         let truncated = Record::Truncated { before: state.tail, messages: state.messages };
         commit(state.id, state.version + 1, truncated).await

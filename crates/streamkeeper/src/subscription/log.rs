@@ -144,7 +144,9 @@ impl EventLog {
                 closed: false,
                 at,
             },
-            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            _ => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         self.entry(record)
     }

@@ -120,6 +120,14 @@ impl Storage for Spy {
         self.called("keeps_notes")
     }
 
+    fn refuses_producer_notes(&self) -> bool {
+        self.called("refuses_producer_notes")
+    }
+
+    async fn allow_producer_notes(&self) -> Outcome<bool> {
+        Ok(self.called("allow_producer_notes"))
+    }
+
     fn delete_corrupt(&self, _: &StreamName, _: Option<StreamId>) -> Commit {
         Commit::ready(Ok(()))
     }
@@ -206,6 +214,8 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.set_unstored_use(None).await.unwrap();
     wrapper.data_sizes();
     wrapper.unread_ranges(id);
+    wrapper.refuses_producer_notes();
+    wrapper.allow_producer_notes().await.unwrap();
     wrapper.close().await;
     let config = StreamConfig::default();
     let at = Timestamp::from_millis(1);
@@ -215,7 +225,8 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.import(s, state.unwrap(), None).await.unwrap();
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
                     eraser health stats set_cache_bytes set_idle last_restore name_of flush \
-                    sizes unstored_use set_unstored_use data_sizes unread_ranges close import";
+                    sizes unstored_use set_unstored_use data_sizes unread_ranges \
+                    refuses_producer_notes allow_producer_notes close import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
 }
 

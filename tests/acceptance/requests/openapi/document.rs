@@ -96,9 +96,15 @@ impl Document {
         }
         for (name, _) in response.headers.iter().filter(|(name, _)| is_described(name)) {
             unused.remove(name);
-            if !members(&described["headers"]).any(|(known, _)| known.eq_ignore_ascii_case(name)) {
+            let mut listed = members(&described["headers"]);
+            // The document says once that every response has this header.
+            if name != "stream-server" && !listed.any(|(known, _)| known.eq_ignore_ascii_case(name))
+            {
                 wrong.push(format!("lacks the response header {name}"));
             }
+        }
+        if path.starts_with("/v1/stream") && response.header("stream-server").is_none() {
+            wrong.push("promises Stream-Server".to_owned());
         }
         let content = &described["content"];
         let kind = response.header("content-type").unwrap_or_default();

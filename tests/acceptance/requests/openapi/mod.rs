@@ -95,7 +95,12 @@ impl Tour {
         };
         let head = json!({ "stream": "b", "head": true });
         let close = json!({ "stream": "b", "close": true });
-        let body = json!({ "entries": [by(0), by(0), by(9), head, close] }).to_string();
+        let producer = json!({ "id": "job", "epoch": 0, "seq": 0 });
+        let claim = json!({ "stream": "b", "producer": producer, "claim": true, "note": "0" });
+        let body = json!({ "entries": [by(0), by(0), by(9), claim, head, close] }).to_string();
+        let numbers = [("Producer-Id", "job"), ("Producer-Epoch", "0"), ("Producer-Seq", "0")];
+        let claim = [("Producer-Claim", "true"), ("Producer-Note", "0")];
+        self.ask("POST b", &[&numbers[..], &claim].concat(), "", 204).await;
         self.ask("POST __ds/batch", &[JSON], &body, 200).await;
         self.ask("POST __ds/batch", &[TEXT], &body, 415).await;
     }

@@ -195,7 +195,9 @@ impl Kit {
         let batch = Batch::one(format!("{number}/{follows} ").repeat(100).into());
         let record = match follows {
             0 => Record::Created { id, config, origin: None, batch, closed: false, at },
-            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            _ => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         let name = StreamName::new(&number.to_string()).unwrap();
         log.commit(Entry { name, id, follows, record }).await?;

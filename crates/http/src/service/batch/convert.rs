@@ -7,7 +7,7 @@ use streamkeeper_protocol::batch_request::{BatchEntry, EntryProducer, EntryResul
 use streamkeeper_protocol::header::{InvalidProducer, MAX_PRODUCER_NUMBER};
 use streamkeeper_protocol::{ProducerId, header_name};
 
-use crate::write::append::{AcceptedAppend, ParsedAppend, status};
+use crate::write::append::{AcceptedAppend, ParsedAppend};
 use crate::write::binding::{self, Binding};
 use crate::write::post;
 use crate::{Closure, Operation, Problem, RequestContext};
@@ -28,10 +28,13 @@ pub(super) fn append(entry: BatchEntry, permit: Permit) -> Result<ParsedAppend, 
     let incarnation = incarnation(&entry)?;
     let if_match = member("if-match", &entry.if_match)?;
     let seq = member(header_name::STREAM_SEQ, &entry.seq)?;
+    let note = member(header_name::PRODUCER_NOTE, &entry.note)?;
     let request = AppendRequest {
         content_type: content_type(&entry)?,
         if_match: if_match.map(post::parse_if_match).transpose()?,
         producer: entry.producer.as_ref().map(producer).transpose()?,
+        note: note.map(post::parse_note).transpose()?,
+        claim: entry.claim,
         seq: seq.map(post::parse_seq).transpose()?,
         close: entry.close,
         trace: RequestContext::current().and_then(|context| context.trace_context()),
@@ -93,7 +96,7 @@ pub(super) fn header_value<'a>(header: &str, text: &'a str) -> Result<&'a [u8], 
 
 pub(super) fn append_result(accepted: &AcceptedAppend) -> EntryResult {
     let appended = &accepted.appended;
-    let status = status(appended);
+    let status = accepted.status();
     // With 200, the numbers would only repeat the entry.
     let producer = appended.producer.filter(|_| status != StatusCode::OK);
     EntryResult {
@@ -103,6 +106,7 @@ pub(super) fn append_result(accepted: &AcceptedAppend) -> EntryResult {
         incarnation: accepted.unknown_incarnation().map(|id| id.to_string()),
         producer_epoch: producer.map(|producer| producer.epoch),
         producer_seq: producer.map(|producer| producer.last_seq),
+        note: appended.note.as_ref().map(ToString::to_string),
         ..EntryResult::default()
     }
 }

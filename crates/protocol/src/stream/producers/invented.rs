@@ -31,8 +31,8 @@ impl ProducerId {
     /// The id of a temporary producer, from a random number. A stream forgets such a producer when
     /// it is idle, and then rejects its epoch as stale.
     ///
-    /// The producer must get its epoch from the server: it sends its first append with epoch 0 and
-    /// the highest sequence number, and takes the epoch after the one in the rejection.
+    /// The producer must get its epoch from the server, with the first step of a
+    /// [claim](crate::stream::ClaimDecision).
     pub fn temporary(random: u64) -> Self {
         Self::trusted(&format!("{TEMPORARY_PREFIX}{random:016x}"))
     }

@@ -193,7 +193,7 @@ mod tests {
             let producer = None;
             let seq = None;
             let closes = false;
-            self.write(Record::Appended { batch, producer, seq, closes, at });
+            self.write(Record::Appended { batch, producer, note: None, seq, closes, at });
         }
 
         fn drop_before(&mut self, messages: usize) {

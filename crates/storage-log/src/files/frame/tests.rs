@@ -82,6 +82,7 @@ fn record() -> impl Strategy<Value = Record> {
             |(batch, producer, closes, at)| Record::Appended {
                 batch,
                 producer,
+                note: None,
                 seq: StreamSeq::parse(b"seq-1").ok().filter(|_| closes),
                 closes,
                 at,

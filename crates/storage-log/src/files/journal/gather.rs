@@ -193,8 +193,14 @@ mod tests {
             for size in *sizes {
                 let batch = Batch::one(Bytes::from(vec![number as u8; *size]));
                 let at = Timestamp::from_millis(0);
-                let record =
-                    Record::Appended { batch, producer: None, seq: None, closes: false, at };
+                let record = Record::Appended {
+                    batch,
+                    producer: None,
+                    note: None,
+                    seq: None,
+                    closes: false,
+                    at,
+                };
                 frames.push(&RecordFrame { id, follows: 1, position, name: None, record });
                 position += *size as u64;
             }

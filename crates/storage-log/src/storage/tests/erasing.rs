@@ -46,7 +46,8 @@ impl Written {
     pub(super) async fn append(&mut self, log: &LogStorage, message: String, seconds: i64) {
         let batch = Batch::one(Bytes::from(message));
         let at = Timestamp::from_millis(seconds * 1000);
-        let record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+        let record =
+            Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at };
         self.commit(log, record).await;
     }
 
@@ -185,7 +186,8 @@ async fn deleted_beside_another(env: &SimEnv, count: u64) -> (LogStorage, Stream
         stream.append(&log, message(number), 0).await;
         log.settle();
         let batch = Batch::one(Bytes::from(vec![number as u8; 600]));
-        record = Record::Appended { batch, producer: None, seq: None, closes: false, at };
+        record =
+            Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at };
     }
     stream.commit(&log, Record::Deleted).await;
     (log, name)

@@ -52,7 +52,9 @@ impl Stream {
         let config = StreamConfig::default();
         let record = match self.version {
             0 => Record::Created { id, config, origin: None, batch, closed: false, at },
-            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            _ => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         self.commit(log, record).await
     }

@@ -39,7 +39,8 @@ impl Busy {
             let producer = Some(Producer { id, epoch: 0, seq });
             let batch = Batch::one("x".into());
             let at = Timestamp::from_millis(seq as i64);
-            let record = Record::Appended { batch, producer, seq: None, closes: false, at };
+            let record =
+                Record::Appended { batch, producer, note: None, seq: None, closes: false, at };
             self.commit(log, record).await;
         }
     }
@@ -103,7 +104,8 @@ async fn forgotten_producers_do_not_return_from_a_compacted_state() {
             let producer = Some(Producer { id: ProducerId::temporary(number), epoch: now, seq: 0 });
             let batch = Batch::one("x".into());
             let at = Timestamp::from_millis(now as i64);
-            let record = Record::Appended { batch, producer, seq: None, closes: false, at };
+            let record =
+                Record::Appended { batch, producer, note: None, seq: None, closes: false, at };
             let follows = busy.state.as_ref().unwrap().version;
             StreamState::fold(&mut busy.state, &record);
             commits.push(log.commit(Entry { name: busy.name.clone(), id: id(1), follows, record }));

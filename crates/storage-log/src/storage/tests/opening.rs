@@ -74,6 +74,7 @@ async fn a_record_that_could_not_be_read_is_refused() {
     let record = Record::Appended {
         batch: Batch::one(payload),
         producer: None,
+        note: None,
         seq: None,
         closes: false,
         at: Timestamp::from_millis(1),

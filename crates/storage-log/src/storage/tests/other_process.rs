@@ -140,7 +140,9 @@ impl Log {
         let config = StreamConfig::default();
         let record = match stream.version {
             0 => Record::Created { id, config, origin: None, batch, closed: false, at },
-            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            _ => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         self.commit(stream, record)
     }

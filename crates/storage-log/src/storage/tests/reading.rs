@@ -52,7 +52,9 @@ async fn fill(log: &LogStorage, messages_a_record: usize) -> StreamId {
         let config = StreamConfig::default();
         let record = match follows {
             0 => Record::Created { id, config, origin: None, batch, closed: false, at },
-            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            _ => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         log.commit(Entry { name: name.clone(), id, follows, record }).await.unwrap();
     }
@@ -146,7 +148,9 @@ async fn a_growing_stream_is_seldom_read_again() {
         let batch = Batch::one(message.into());
         let record = match follows {
             0 => Record::Created { id, config, origin: None, batch, closed: false, at },
-            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            _ => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         let name = StreamName::new(name).unwrap();
         log.commit(Entry { name, id, follows, record }).await.unwrap();

@@ -77,7 +77,7 @@ pub(super) fn append(name: &StreamName, state: &StreamState, message: Bytes) -> 
 
 pub(super) fn appended(batch: Option<Batch>, producer: Option<Producer>) -> Record {
     let at = Timestamp::from_millis(2);
-    Record::Appended { batch, producer, seq: None, closes: false, at }
+    Record::Appended { batch, producer, note: None, seq: None, closes: false, at }
 }
 
 pub(super) fn created(id: StreamId, origin: Option<Origin>, batch: Option<Batch>) -> Record {
@@ -167,7 +167,7 @@ fn append_record(chance: &mut Chance, ahead: &States) -> Record {
     let producer = chance.one_in(4).then(|| producer(chance)).flatten();
     let seq = chance.one_in(6).then(|| format!("s{}", chance.below(1000)));
     let seq = seq.and_then(|text| StreamSeq::parse(text.as_bytes()).ok());
-    Record::Appended { batch, producer, seq, closes, at: time(chance) }
+    Record::Appended { batch, producer, note: None, seq, closes, at: time(chance) }
 }
 
 /// Draws messages: mostly one small one, sometimes several, a large one, or one that looks like a

@@ -34,7 +34,9 @@ fn write_on(log: &LogStorage, acknowledged: &AtomicU64, stop: &AtomicBool) {
                 closed: false,
                 at,
             },
-            Some(_) => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            Some(_) => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         let follows = state.as_ref().map_or(0, |state: &StreamState| state.version);
         let entry = Entry { name: name(), id: id(1), follows, record: record.clone() };

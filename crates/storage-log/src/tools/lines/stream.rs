@@ -13,7 +13,7 @@ use streamkeeper_protocol::stream::{
     StreamId, StreamState,
 };
 use streamkeeper_protocol::{
-    ContentType, MaxAge, Offset, ProducerId, StreamName, StreamSeq, Timestamp, Ttl,
+    ContentType, MaxAge, Offset, ProducerId, ProducerNote, StreamName, StreamSeq, Timestamp, Ttl,
 };
 use uuid::Uuid;
 
@@ -103,6 +103,8 @@ struct ProducerLine {
     /// Absent in older versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     last_seen: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    note: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -174,6 +176,7 @@ impl From<&Exported> for StreamLine {
             epoch: producer.epoch,
             seq: producer.last_seq,
             last_seen: Some(last_seen.as_millis()),
+            note: state.producers.note(id).map(ToString::to_string),
         });
         let (max_age_seconds, max_age_millis) = match max_age.map(MaxAge::as_millis) {
             None => (None, None),
@@ -253,11 +256,13 @@ impl TryFrom<StreamLine> for Exported {
             _ => return Err("it has only one of `marks` and `unmarked_since`".into()),
         };
         let mut producers = Producers::default();
-        for ProducerLine { id, epoch, seq, last_seen } in line.producers {
+        for ProducerLine { id, epoch, seq, last_seen, note } in line.producers {
             let id = wrong("producers", ProducerId::parse(id.as_bytes()))?;
             // No producer was active after the last use of the stream.
             let last_seen = time(last_seen.unwrap_or(line.touched_at));
-            if !producers.restore(id, ProducerState { epoch, last_seq: seq }, last_seen) {
+            let note = note.map(|note| wrong("producers", ProducerNote::parse(note.as_bytes())));
+            let state = ProducerState { epoch, last_seq: seq };
+            if !producers.restore_with_note(id, state, last_seen, note.transpose()?) {
                 return Err("a producer is there twice".into());
             }
         }

@@ -160,6 +160,7 @@ impl LiveAppend {
             next_offset: self.tail,
             closed: self.closes,
             producer: None,
+            note: None,
         })
     }
 

@@ -17,7 +17,7 @@ use crate::registry::{CallError, PendingCall};
 use crate::retention::RetentionSystem;
 use crate::runtime::Permit;
 use crate::stream::{Message, Permits, View};
-use crate::{AppendError, AppendRequest, Appended, Streamkeeper, TraceContext};
+use crate::{AppendError, AppendRequest, Appended, Streamkeeper, TraceContext, Unavailable};
 
 /// An append that has its place in the order of its stream. It completes when the append is
 /// durable or has failed. Dropping it does not withdraw the append.
@@ -62,7 +62,8 @@ impl Streamkeeper {
     }
 
     /// Submits an append, which `bound` restricts to one incarnation. Most are submitted by the
-    /// call itself. The future waits only if the body needs the stream's type or is large JSON.
+    /// call itself. The future waits only if the body needs the stream's type or is large JSON,
+    /// or if the storage has had no note of a producer yet.
     pub(crate) fn submit<'a, 'n>(
         &'a self,
         name: &'n StreamName,
@@ -72,9 +73,17 @@ impl Streamkeeper {
     ) -> impl Future<Output = Result<PendingAppend<'a>, AppendError>> + Send + use<'a, 'n> {
         let trace = request.trace.clone();
         let permits = Permits::new(permit, request.body.len(), trace);
-        match try_frame(request) {
+        let storage = &self.system.runtime.storage;
+        let is_first_note = request.note.is_some() && storage.refuses_producer_notes();
+        let framed = if is_first_note { Err(Box::new(request)) } else { try_frame(request) };
+        match framed {
             Ok(append) => Either::Left(ready(self.submit_framed(name, append, bound, permits))),
             Err(request) => Either::Right(Box::pin(async move {
+                if is_first_note
+                    && !storage.allow_producer_notes().await.map_err(Unavailable::from)?
+                {
+                    return Err(AppendError::NotesUnsupported);
+                }
                 let append = self.frame_for_stream(name, request, bound).await;
                 if let Err(AppendError::Unavailable(_)) = append {
                     self.system.retention.note_refused_append(name);
@@ -174,8 +183,8 @@ fn unsplit(mut request: AppendRequest) -> Arc<Append> {
 }
 
 fn with_batch(request: AppendRequest, batch: Option<Batch>) -> Arc<Append> {
-    let AppendRequest { content_type, if_match, producer, seq, close, .. } = request;
-    Arc::new(Append { content_type, batch, if_match, producer, seq, close })
+    let AppendRequest { content_type, if_match, producer, note, claim, seq, close, .. } = request;
+    Arc::new(Append { content_type, batch, if_match, producer, note, claim, seq, close })
 }
 
 /// Memory of the messages of an append, in bytes.

@@ -2,9 +2,9 @@
 
 use streamkeeper_protocol::Batch;
 use streamkeeper_protocol::stream::{
-    Append, AppendDecision, AppendRejection, Create, CreateDecision, CreateRejection, Fork,
-    ForkGrant, ProducerState, Record, StreamId, StreamState, decide_append, decide_create,
-    decide_delete, decide_fork, decide_release, decide_unexpired_append,
+    Append, AppendDecision, AppendRejection, ClaimDecision, Create, CreateDecision,
+    CreateRejection, Fork, ForkGrant, ProducerState, Record, StreamId, StreamState, decide_append,
+    decide_create, decide_delete, decide_fork, decide_release, decide_unexpired_append,
 };
 use streamkeeper_supervisor::ChildFailure;
 use tokio::time::Instant;
@@ -91,7 +91,11 @@ impl StreamActor {
         {
             metrics::counter!("streamkeeper_future_epochs_refused_total").increment(1);
         }
-        let is_accepted = matches!(decision, Ok(AppendDecision::Write(_)));
+        let is_accepted = matches!(
+            decision,
+            Ok(AppendDecision::Write(_)
+                | AppendDecision::Claim(ClaimDecision { record: Some(_), .. }))
+        );
         self.answer_append(decision, call.permits, call.reply)?;
         Ok(is_accepted)
     }
@@ -114,33 +118,24 @@ impl StreamActor {
             }
             Ok(AppendDecision::Write(record)) => {
                 let answer = Ok(self.appended_by(&record));
-                let answer = PendingReply::Append { reply, answer, permits };
-                match self.record_restore()? {
-                    Ok(()) => self.submit(record, answer),
-                    Err(why) => {
-                        self.note_failure(answer.kind());
-                        answer.fail(why);
-                        Ok(())
-                    }
-                }
+                self.write_append(record, PendingReply::Append { reply, answer, permits })
             }
             Ok(AppendDecision::Duplicate { producer }) => {
-                let answer = self.unchanged(AppendOutcome::Duplicate, Some(producer));
-                self.commits.reply_in_order(PendingReply::Append {
-                    reply,
-                    answer: Ok(answer),
-                    permits,
-                });
-                self.touch()
+                let answer = Ok(self.unchanged(AppendOutcome::Duplicate, Some(producer)));
+                self.answer_unchanged(PendingReply::Append { reply, answer, permits })
             }
             Ok(AppendDecision::AlreadyClosed) => {
-                let answer = self.unchanged(AppendOutcome::Closed, None);
-                self.commits.reply_in_order(PendingReply::Append {
-                    reply,
-                    answer: Ok(answer),
-                    permits,
-                });
-                self.touch()
+                let answer = Ok(self.unchanged(AppendOutcome::Closed, None));
+                self.answer_unchanged(PendingReply::Append { reply, answer, permits })
+            }
+            Ok(AppendDecision::Claim(ClaimDecision { record, producer, note, .. })) => {
+                let answer =
+                    Ok(Appended { note, ..self.unchanged(AppendOutcome::Appended, producer) });
+                let reply = PendingReply::Append { reply, answer, permits };
+                match record {
+                    Some(record) => self.write_append(record, reply),
+                    None => self.answer_unchanged(reply),
+                }
             }
             Err(rejection) => {
                 match rejection {
@@ -156,6 +151,23 @@ impl StreamActor {
                 self.expire()
             }
         }
+    }
+
+    fn write_append(&mut self, record: Record, answer: PendingReply) -> Step {
+        match self.record_restore()? {
+            Ok(()) => self.submit(record, answer),
+            Err(why) => {
+                self.note_failure(answer.kind());
+                answer.fail(why);
+                Ok(())
+            }
+        }
+    }
+
+    /// Answers an accepted request that writes nothing, once all earlier records are durable.
+    fn answer_unchanged(&mut self, answer: PendingReply) -> Step {
+        self.commits.reply_in_order(answer);
+        self.touch()
     }
 
     /// Submits the record of a restore, if the next append is the first one after it. The inner
@@ -238,10 +250,15 @@ impl StreamActor {
             state.map(|state| state.incarnation().offset(state.tail + added.unwrap_or(0)));
         Appended {
             id: self.pending_id(),
-            outcome: added.map_or(AppendOutcome::Closed, |_| AppendOutcome::Appended),
+            outcome: if closes && added.is_none() {
+                AppendOutcome::Closed
+            } else {
+                AppendOutcome::Appended
+            },
             next_offset: next_offset.unwrap_or_default(),
             closed: closes,
             producer: producer.map(|p| ProducerState { epoch: p.epoch, last_seq: p.seq }),
+            note: None,
         }
     }
 
@@ -253,6 +270,7 @@ impl StreamActor {
             next_offset: state.map(StreamState::next_offset).unwrap_or_default(),
             closed: state.is_some_and(|state| state.closed),
             producer,
+            note: None,
         }
     }
 }

@@ -102,7 +102,9 @@ pub(super) async fn append(log: &Arc<LogStorage>, number: u64) -> bool {
         let batch = Batch::one(format!("{number:0MESSAGE_BYTES$}").into());
         let record = match follows {
             0 => Record::Created { id, config, origin: None, batch, closed: false, at },
-            _ => Record::Appended { batch, producer: None, seq: None, closes: false, at },
+            _ => {
+                Record::Appended { batch, producer: None, note: None, seq: None, closes: false, at }
+            }
         };
         log.commit(Entry { name, id, follows, record }).await.is_ok()
     })
