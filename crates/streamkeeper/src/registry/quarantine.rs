@@ -31,7 +31,9 @@ impl Registry {
     }
 
     async fn lift(&self, key: &StreamKey) -> Result<bool, Unavailable> {
-        match self.supervisor()?.lift_quarantine(key).await {
+        let supervisor = self.supervisor()?;
+        self.runtime.events.publish(SupervisionEvent::Released { name: key.name.clone() });
+        match supervisor.lift_quarantine(key).await {
             Ok(_) => Ok(true),
             Err(LiftError::NotFound | LiftError::NotQuarantined) => Ok(false),
             // The stream was deleted meanwhile, or belongs to another system.
@@ -67,10 +69,8 @@ impl Registry {
         {
             return;
         }
-        let name = key.name.clone();
-        self.runtime.events.publish(SupervisionEvent::Released { name: name.clone() });
         if let Err(why) = self.lift(key).await {
-            tracing::warn!(stream = %name, %why, "stream not released from quarantine");
+            tracing::warn!(stream = %key.name, %why, "stream not released from quarantine");
         }
     }
 }

@@ -104,8 +104,8 @@ pub enum SupervisionEvent {
         /// The stream.
         name: StreamName,
     },
-    /// The quarantine is half-open: the stream is started again. If it exceeds its restart limit
-    /// again, it is quarantined for twice as long.
+    /// The quarantine's time has passed, or an operator has lifted it: the stream is started again.
+    /// If it exceeds its restart limit again, it is quarantined for twice as long.
     Released {
         /// The stream.
         name: StreamName,

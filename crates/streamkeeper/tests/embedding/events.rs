@@ -36,6 +36,7 @@ fn word(event: &SupervisionEvent) -> String {
         Event::Restarting { restarts, .. } => format!("restarting {restarts}"),
         Event::Quarantined { reason, .. } => format!("quarantined {}", reason.kind()),
         Event::CrashReported { report, .. } => format!("reported {}", report.verdict),
+        Event::Released { .. } => "released".into(),
         Event::Dormant { .. } => "dormant".into(),
         Event::Woken { .. } => "woken".into(),
         Event::Stopped { .. } => "stopped".into(),
@@ -79,7 +80,7 @@ async fn a_life_cycle_with_a_crash_a_quarantine_and_a_deletion() {
     keeper.lift_quarantine(&s).await.unwrap();
     keeper.delete(&s).await.unwrap();
     settle().await;
-    assert_eq!(words(&mut events).await, ["s started", "s stopped"]);
+    assert_eq!(words(&mut events).await, ["s released", "s started", "s stopped"]);
 }
 
 #[tokio::test(start_paused = true)]
