@@ -24,9 +24,7 @@ class Reader {
       // Closed, and there is no more. The end of a body does not prove that: Safari also ends a broken one normally.
       if (response?.status === 416) return
       if (response?.ok) {
-        const start = response.headers.get("Stream-Start-Offset").slice(0, 17)
-        const offset = () => start + String(this.#read).padStart(16, "0")
-        report("connected", offset())
+        report("connected", this.#read)
         // JSON has no ranges, so its lines come again.
         let known = response.status === 206 ? 0 : this.#read
         const body = response.body.getReader()
@@ -36,7 +34,7 @@ class Reader {
           const fresh = piece.value.subarray(known)
           known = Math.max(0, known - piece.value.length)
           this.#read += fresh.length
-          if (show(this.#decoder.decode(fresh, { stream: true }), offset())) return connection.abort()
+          if (show(this.#decoder.decode(fresh, { stream: true }), this.#read)) return connection.abort()
         }
       }
       if (hasEnded && this.#read > before) continue
@@ -61,7 +59,7 @@ export async function followChat(chat, { user, assistant, report }) {
       if (turn.role === "user") user(turn.text)
       else {
         const answer = assistant(turn)
-        await new Reader(turn.stream).follow((text, offset) => answer.add(text, offset), report)
+        await new Reader(turn.stream).follow((text, bytes) => answer.add(text, bytes), report)
         answer.end()
       }
     }

@@ -45,9 +45,9 @@ function bubble(role, text) {
 }
 
 let connected = null
-function report(what, offset) {
+function report(what, bytes) {
   if (what === connected) return
-  const begin = connected === null ? "connected" : `connected again, continues at ${offset}`
+  const begin = connected === null ? "connected" : `connected again, continues at byte ${bytes}`
   event(what === "connected" ? begin : "disconnected, tries again", what)
   if (what === "disconnected" && isWriting && !isSecond) answer.mark("connection lost, continued here")
   connected = what
@@ -71,9 +71,9 @@ function assistant(turn) {
   words.classList.add("writing")
   writes(true)
   return {
-    add(text, offset) {
+    add(text, bytes) {
       show(() => shown.add(text))
-      by("offset").textContent = offset
+      by("bytes").textContent = bytes
     },
     end() {
       words.classList.remove("writing")
@@ -95,6 +95,14 @@ function begin() {
   showSecond()
   document.addEventListener("visibilitychange", showSecond)
 }
+
+// The second half of a double click would ask again, or hit Stop, which appears in the place of Send.
+function ignoreSecondClick(click) {
+  if (click.detail < 2) return
+  click.preventDefault()
+  click.stopPropagation()
+}
+for (const id of ["form", "questions"]) by(id).addEventListener("click", ignoreSecondClick, { capture: true })
 
 /** Runs the action of a button and reports a failure. */
 const act = (id, name, action) =>

@@ -79,7 +79,7 @@ test("offline and back, and a crash of the actor, lose and repeat nothing", asyn
   await page.getByRole("button", { name: "Go offline" }).click()
   await page.getByText("disconnected, tries again").last().waitFor()
   await page.getByRole("button", { name: "Go online" }).click()
-  await page.getByText(/connected again, continues at \d{16}_\d{16}/).last().waitFor()
+  await page.getByText(/connected again, continues at byte \d+/).last().waitFor()
   for (let crash = 0; crash < 3; crash++) {
     await page.getByRole("button", { name: "Crash the stream" }).click()
     // Measured after the click, because two crashes at the same position get one mark.
@@ -130,8 +130,12 @@ test("leaving does not stop an answer, stopping does, and a replay is the same t
   await page.getByText(/replays .* at 16×/).waitFor()
   await until(page, "the replay", () => answer(page, 0).textContent(), whole)
 
-  await ask(page, "Stop at once.")
+  await page.getByLabel("Your message").fill("Stop at once.")
+  const posts = []
+  page.on("request", (request) => request.method() === "POST" && posts.push(request.url().split("/").at(-1)))
+  await page.getByRole("button", { name: "Send" }).dblclick({ delay: 150 })
   await longerThan(page, 1, 10)
+  assert.deepEqual(posts, ["say"], "the second half of a double click does nothing")
   await page.getByText("If you close the tab, the answer is still written").waitFor()
   await page.getByRole("button", { name: "Stop" }).click()
   const stopped = await isWhole([page], 1, chat)
