@@ -4,8 +4,11 @@ const by = (id) => document.getElementById(id)
 const { url, type, query } = by("stream").dataset
 
 const form = by("append")
+let isSending = false
 form?.addEventListener("submit", async (event) => {
   event.preventDefault()
+  if (isSending) return
+  isSending = true
   const answer = by("answer")
   answer.textContent = "Appending"
   answer.dataset.kind = ""
@@ -21,6 +24,7 @@ form?.addEventListener("submit", async (event) => {
     answer.textContent = `Not appended: ${error.message}`
     answer.dataset.kind = "bad"
   }
+  isSending = false
 })
 form?.addEventListener("keydown", (event) => {
   if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) form.requestSubmit()

@@ -1,10 +1,11 @@
 // JSON as it was sent: values are found and indented by their bytes, because JSON.parse would round large numbers.
 
-const QUOTE = 34, COMMA = 44, BACKSLASH = 92
+export const COMMA = 44
+const QUOTE = 34, BACKSLASH = 92
 const opens = (byte) => byte === 91 || byte === 123
 const closes = (byte) => byte === 93 || byte === 125
 
-/** Finds the values of one array in bytes that arrive in pieces. Keeps at most `keep` bytes of each value. */
+/** Finds the values, each followed by a comma, in bytes that arrive in pieces. Keeps at most `keep` bytes of each value. */
 export class Values {
   #keep
   #depth = 0
@@ -20,7 +21,7 @@ export class Values {
 
   /** The values that end in this piece, as `{ bytes, length }`, where `bytes` is the beginning of the value. */
   *feed(piece) {
-    let begin = this.#depth > 0 ? 0 : -1
+    let begin = 0
     for (let at = 0; at < piece.length; at++) {
       const byte = piece[at]
       if (this.#inString) {
@@ -30,14 +31,16 @@ export class Values {
       } else if (byte === QUOTE) {
         this.#inString = true
       } else if (opens(byte)) {
-        if (++this.#depth === 1) begin = at + 1
-      } else if ((byte === COMMA && this.#depth === 1) || (closes(byte) && --this.#depth === 0)) {
+        this.#depth++
+      } else if (closes(byte)) {
+        this.#depth--
+      } else if (byte === COMMA && this.#depth === 0) {
         this.#take(piece.subarray(begin, at))
-        if (this.#length > 0) yield this.#value()
+        yield this.#value()
         begin = at + 1
       }
     }
-    if (this.#depth > 0) this.#take(piece.subarray(begin))
+    this.#take(piece.subarray(begin))
   }
 
   #take(bytes) {

@@ -2,8 +2,9 @@
 
 import { reloadWhenCreated } from "./waiting.js"
 
-const { url } = document.getElementById("missing").dataset
-reloadWhenCreated(url)
+const page = document.getElementById("missing")
+const { url } = page.dataset
+reloadWhenCreated(url).catch(({ message }) => page.querySelector("p").replaceChildren(message))
 
 const form = document.getElementById("create")
 const answer = document.getElementById("answer")

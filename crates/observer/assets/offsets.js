@@ -1,9 +1,12 @@
-// Offsets: digits, an underscore, and the position in bytes.
+// Offsets: an epoch, an underscore, and the position in bytes.
 
 /** @param {string} offset */
 export const position = (offset) => BigInt(offset.split("_")[1])
 
-/** Returns the offset of another position in the same stream. @param {string} offset @param {bigint} bytes */
+/**
+ * Returns the offset of an earlier position. The server accepts a later epoch for a position, but not an earlier one.
+ * @param {string} offset @param {bigint} bytes
+ */
 export const at = (offset, bytes) => `${offset.split("_")[0]}_${String(bytes).padStart(16, "0")}`
 
 // Copies the whole offset of a message. The lists show only its position, which commands do not take.

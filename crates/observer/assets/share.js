@@ -5,14 +5,16 @@ const by = (id) => document.getElementById(id)
 /** The parameter with the position to which a link scrolls. The holder of a signed URL may add this name. */
 const END = "cursor"
 
+/** The filter is in the fragment, which a signature does not cover. @param {string} [filter] */
+const fragmentOf = (filter) => (filter ? String(new URLSearchParams({ filter })) : "")
+
 /**
  * Returns a link to this page that begins at `offset`, scrolls to `end`, and shows the messages that contain `filter`.
  * @param {string} offset @param {{ end?: bigint, filter?: string }} options
  */
 export function here(offset, { end, filter } = {}) {
   const link = new URL(location.href)
-  // In the fragment, which a signature does not cover.
-  link.hash = filter ? String(new URLSearchParams({ filter })) : ""
+  link.hash = fragmentOf(filter)
   link.searchParams.set("offset", offset)
   if (end) link.searchParams.set(END, String(end))
   else link.searchParams.delete(END)
@@ -27,6 +29,17 @@ export function linkedEnd() {
 
 /** Returns the filter in the address of this page. */
 export const linkedFilter = () => new URLSearchParams(location.hash.slice(1)).get("filter") ?? ""
+
+/** Lets links to this page keep its filter. @param {HTMLInputElement} filter @param {Iterable<HTMLAnchorElement>} links */
+export function keepFilter(filter, links) {
+  for (const link of links) {
+    link.addEventListener("click", (event) => {
+      link.hash = fragmentOf(filter.value)
+      // A browser loads nothing if only the fragment changes.
+      if (link.hash && link.search === location.search) setTimeout(() => event.defaultPrevented || location.reload())
+    })
+  }
+}
 
 /** @param {() => string} currentLink @param {boolean} hasCredentials Whether the link contains credentials. */
 export function offerLink(currentLink, hasCredentials) {

@@ -1,5 +1,5 @@
-// Shows a stream: what is there, then what comes, by plain requests of the protocol. What it holds is bounded, so
-// neither a large message nor a long stream stops the page.
+// Shows a stream: what is there, then what comes. The reader is `follow` of the npm package. What the page holds is
+// bounded, so neither a large message nor a long stream stops it.
 
 import "./append.js"
 import { Answer, partsOf } from "./answer.js"
@@ -8,9 +8,10 @@ import { Conversation } from "./conversation.js"
 import { Events } from "./events.js"
 import { measure } from "./facts.js"
 import { hex, hexColumns } from "./hex.js"
-import { Values, coloured, pretty } from "./json.js"
+import { COMMA, Values, coloured, pretty } from "./json.js"
 import { at, position } from "./offsets.js"
-import { here, linkedEnd, linkedFilter, offerLink } from "./share.js"
+import { here, keepFilter, linkedEnd, linkedFilter, offerLink } from "./share.js"
+import { follow } from "./streams.js"
 import { Terminal } from "./terminal.js"
 import { MOST_TEXT, textView } from "./text.js"
 import { reloadWhenCreated } from "./waiting.js"
@@ -19,8 +20,10 @@ const page = document.getElementById("stream")
 const { url, type, mode, query } = page.dataset
 const by = (id) => document.getElementById(id)
 const messages = by("messages")
-const isFolded = "folded" in page.dataset
+const hasGaps = "gaps" in page.dataset
 const isRecent = "recent" in page.dataset
+const isArray = /^application\/json\s*(;|$)/i.test(type)
+const newestFirst = messages.classList.contains("newest-first")
 
 /** The stream with the credentials of this page. */
 const target = query ? `${url}?${query}` : url
@@ -36,21 +39,13 @@ const MOST_MESSAGES = 500
 /** Most and least bytes that are shown at a time while the page fills. */
 const STEP = 64 * 1024
 const LEAST_STEP = 8
-/** Delays before the next attempt, in milliseconds. */
-const FIRST_WAIT = 500
-const LONGEST_WAIT = 8000
+/** Bytes that are shown at a time once the page follows the stream. It handles clicks between two steps. */
+const ROLLING_STEP = 1024 * 1024
 
+/** The end of what has arrived. All offsets of the page are counted back from it. */
 let offset = page.dataset.offset
-let upToDate = false
 /** Whether the oldest messages are removed: the page follows the stream, or its address has no offset. */
 let rolls = isRecent
-/** Messages are listed newest first, except text, and pages that begin at an offset. */
-const newestFirst = rolls && !["text", "answer", "chat"].includes(mode)
-messages.classList.toggle("newest-first", newestFirst)
-let closed = false
-let paused = false
-let request = new AbortController()
-let cursor = ""
 
 /** The address of all data from an offset on, in one response. */
 const wholeFrom = (token) => `${url}?offset=${token}&page-size=all${query && "&" + query}`
@@ -60,18 +55,20 @@ let scrollEnd = linkedEnd()
 
 // ---- What is shown.
 
-function status(text, kind) {
-  by("status").textContent = text
-  by("status").dataset.kind = kind
-}
+let isFrameDue = false
 
-/** Changes the list. A page that was scrolled to the end stays there. */
+/** Changes the list. A page that was scrolled to the end stays there, at the cost of one layout for each frame. */
 function show(change) {
-  if (newestFirst) return change()
-  const room = document.scrollingElement
-  const atEnd = room.scrollHeight - room.scrollTop - room.clientHeight < 80
+  if (rolls && !newestFirst && !isFrameDue) {
+    const room = document.scrollingElement
+    const atEnd = room.scrollHeight - room.scrollTop - room.clientHeight < 80
+    isFrameDue = true
+    requestAnimationFrame(() => {
+      isFrameDue = false
+      if (atEnd) room.scrollTop = room.scrollHeight
+    })
+  }
   change()
-  if (atEnd && rolls) room.scrollTop = room.scrollHeight
 }
 
 function element(name, className, text = "") {
@@ -116,8 +113,7 @@ function beginning(token) {
 function row({ token, className, name, text, start, cut }) {
   const row = element("article", "message")
   row.position = position(token)
-  // Offsets are counted from the lengths of the messages, and a folded table has gaps between them.
-  if (!isFolded) row.append(beginning(token))
+  if (!hasGaps) row.append(beginning(token))
   const content = text()
   row.text = name ? `${name} ${content}` : content
   const isJson = className === "json" || /^[{[]/.test(content)
@@ -151,7 +147,10 @@ function showRows(rows) {
 }
 
 const filter = by("filter")
-if (filter) filter.value ||= linkedFilter()
+if (filter) {
+  filter.value ||= linkedFilter()
+  keepFilter(filter, page.querySelectorAll(".bar nav a, #older a, #newest"))
+}
 const matchesFilter = (row) => !filter?.value || row.text.toLowerCase().includes(filter.value.toLowerCase())
 filter?.addEventListener("input", () => {
   for (const row of messages.querySelectorAll(".message")) row.hidden = !matchesFilter(row)
@@ -307,167 +306,149 @@ const view = views[mode]()
 
 // ---- Reading.
 
-/** A stop that only the reader ends. */
-class Stop extends Error {}
+/** `failure` is the error of the current outage, and `end` the status after the last request. */
+const state = { isPaused: false, isFull: false, isUpToDate: false, isOffline: false, failure: undefined, end: undefined }
+let onChange = () => {}
 
-function address() {
-  const live = upToDate ? `&live=long-poll${cursor && "&cursor=" + cursor}` : ""
-  // Positions are counted from the lengths of the messages, so the server must not add to them.
-  const asStored = isArray ? "&message-offsets=false" : ""
-  return `${url}?offset=${offset}${live}${asStored}${query && "&" + query}`
+/** @returns {[text: string, kind: string]} */
+function describe({ isPaused, isFull, isUpToDate, isOffline, failure, end }) {
+  if (end) return [end, "ended"]
+  if (isPaused) return ["Paused", "paused"]
+  if (isFull) return ["More messages", "paused"]
+  if (isOffline) return ["Offline", "down"]
+  if (!failure) return isUpToDate ? ["Live", "live"] : ["Connecting", ""]
+  return [`Disconnected, trying again: ${failure.status ? `status ${failure.status}` : "the server does not answer"}`, "down"]
 }
 
-/** Reads one response; continues from `skip` if it begins before where the last one ended. */
-async function readOnce() {
-  const response = await fetch(address(), { signal: request.signal, cache: "no-store" })
-  const headers = response.headers
-  if (!response.ok) return refused(response)
-  const next = headers.get("stream-next-offset")
-  cursor = headers.get("stream-cursor") ?? cursor
-  const isUpToDate = headers.has("stream-up-to-date")
-  if (upToDate) status("Live", "live")
-  if (response.status !== 204) {
-    // Where the response begins, which may be before the offset: the tag is "stream:begin:end". Without one it begins at the tail.
-    const tag = headers.get("etag")
-    const start = tag ? BigInt(tag.split(":")[1]) : position(next)
-    const skip = !isArray && shownUntil > start ? shownUntil - start : 0n
-    if (start + skip <= BigInt(page.dataset.earliest)) by("older")?.remove()
-    view.begin(start + skip)
-    await readBody(response.body.getReader(), Number(skip), position(next))
-    measure(target)
-  }
-  offset = next
-  upToDate = isUpToDate
-  rolls ||= upToDate
-  if (upToDate) status("Live", "live")
-  closed = headers.get("stream-closed") === "true"
+/** @param {Partial<typeof state>} changes */
+function update(changes) {
+  const [text, kind] = describe(Object.assign(state, changes))
+  // Screen readers announce each change.
+  if (by("status").textContent !== text) by("status").textContent = text
+  by("status").dataset.kind = kind
+  onChange()
+}
+
+// The reader notices a lost network only after a silence. New data disproves it: a local server needs no network.
+for (const event of ["offline", "online"]) addEventListener(event, () => update({ isOffline: event === "offline" }))
+
+/** The reader waits here, so there is only ever one. */
+async function untilWanted() {
+  while (state.isPaused || state.isFull) await new Promise((resolve) => (onChange = resolve))
+}
+
+/** The bytes of a batch as they are stored: JSON has a comma after each message, and no brackets. @param {Uint8Array} bytes */
+const asStored = (bytes) => (isArray ? bytes.subarray(1).fill(COMMA, -1) : bytes)
+
+/** @param {{ bytes: Uint8Array, offset: string, upToDate: boolean }} batch */
+async function showBatch(batch) {
+  await untilWanted()
+  const bytes = asStored(batch.bytes)
+  const asked = position(offset)
+  const counted = position(batch.offset) - BigInt(bytes.length)
+  // The server sends a whole message if the offset lies inside it. With gaps, the positions are only estimates.
+  const start = counted < asked ? counted : asked
+  // A link may begin inside a message, and then shows only the rest of it.
+  const isWhole = isRecent || mode === "json" || mode === "chat"
+  const first = isWhole ? start : asked
+  if (first <= BigInt(page.dataset.earliest)) by("older")?.remove()
+  offset = batch.offset
+  await showBytes(bytes.subarray(Number(first - start)), first)
   by("offset").textContent = offset
+  measure(target)
+  rolls ||= batch.upToDate
+  update({ isUpToDate: state.isUpToDate || batch.upToDate, isOffline: false })
 }
 
-const isArray = /^application\/([^;]*\+)?json\b/.test(type)
+const isFull = () => !rolls && view.isFull()
 
-/** Shows a body that ends at the position `end`, without its first `skip` bytes. Stops if the page is full before. */
-async function readBody(reader, skip, end) {
-  for (;;) {
-    const { done, value } = await reader.read().catch((error) => {
-      keepPlace()
-      throw error
-    })
-    if (done) break
-    const piece = value.subarray(Math.min(skip, value.length))
-    skip -= value.length - piece.length
-    // In steps, so that the page is full where it says, however much the network hands over at once.
-    for (let begin = 0; begin < piece.length; ) {
-      const step = rolls ? piece : piece.subarray(begin, begin + stepBytes())
-      begin += step.length
-      view.add(step)
-      scrollIfReached()
-      if (rolls || !view.isFull() || view.resume() >= end) continue
-      keepPlace()
-      await reader.cancel()
-      throw new Stop("full")
-    }
+/**
+ * Shows bytes in steps, so that the page is full where it says.
+ * @param {Uint8Array} bytes @param {bigint} start The position of the first byte.
+ */
+async function showBytes(bytes, start) {
+  view.begin(start)
+  for (let done = 0; done < bytes.length; ) {
+    if (isFull()) await offerNextPart(start + BigInt(done))
+    else if (rolls && done > 0) await new Promise((resolve) => setTimeout(resolve))
+    const step = bytes.subarray(done, done + stepBytes())
+    view.add(step)
+    scrollIfReached()
+    done = isFull() ? Number(view.resume() - start) : done + step.length
   }
   view.flush?.()
-  shownUntil = 0n
 }
 
-/** The position before which nothing is shown. A link may begin inside a message, which the server sends whole. */
-let shownUntil = isRecent ? 0n : position(offset)
-
-const stepBytes = () => (scrollEnd ? Math.min(STEP, Math.max(LEAST_STEP, Number(scrollEnd - view.resume()))) : STEP)
+function stepBytes() {
+  if (rolls) return ROLLING_STEP
+  return scrollEnd ? Math.min(STEP, Math.max(LEAST_STEP, Number(scrollEnd - view.resume()))) : STEP
+}
 
 function scrollIfReached() {
   if (!scrollEnd || view.resume() < scrollEnd) return
   scrollEnd = 0n
   view.flush?.()
-  if (!newestFirst) scrollTo(0, document.scrollingElement.scrollHeight)
+  if (!newestFirst) return scrollTo(0, document.scrollingElement.scrollHeight)
+  // Newer messages are about to appear above it.
+  const linked = messages.lastElementChild
+  requestAnimationFrame(() => linked?.scrollIntoView({ block: "center" }))
 }
 
-/** A body was not read to its end: what follows begins behind what is shown. */
-function keepPlace() {
+/** Waits until the visitor wants the messages that do not fit. @param {bigint} next The position of the first one. */
+async function offerNextPart(next) {
   view.flush?.()
-  shownUntil = view.resume()
-  offset = at(offset, shownUntil)
-  by("offset").textContent = offset
-}
-
-async function refused(response) {
-  const problem = await response.json().catch(() => ({}))
-  const earliest = response.headers.get("stream-earliest-offset")
-  if (response.status === 410 && earliest) {
-    messages.append(element("p", "notice", `The messages before ${earliest} were deleted, by a trim or by retention`))
-    offset = earliest
-    return
-  }
-  // A newer answer, for example, has the name now.
-  if (problem.code === "offset_stale" && isRecent) location.reload()
-  if (response.status === 404) {
-    status("Deleted", "ended")
-    reloadWhenCreated(target)
-    throw new Stop("refused")
-  }
-  if (response.status < 500 && response.status !== 429) {
-    status(problem.detail ?? `${response.status}`, "ended")
-    throw new Stop("refused")
-  }
-  throw new Error(problem.detail ?? `${response.status}`)
-}
-
-const pauseButton = by("pause")
-
-async function follow() {
-  let wait = FIRST_WAIT
-  while (!closed && !paused) {
-    try {
-      await readOnce()
-      wait = FIRST_WAIT
-    } catch (error) {
-      if (error instanceof Stop) return error.message === "full" ? full() : undefined
-      if (paused) return
-      const reason = error instanceof TypeError ? "the server does not answer" : error.message
-      status(navigator.onLine ? `Disconnected, trying again: ${reason}` : "Offline", "down")
-      await new Promise((resolve) => {
-        addEventListener("online", resolve, { once: true })
-        setTimeout(resolve, wait)
-      })
-      wait = Math.min(wait * 2, LONGEST_WAIT)
-    }
-  }
-  if (closed) {
-    status("Closed", "ended")
-    pauseButton.hidden = true
-    by("append")?.remove()
-    by("closed").hidden = false
-  }
-}
-
-/** The page is full, and the stream has more messages. */
-function full() {
-  status("More messages", "paused")
+  by("offset").textContent = at(offset, next)
   const more = element("button", "more", "Show the next messages")
   more.type = "button"
   more.addEventListener("click", () => {
     more.remove()
     view.empty()
     scrollTo(0, 0)
-    follow()
+    update({ isFull: false })
   })
-  page.insertBefore(more, messages.nextSibling)
+  page.insertBefore(more, newestFirst ? messages : messages.nextSibling)
+  update({ isFull: true })
+  await untilWanted()
+  view.begin(next)
 }
 
+const pauseButton = by("pause")
 pauseButton.addEventListener("click", () => {
-  paused = !paused
-  pauseButton.setAttribute("aria-pressed", String(paused))
-  pauseButton.textContent = paused ? "Resume" : "Pause"
-  if (paused) {
-    status("Paused", "paused")
-    request.abort()
-    request = new AbortController()
-  } else {
-    follow()
-  }
+  update({ isPaused: !state.isPaused })
+  pauseButton.setAttribute("aria-pressed", String(state.isPaused))
+  pauseButton.textContent = state.isPaused ? "Resume" : "Pause"
 })
+
+/** Shows the stream until it is closed. */
+async function read() {
+  const address = new URL(target, location.href)
+  // Positions are counted from the lengths of the messages, so the server must not add to them.
+  if (isArray) address.searchParams.set("message-offsets", "false")
+  const onStatus = ({ error }) => update({ failure: error })
+  try {
+    for await (const batch of follow(address, { offset, onStatus, raw: true })) await showBatch(batch)
+  } catch (error) {
+    if (error.code !== "trimmed") throw error
+    offset = error.earliestOffset
+    messages.append(element("p", "notice", `The messages before ${offset} were deleted, by a trim or by retention`))
+    await read()
+  }
+}
+
+function showClosed() {
+  update({ end: "Closed" })
+  by("append")?.remove()
+  by("closed").hidden = false
+}
+
+/** @param {Error & { code?: string }} error */
+function showRefusal({ code, message }) {
+  const isDeleted = code === "deleted" || code === "not_found"
+  update({ end: isDeleted ? "Deleted" : message })
+  if (isDeleted) reloadWhenCreated(target).catch(showRefusal)
+  // A newer answer, for example, has the name now.
+  if (code === "replaced" && isRecent) location.reload()
+}
 
 // The newest messages are on the page if it follows the stream; otherwise the link opens them.
 by("newest").addEventListener("click", (event) => {
@@ -478,8 +459,10 @@ by("newest").addEventListener("click", (event) => {
 
 // A link begins with the oldest data on this page. If this page opened with the newest data, the link scrolls there.
 offerLink(() => {
-  const first = view.first?.() ?? position(page.dataset.offset)
-  return here(at(offset, first), { end: isRecent ? view.resume() : linkedEnd(), filter: filter?.value })
+  const first = view.first?.()
+  const start = first === undefined ? page.dataset.offset : at(offset, first)
+  return here(start, { end: isRecent ? view.resume() : linkedEnd(), filter: filter?.value })
 }, Boolean(query))
 
-follow()
+await read().then(showClosed, showRefusal)
+pauseButton.hidden = true

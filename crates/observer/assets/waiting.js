@@ -1,13 +1,9 @@
 // Waits for a stream that does not exist, and then shows it.
 
-/** Milliseconds between two requests. */
-const PAUSE = 2000
+import { follow } from "./streams.js"
 
-/** Loads the page again as soon as its stream exists. A hidden page does not ask. @param {string} url */
-export function reloadWhenCreated(url) {
-  setTimeout(async () => {
-    const response = document.hidden ? null : await fetch(url, { method: "HEAD", cache: "no-store" }).catch(() => null)
-    if (response?.ok) location.reload()
-    else if (response?.status !== 401 && response?.status !== 403) reloadWhenCreated(url)
-  }, PAUSE)
+/** Loads the page again as soon as its stream exists. Rejects if the server refuses the reader. @param {string} url */
+export async function reloadWhenCreated(url) {
+  await follow(url, { offset: "now", waitForStream: true, onStatus() {} }).next()
+  location.reload()
 }

@@ -169,7 +169,7 @@ impl ObserverState {
         let begun = Instant::now();
         let path = request.uri.path().strip_prefix(base).unwrap_or_default();
         if let Err(refused) = self.gate.admit(request, Wish::Observe).await {
-            return sign_in::refusal(&*self.gate, path, refused, "admin:*");
+            return sign_in::refusal(&*self.gate, request, path, refused, "admin:*");
         }
         if let Some(refusal) = crate::pages::refuse_long_names(request, path) {
             return refusal;
@@ -199,7 +199,10 @@ impl ObserverState {
                 }
             }
         };
-        let content = html! { div id="live" { (content) } };
+        let content = html! {
+            p.notice.bad id="outdated" role="alert" {}
+            div id="live" { (content) }
+        };
         let title = format!("{title} · Observer");
         let page =
             Page { root: &root, title: &title, script: Some("observer.js"), navigation, content };
@@ -229,6 +232,7 @@ impl ObserverState {
                         input type="hidden" name="act" value=(act);
                         input type="hidden" name="name" value=(name);
                         button.danger type="submit" { (label) }
+                        " " button.cancel type="button" { "Cancel" }
                     }
                 }
             }

@@ -12,8 +12,8 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 use http::request::Parts;
-use streamkeeper::Streamkeeper;
 use streamkeeper::protocol::MAX_NAME_BYTES;
+use streamkeeper::{Metadata, Offset, Streamkeeper};
 
 use crate::{Gate, assets, sign_in};
 
@@ -83,4 +83,10 @@ pub(crate) fn parameter(request: &Parts, name: &str) -> Option<String> {
     let query = request.uri.query().unwrap_or_default();
     let mut pairs = form_urlencoded::parse(query.as_bytes());
     pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+}
+
+/// Returns the offset of the last `bytes` of a stream, or of all that it has.
+pub(crate) fn recent_offset(stream: &Metadata, bytes: u64) -> Offset {
+    let recent = stream.next_offset.earlier(bytes);
+    recent.filter(|recent| *recent > stream.earliest_offset).unwrap_or(stream.earliest_offset)
 }

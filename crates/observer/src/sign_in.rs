@@ -3,39 +3,76 @@
 use axum::body;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Redirect, Response};
-use http::header::SET_COOKIE;
+use http::header::{COOKIE, SET_COOKIE};
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use maud::html;
 
-use crate::{Gate, layout};
+use crate::Gate;
+use crate::layout::{self, Page};
 
 /// The maximum size of the form in bytes. A token is at most a few KiB long.
 const MAX_BYTES: usize = 16 << 10;
 
+/// The beginning of the parameters of a signed URL.
+const SIGNATURE_PREFIX: &str = "ds-";
+
 /// Renders the refusal of a gate. Visitors who may sign in get a form for that, which names the
 /// grant that the page needs.
-pub(crate) fn refusal(gate: &dyn Gate, path: &str, refused: Response, grant: &str) -> Response {
-    if refused.status() != StatusCode::UNAUTHORIZED || gate.sign_in_cookie().is_none() {
+pub(crate) fn refusal(
+    gate: &dyn Gate,
+    request: &Parts,
+    path: &str,
+    refused: Response,
+    grant: &str,
+) -> Response {
+    let is_unknown = refused.status() == StatusCode::UNAUTHORIZED;
+    let Some(cookie) = gate.sign_in_cookie().filter(|_| is_unknown) else {
         return layout::refusal(path, refused);
-    }
+    };
     let root = layout::root_of(path);
     let content = html! {
-        p {
-            "This page needs an API key or a token with the grant " code { (grant) } ". "
-            code { "streamkeeper key create" } " makes keys."
-        }
-        form action={ (root) "sign-in" } method="post" {
-            label for="credential" { "API key or token" }
-            div.row {
-                // Back to this page, as seen from the form's target.
-                input type="hidden" name="page" value=(path.trim_start_matches('/'));
-                input type="password" id="credential" name="credential" required autocomplete="current-password";
-                button type="submit" { "Sign in" }
+        section.narrow {
+            h1 { "Sign in" }
+            @if has_cookie(&request.headers, cookie) {
+                p.notice.bad role="alert" { "The server has refused your key or token. It is wrong, expired or revoked." }
             }
+            p {
+                "This page needs an API key or a token with the grant " code { (grant) } ". "
+                code { "streamkeeper key create" } " makes keys."
+            }
+            form id="sign-in" action={ (root) "sign-in" } method="post" {
+                label for="credential" { "API key or token" }
+                div.row {
+                    input type="hidden" name="page" value=(way_back(request, path));
+                    input type="password" id="credential" name="credential" required autocomplete="current-password";
+                    button type="submit" { "Sign in" }
+                }
+            }
+            p.hint { "The browser keeps it in a cookie until it is closed. With the cookie alone you can read, but not change anything." }
+            p { a href={ (root) "./" } { "Home" } }
         }
-        p.hint { "The browser keeps it in a cookie until it is closed. With the cookie alone you can read, but not change anything." }
     };
-    layout::with_page(refused, layout::message(path, "Sign in", content))
+    let script = Some("sign-in.js");
+    let page = Page { root: &root, title: "Sign in", script, navigation: html! {}, content };
+    layout::with_page(refused, page.render())
+}
+
+fn has_cookie(headers: &HeaderMap, name: &str) -> bool {
+    let lists = headers.get_all(COOKIE).iter().filter_map(|list| list.to_str().ok());
+    let mut cookies = lists.flat_map(|list| list.split(';'));
+    cookies.any(|cookie| cookie.split_once('=').is_some_and(|(found, _)| found.trim() == name))
+}
+
+/// Returns the address of a page, as seen from the form's target. It omits a signature, which would
+/// be refused again.
+fn way_back(request: &Parts, path: &str) -> String {
+    let path = path.trim_start_matches('/');
+    let pairs = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
+    let kept = pairs.filter(|(name, _)| !name.starts_with(SIGNATURE_PREFIX));
+    // Encodes colons and slashes too, so that the result passes `is_relative`.
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish();
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
 /// `POST /sign-in`: stores the credential and returns to the page. The page itself checks it.

@@ -15,6 +15,7 @@ export const TRANSPORT_BUNDLE = join(sdk, "python/streamkeeper/static/answer-tra
 export const STREAMS_BUNDLES = [
   join(sdk, "js/streams/client.mjs"),
   join(sdk, "python/streamkeeper/static/streams.js"),
+  join(sdk, "../crates/observer/assets/streams.js"),
 ]
 
 /** Presents the package's CommonJS files as ES modules, of which esbuild keeps only the used parts. */

@@ -84,6 +84,26 @@ test("a link to a later part of a stream shows that part, with its filter", asyn
   await page.getByLabel("Filter").fill("7")
   await assertSameThroughLink(page, "Live")
   assert.deepEqual(await page.locator(".message:visible .line").allTextContents(), ["507", "517"])
+  // The second click leads to the address that the page already has.
+  for (let click = 0; click < 2; click++) {
+    await Promise.all([page.waitForEvent("load"), page.getByRole("link", { name: "Beginning", exact: true }).click()])
+    await hasStatus(page, "More messages")
+    assert.equal(await page.locator(".message:visible .line").first().textContent(), "7")
+  }
+})
+
+test("a link keeps the order of the messages, and scrolls to the newest that its sender saw", async () => {
+  const stream = new Stream(server, "ordered")
+  await stream.create("application/json", "[0,1,2]")
+  const page = await open(stream.page, CLIPBOARD)
+  await hasStatus(page, "Live")
+  const link = await copyLink(page)
+  await stream.append(JSON.stringify(numbers(3, 200)))
+  await page.goto(link)
+  await hasStatus(page, "Live")
+  const top = async (number) => (await page.locator(".message").nth(number).boundingBox()).y
+  assert.ok((await top(2)) < (await top(1)))
+  await until(page, "the message in sight", () => top(2).then((y) => y > 0 && y < 800), true)
 })
 
 test("both links work with a signed URL, and keep its filter", async () => {

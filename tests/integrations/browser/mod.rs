@@ -29,6 +29,16 @@ fn links_to_whole_streams_and_to_what_a_page_shows() {
 }
 
 #[test]
+fn offsets_on_pages_name_their_messages() {
+    run("offsets.test.mjs", |_| {});
+}
+
+#[test]
+fn pages_during_outages() {
+    run("outages.test.mjs", |_| {});
+}
+
+#[test]
 fn text_looks_as_in_a_terminal() {
     run("terminal.test.mjs", |_| {});
 }

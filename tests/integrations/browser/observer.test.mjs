@@ -97,6 +97,24 @@ test("the tree shows every level with its rules, and a kill shows rest_for_one",
   assert.equal(await looking.locator(".confirm").count(), 0)
 })
 
+test("a confirmation can be cancelled, and the page refreshes while it is open", async () => {
+  const page = await open(`${server.admin}tree`)
+  const question = page.locator('[id="node-stream_supervisor/orders/eu"] .confirm')
+  const cancel = question.getByRole("button", { name: "Cancel" })
+  await question.locator("summary").click()
+  await cancel.focus()
+  await new Stream(server, "newcomer").create("text/plain")
+  await page.getByRole("link", { name: "newcomer" }).waitFor()
+  assert.ok(await cancel.evaluate((button) => button === document.activeElement))
+  await everyLook(page, "observer-confirmation")
+  await cancel.click()
+  await cancel.waitFor({ state: "hidden" })
+  await question.locator("summary").click()
+  await cancel.waitFor()
+  await page.keyboard.press("Escape")
+  await cancel.waitFor({ state: "hidden" })
+})
+
 test("streams are sorted, searched and paged by the server", async () => {
   for (let at = 0; at < 250; at++) {
     await new Stream(server, `many/${String(at).padStart(3, "0")}`).create("text/plain", "x".repeat(at))
@@ -206,6 +224,7 @@ test("an actor is killed behind a question, the feed tells it, and a quarantine 
   await page.locator("summary", { hasText: "End the quarantine" }).click()
   await page.getByRole("button", { name: "End the quarantine" }).click()
   await page.getByText("No stream is quarantined.").waitFor()
+  await feed.getByText("restarts after its quarantine").waitFor()
   await everyLook(feed, "observer-events")
   assert.match(server.log, /audit.*act="?lift/)
   await page.goto(`${server.admin}streams/orders/us`)

@@ -4,6 +4,7 @@ import assert from "node:assert/strict"
 import { join } from "node:path"
 import { after, afterEach, test } from "node:test"
 import { Program, newFolder } from "../../../sdk/js/test/kit/index.mjs"
+import { networkBefore } from "./faults.mjs"
 import { Stream, browser, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
 
 afterEach(closePages)
@@ -43,7 +44,7 @@ test("the home page says what this is and leads to streams", async () => {
   assert.match(await page.locator("#commands").textContent(), new RegExp(`^curl -X PUT ${server.url}/v1/stream/hello `))
   await page.getByRole("link", { name: "logs/" }).click()
   await until(page, "folders", names, "logs/0/,logs/1/")
-  await page.getByLabel("Name, or its beginning").fill("or")
+  await page.getByLabel("Name, or its beginning").fill(" /or ")
   await page.getByRole("button", { name: "Search" }).click()
   await until(page, "streams", () => page.locator("tbody tr").count(), 1)
   await page.getByLabel("Name, or its beginning").fill("a name with spaces/é")
@@ -91,7 +92,7 @@ test("JSON is shown as it was sent, live, and appended by the form", async () =>
   await page.keyboard.press("Control+Enter")
   await page.getByText(/^Not appended: /).waitFor()
 
-  for (const [view, shown] of [["Text", '[{"id":2},{"id":3}]'], ["Hex", "7b 22 69 64"]]) {
+  for (const [view, shown] of [["Text", '{"id":2},{"id":3},'], ["Hex", "7b 22 69 64"]]) {
     await page.getByRole("link", { name: view, exact: true }).click()
     await page.getByText(shown).first().waitFor()
   }
@@ -143,6 +144,16 @@ test("the hex view fits on a phone", async () => {
   await everyLook(page, "stream-hex")
 })
 
+test("a long name leaves room for the messages on a phone", async () => {
+  const stream = new Stream(server, `users/${crypto.randomUUID()}/chats/${crypto.randomUUID()}/events`)
+  await stream.create("application/json", "[1,2]")
+  const page = await open(stream.page, { viewport: { width: 390, height: 844 } })
+  await live(page)
+  const { height } = await page.locator(".title").boundingBox()
+  assert.ok(height < 844 / 6, `${height} px`)
+  await everyLook(page, "stream-long-name")
+})
+
 test("text stays whole: split characters, a reload, a second tab, a pause", async () => {
   const stream = new Stream(server, "poem")
   await stream.create("text/plain; charset=utf-8")
@@ -184,12 +195,15 @@ test("the head follows the stream, its end is counted down, and its link is a QR
   assert.equal((await fetch(`${server.url}/assets/qr.svg?link=javascript:1`)).status, 400)
 })
 
-test("offline and back, and a server that is killed and started again, lose and repeat nothing", async () => {
+test("offline and back, and a server that is killed and started again, lose and repeat nothing", async (t) => {
   const stream = new Stream(server, "steady")
   await stream.create("text/plain", "first\n")
-  const page = await open(stream.page, { expected: BROKEN })
+  const network = await networkBefore(t, server)
+  const page = await open(`${network.url}/streams/steady`, { expected: BROKEN })
   await live(page)
   await page.context().setOffline(true)
+  // That only prevents new requests.
+  network.cut()
   await until(page, "status", () => status(page), "down")
   await stream.append("while it was away\n")
   await page.context().setOffline(false)
@@ -295,14 +309,21 @@ test("a visitor with a key signs in", async () => {
   assert.equal(created.status, 201)
   const home = await fetch(guarded.url, { headers: { accept: "text/html" } })
   assert.match(await home.text(), /Bearer \$KEY/)
-  const page = await open(`${guarded.url}/streams/secret`, { expected: /401/ })
+  // The signature is invalid, so it must not return with the rest of the address.
+  const shared = `${guarded.url}/streams/secret?view=text&offset=-1`
+  const page = await open(shared, { expected: /401/ })
   await page.getByText("read:secret").waitFor()
+  await page.goto(`${shared}&ds-key=a&ds-expires=1&ds-signature=b#filter=z`)
+  await page.getByLabel("API key or token").waitFor()
+  assert.equal(await page.getByRole("alert").count(), 0)
   await page.getByLabel("API key or token").fill("sk_wrong")
   await page.getByRole("button", { name: "Sign in" }).click()
+  await page.getByText("The server has refused your key or token").waitFor()
   await page.getByLabel("API key or token").fill(secret.trim())
   await everyLook(page, "sign-in")
   await page.getByRole("button", { name: "Sign in" }).click()
   await until(page, "the text", () => text(page), "for members")
+  assert.equal(page.url(), `${shared}#filter=z`)
   assert.deepEqual(page.wrong, [])
 
   // The browser sends the key over https only, unless the server has just http.

@@ -14,6 +14,7 @@ use streamkeeper::{
 };
 
 use super::{Mounted, ObserverState, crashes, details, events, parameter, tree, unavailable};
+use crate::pages::recent_offset;
 use crate::{format, layout};
 
 /// The bytes read from the end of a stream, unless a single message is larger.
@@ -200,8 +201,7 @@ async fn messages(
             p.notice { "Reading this stream postpones its expiry. " a href={ "?offset=" (earliest) } { "Read its messages" } }
         });
     }
-    let recent = stream.next_offset.position().saturating_sub(READ_BYTES);
-    let from = asked.unwrap_or(Offset::new(recent.max(stream.earliest_offset.position())));
+    let from = asked.unwrap_or_else(|| recent_offset(stream, READ_BYTES));
     let page = match state.keeper.read_messages(name, ReadFrom::At(from), READ_BYTES).await {
         Ok(page) => page,
         // Retention may have dropped the messages meanwhile, or the offset is invalid.

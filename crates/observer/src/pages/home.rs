@@ -28,7 +28,7 @@ const LISTINGS: usize = 10;
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
     let (mut request, _) = request.into_parts();
     if let Err(refused) = site.gate.admit(&request, Wish::Visit).await {
-        return sign_in::refusal(&*site.gate, "/", refused, "read");
+        return sign_in::refusal(&*site.gate, &request, "/", refused, "read");
     }
     if !wants_html(&request.headers) {
         let mut response = text(&site).into_response();
@@ -59,7 +59,7 @@ pub(super) async fn go(request: Request) -> Response {
         return refusal;
     }
     let name = parameter(&request, "name").or_else(|| parameter(&request, "prefix"));
-    let name = name.map(|name| StreamName::new(name.trim().trim_start_matches('/')));
+    let name = name.map(|name| StreamName::new(trimmed(&name)));
     // Relative, so that it works below any path of a proxy.
     let up = if request.uri.path().ends_with('/') { "../" } else { "" };
     match name {
@@ -74,6 +74,11 @@ pub(super) async fn go(request: Request) -> Response {
         }
         None => Redirect::to(if up.is_empty() { "./" } else { up }).into_response(),
     }
+}
+
+/// Removes what typing or pasting adds around a name.
+fn trimmed(name: &str) -> &str {
+    name.trim().trim_start_matches('/')
 }
 
 fn wants_html(headers: &HeaderMap) -> bool {
@@ -123,7 +128,7 @@ async fn listing(site: &Site, request: &Parts, tenant: &str) -> Option<Streams> 
     site.gate.admit(request, Wish::List(tenant)).await.ok()?;
     let full = |name: &str| format!("{tenant}{name}");
     let shown = |name: &StreamName| StreamName::new(name.as_str().strip_prefix(tenant)?).ok();
-    let prefix = parameter(request, "prefix").unwrap_or_default();
+    let prefix = trimmed(&parameter(request, "prefix").unwrap_or_default()).to_owned();
     let start = full(&prefix);
     let mut next =
         parameter(request, "after").and_then(|after| StreamName::new(&full(&after)).ok());

@@ -10,7 +10,7 @@ use http::request::Parts;
 use maud::{Markup, html};
 use streamkeeper::{Expiry, Metadata, Offset, ReadError, StreamName};
 
-use super::{Site, parameter};
+use super::{Site, parameter, recent_offset};
 use crate::layout::{self, Page};
 use crate::{Wish, format, sign_in};
 
@@ -30,7 +30,7 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
     let path = request.uri.path();
     let tenant = match tenant {
         Ok(tenant) => tenant,
-        Err(refused) => return sign_in::refusal(&*site.gate, path, refused, "read"),
+        Err(refused) => return sign_in::refusal(&*site.gate, &request, path, refused, "read"),
     };
     // The visitor knows the stream by its name without the tenant.
     let names = StreamName::from_path(path.strip_prefix("/streams/").unwrap_or_default())
@@ -45,7 +45,7 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
     };
     for wish in [Wish::Visit, Wish::Read(&full)] {
         if let Err(refused) = site.gate.admit(&request, wish).await {
-            return sign_in::refusal(&*site.gate, path, refused, &format!("read:{name}"));
+            return sign_in::refusal(&*site.gate, &request, path, refused, &format!("read:{name}"));
         }
     }
     let stream = match site.keeper.metadata(&full).await {
@@ -125,15 +125,19 @@ impl View<'_> {
         let Self { name, stream, .. } = self;
         let kind = stream.content_type.as_str();
         let mode = self.mode();
-        // As the script lists them.
         let is_text = ["text", "answer", "chat"].contains(&mode);
         let has_filter = ["json", "events"].contains(&mode);
-        let newest_first = !is_text && self.parameter("offset").is_none();
+        // A link from a page with the newest messages has a `cursor`, and keeps their order.
+        let is_recent = self.parameter("offset").is_none();
+        let newest_first = !is_text && (is_recent || self.parameter("cursor").is_some());
+        // The script counts offsets from the lengths of the messages, so it must receive them all.
+        let has_gaps =
+            stream.folded || ["where", "fold"].iter().any(|name| self.parameter(name).is_some());
         let url = format!("{}{}/{}", self.root, self.site.streams, format::path(name));
         html! {
             div.stream data-url=(url) data-type=(kind) data-mode=(mode) data-offset=(self.start())
-                data-query=(query_without(self.request, OWN)) data-earliest=(stream.earliest_offset.position()) data-recent[self.parameter("offset").is_none()]
-                data-folded[stream.folded] id="stream" {
+                data-query=(query_without(self.request, OWN)) data-earliest=(stream.earliest_offset.position()) data-recent[is_recent]
+                data-folded[stream.folded] data-gaps[has_gaps] id="stream" {
                 div.title {
                     h1 { (name) }
                     p.status role="status" id="status" { "Connecting" }
@@ -177,9 +181,9 @@ impl View<'_> {
                 @if !is_text { (self.append_form()) }
                 @if stream.folded {
                     p.muted id="folded" { "This is a folded table: changes of a row that later ones replace are left out." }
-                } @else if ["json", "events", "hex"].contains(&mode) { (layout::legend()) }
+                } @else if !has_gaps && ["json", "events", "hex"].contains(&mode) { (layout::legend()) }
                 @if has_filter { p.notice id="no-match" role="status" hidden { "No message on this page matches the filter." } }
-                div.messages id="messages" role="log" aria-label="Messages" aria-live="off" tabindex="0" {}
+                div.messages.newest-first[newest_first] id="messages" role="log" aria-label="Messages" aria-live="off" tabindex="0" {}
                 @if newest_first { (self.older()) }
                 @if is_text { (self.append_form()) }
             }
@@ -258,8 +262,7 @@ impl View<'_> {
             given => given.and_then(|given| given.parse().ok()).unwrap_or_else(|| {
                 let is_long = ["answer", "chat"].contains(&self.mode());
                 let bytes = if is_long { ANSWER_BYTES } else { RECENT_BYTES };
-                let recent = next_offset.position().saturating_sub(bytes);
-                Offset::new(recent.max(earliest_offset.position()))
+                recent_offset(self.stream, bytes)
             }),
         }
     }
