@@ -6,6 +6,7 @@ import { once } from "node:events"
 import { createInterface } from "node:readline"
 import { after, describe, test } from "node:test"
 import { DurableStreamTestServer } from "@durable-streams/server"
+import { create, find } from "../../sdk/js/client/lives.js"
 import { ROOT, eventually } from "../../sdk/js/test/kit/index.mjs"
 
 const server = new DurableStreamTestServer({ port: 0, host: "127.0.0.1" })
@@ -85,6 +86,12 @@ for (const [language, command] of Object.entries(READERS)) {
       })
     }
 
+    test("a refusal in plain text ends the loop", async () => {
+      const url = `${base}/${language}/refused`
+      await fetch(url, { method: "PUT" })
+      assert.equal(await startReader(`${url}?offset=a,b`).ended, "refused")
+    })
+
     test("a missing and a deleted stream end the loop", async () => {
       const url = `${base}/${language}/deleted`
       assert.equal(await startReader(url).ended, "not_found")
@@ -96,3 +103,12 @@ for (const [language, command] of Object.entries(READERS)) {
     })
   })
 }
+
+test("a read confirms this server's bare responses to HEAD and DELETE", async () => {
+  const stream = { url: `${base}/bare`, headers: {}, retryMs: 0 }
+  assert.equal(await find(stream), undefined)
+  const incarnation = await create(stream, { contentType: "text/plain" })
+  assert.equal(await create(stream, { contentType: "application/json" }), undefined)
+  for (let round = 0; round < 2; round++) await incarnation.delete()
+  assert.equal(await find(stream), undefined)
+})

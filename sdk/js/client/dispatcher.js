@@ -38,6 +38,8 @@ class Body {
   #pieces = []
   /** @type {{ error: unknown } | undefined} */
   #failure
+  /** @type {((value: Uint8Array) => void) | undefined} */
+  onPiece
   /** @type {{ resolve(piece: Piece): void, reject(error: unknown): void } | undefined} */
   #reader
 
@@ -51,6 +53,7 @@ class Body {
 
   /** @param {Piece} piece */
   push(piece) {
+    if (this.#reader && this.onPiece && piece.value) return this.onPiece(piece.value)
     if (this.#reader) this.#reader.resolve(piece)
     else this.#pieces.push(piece)
     this.#reader = undefined
@@ -127,7 +130,8 @@ function headersOf(raw) {
     }
     return null
   }
-  return { get, has: (name) => get(name) !== null }
+  const keys = () => raw.filter((_, at) => at % 2 === 0).map((name) => `${name}`.toLowerCase())
+  return { get, has: (name) => get(name) !== null, keys }
 }
 
 module.exports = { wayFor }

@@ -9,7 +9,7 @@ const { currentPool, replacePool } = require("./pool.js")
 const { isFromServer, redirectOf } = require("./responses.js")
 const { join, newDecoder, parseObject } = require("./text.js")
 
-/** @typedef {Pick<Headers, "get" | "has">} ReplyHeaders Names are in lower case. */
+/** @typedef {Pick<Headers, "get" | "has"> & { keys(): Iterable<string> }} ReplyHeaders */
 /** @typedef {{ value?: Uint8Array }} Piece The body ends with one that has no value. */
 
 /**
@@ -17,7 +17,8 @@ const { join, newDecoder, parseObject } = require("./text.js")
  * @property {number} status
  * @property {ReplyHeaders} headers
  * @property {string} [type] as in a response of `fetch`
- * @property {{ read(): Piece | Promise<Piece> }} body
+ * @property {{ read(): Piece | Promise<Piece>, onPiece?: (value: Uint8Array) => void }} body A
+ *   carrier may pass pieces to `onPiece` while a `read` waits
  */
 
 /**
@@ -84,11 +85,12 @@ class Reply {
 /** A response that is not the server's own. It counts as an outage. */
 class NotFromServer extends Error {
   /** @param {Reply} reply */
-  constructor({ ok, status, text }) {
+  constructor(reply) {
+    const { ok, status, text } = reply
     const cause = ok ? ", or a proxy removes headers such as Stream-Next-Offset" : ""
     const quote = JSON.stringify(text.slice(0, QUOTED_CHARACTERS))
     super(`the response (${status}) is not from a stream server${cause}: ${quote}`)
-    this.status = status
+    this.reply = reply
   }
 }
 
@@ -226,6 +228,16 @@ class Exchange {
     this.#limitMs = this.#idleMs
     if (!value) this.#abort = undefined
     return value
+  }
+
+  /**
+   * Passes on the rest of the body, which saves a tenth of a token's cost beside `read`. The time
+   * limit may then apply to the whole.
+   * @param {(value: Uint8Array) => void} onPiece
+   */
+  async forward(onPiece) {
+    if (this.#head) this.#head.body.onPiece = onPiece
+    for (let piece; (piece = await this.read()); ) onPiece(piece)
   }
 
   /**

@@ -218,7 +218,7 @@ class Follower {
       ...wayFor(true),
     })
     if (!ok || headers.has("stream-sse-data-encoding")) return
-    for (let bytes; (bytes = await exchange.read()); ) events.push(bytes)
+    await exchange.forward((bytes) => events.push(bytes))
   }
 }
 

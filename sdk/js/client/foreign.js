@@ -6,7 +6,9 @@
  * Other servers of the protocol send no error code for a missing stream, but a sentence.
  * @param {string} body
  */
-const saysMissing = (body) => /^stream (not found|is gone)/i.test(body)
+const saysMissing = (body) =>
+  /^((source )?stream|fork source) (not found|is gone|is deleted)/i.test(body) ||
+  body.startsWith('{"error":{"code":"SUBSCRIPTION_NOT_FOUND"')
 
 /**
  * Who has written this `fetch`. Only its source shows that: an application's wrapper may copy every

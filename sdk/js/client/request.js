@@ -187,16 +187,20 @@ function outgoingOf({ headers: configured, credentials, isRoute }, init) {
 /**
  * Lets a read decide about a response without a body, which cannot show who has sent it.
  * @param {Stream} stream
- * @param {Init} init
+ * @param {Init} wanted
  * @param {NotFromServer} doubted
  * @returns {Promise<Reply | Failure>}
  */
-async function confirm(stream, init, { status, message }) {
-  if (init.method === "HEAD" && MISSING.includes(status)) {
-    const read = await attempt(stream, { ...init, method: "GET", query: { offset: "now" } })
-    if (read instanceof Error || !read.ok) return read
+async function confirm(stream, wanted, { reply, message }) {
+  const { method, accept, isFrequent, isEndless, signal } = wanted
+  const isDeletion = method === "DELETE" && reply.status === 204
+  if (isDeletion || (method === "HEAD" && MISSING.includes(reply.status))) {
+    const init = { method: "GET", query: { offset: "now" }, isFrequent, isEndless, signal }
+    const read = await attempt(stream, { ...init, accept: isDeletion ? MISSING : accept })
+    if (read instanceof Error) return read
+    if (!read.ok) return isDeletion ? reply : read
   }
-  return new ForeignResponse("unavailable", `${nameOf(stream, init.method)}: ${message}`)
+  return new ForeignResponse("unavailable", `${nameOf(stream, method)}: ${message}`)
 }
 
 /**

@@ -21,8 +21,17 @@ const { saysMissing } = require("./foreign.js")
 /** Statuses of a stream that does not exist. */
 const MISSING = [404, 410]
 
+/** Our codes for these statuses. They remain if a proxy removes our headers. */
+const MISSING_CODE = /^(stream_|offset_|subscription_|not_found$)/
+
 /** Statuses that no retry changes, whoever has sent them. */
 const FINAL = [301, 400, 413, 414, 431]
+
+/**
+ * Whether a response has a header of the protocol. Each response of Streamkeeper has one.
+ * @param {Reply["headers"]} headers
+ */
+const isMarked = (headers) => [...headers.keys()].some((name) => /^(stream|producer)-/.test(name))
 
 /**
  * @param {Question} request
@@ -30,17 +39,17 @@ const FINAL = [301, 400, 413, 414, 431]
  */
 function isFromServer({ method, result, isLive, isEndless }, reply) {
   const { ok, status, headers } = reply
-  if (ok && isLive) return status === 204 || hasEvents(headers)
+  if (ok && isLive) return status === 204 ? isMarked(headers) : hasEvents(headers)
   if (headers.has("stream-next-offset") || headers.has("producer-epoch")) return true
-  if (ok && method === "DELETE") return status === 204
+  if (status === 204) return method !== "GET" && isMarked(headers)
   if (ok) return result !== undefined && reply.json()?.[result] !== undefined
+  if (isMarked(headers)) return true
   const type = headers.get("content-type") ?? ""
-  if (type.startsWith("application/problem+json") && (method === "HEAD" || reply.problem))
-    return true
+  const problem = type.startsWith("application/problem+json") ? reply.problem : undefined
+  if (MISSING.includes(status)) return MISSING_CODE.test(problem ?? "") || saysMissing(reply.text)
+  if (problem) return true
   // Other servers report conflicts in plain text.
   if (status === 409 || status === 412) return !type.startsWith("text/html")
-  if (MISSING.includes(status))
-    return headers.has("stream-earliest-offset") || saysMissing(reply.text)
   return isEndless ? FINAL.includes(status) : status !== 302 && status !== 303
 }
 

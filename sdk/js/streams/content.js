@@ -4,7 +4,7 @@
 
 const { newDecoder } = require("../client/text.js")
 
-/** @typedef {import("./index").Content<any>} Data */
+/** @typedef {import("./index").Content<any> & { json?: string }} Data */
 
 const NO_BYTES = new Uint8Array()
 const utf8 = new TextDecoder()
@@ -49,6 +49,20 @@ function fromBase64(text) {
   return bytes
 }
 
+/**
+ * The length of UTF-8 without an incomplete last character.
+ * @param {Uint8Array} bytes
+ */
+function wholeLength(bytes) {
+  for (let count = 1; count <= 3; count++) {
+    const byte = bytes[bytes.length - count]
+    // The leading ones of a first byte are the length of its character.
+    const length = Math.clz32(~byte << 24)
+    if (length !== 1) return length > count ? bytes.length - count : bytes.length
+  }
+  return bytes.length
+}
+
 /** @param {unknown} message */
 const mayBeBlank = (message) => message === null || message === 0
 
@@ -86,8 +100,9 @@ class Content {
   constructor(type, isRaw) {
     this.#isRaw = isRaw
     this.isJson = /^application\/json\s*(;|$)/i.test(type)
-    if (!isRaw && /^text\//i.test(type))
-      this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
+    const isText = !isRaw && /^text\//i.test(type)
+    if (isText) this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
+    this.isUndecodedText = isText && !this.#decoder
   }
 
   /** @param {Uint8Array} bytes */
@@ -114,16 +129,18 @@ class Content {
     if (!filled.length) return dataOf()
     const json = filled.reduce((all, next) => `${all.slice(0, -1)},${next.slice(1)}`)
     if (this.#isRaw) return dataOf({ bytes: new TextEncoder().encode(json) })
-    return dataOf({ messages: parseMessages(json) })
+    return { ...dataOf({ messages: parseMessages(json) }), json }
   }
 }
 
 module.exports = {
   Content,
+  NO_BYTES,
+  UTF_8,
   dataOf,
   fromBase64,
   isEmpty,
   markBlanks,
-  textDecoder,
+  wholeLength,
   withoutBlanks,
 }

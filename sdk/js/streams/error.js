@@ -72,7 +72,8 @@ function codeOf(status, problem) {
   if (status === 404 || status === 410) return CODES.get(problem) ?? "unavailable"
   if (status === 401) return "unauthorized"
   if (status === 403) return "forbidden"
-  return status >= 500 || [408, 429].includes(status) ? "unavailable" : "refused"
+  // A redirect that is left has exceeded the limit, as while the nodes of a cluster disagree.
+  return status >= 500 || [307, 308, 408, 429].includes(status) ? "unavailable" : "refused"
 }
 
 module.exports = { Detour, QUERY_ADVICE, StreamError, errorOf }

@@ -30,7 +30,7 @@ export interface ReadOptions {
    * uncompressed. On a slow network, add `Accept-Encoding: gzip`.
    *
    * A redirect passes them to no other origin. Browsers hide the target, so with `headers` they
-   * follow no redirect.
+   * follow no redirect, not even that of `--cluster-redirect`.
    */
   headers?: Renewable<Record<string, string> | Headers | undefined>
   /** As for `fetch`. To send cookies to another origin, pass `"include"`. */
@@ -83,12 +83,20 @@ export interface Content<Message = unknown> {
    * arrives with the second one. Erased text arrives as spaces.
    */
   text: string
-  /** The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one. */
+  /**
+   * The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one. In
+   * a {@link Batch} with such text, reading `text` throws a `TypeError`.
+   */
   bytes: Uint8Array
 }
 
 /** The next data of one stream. It is empty if it only reports that the reader is up to date. */
 export interface Batch<Message = unknown> extends Content<Message> {
+  /**
+   * The exact text of the JSON array from which `messages` were parsed, with the blanks of erased
+   * messages. Parse it yourself for integers above 2^53, which `messages` contains rounded.
+   */
+  json: string
   /** The offset after this batch. Pass it to {@link follow} to continue there. */
   offset: string
   /** Whether the reader has received everything that was stored so far. */
@@ -103,6 +111,8 @@ export interface Batch<Message = unknown> extends Content<Message> {
  * * `missing`: it does not exist. It is followed once it is created.
  * * `forbidden`: the credential may not read it.
  * * `trimmed`: unread data was removed. The stream continues at the update's `offset`.
+ * * `replaced`: a loss of data has undone messages that were delivered. The stream continues at the
+ *   update's `offset`. Discard your copy, and read that stream again.
  * * `unavailable`: the server cannot read it now, and keeps trying.
  * * `too_many_streams`: it is new, and exceeds the server's limit for one connection.
  */
@@ -112,6 +122,7 @@ export type UpdateStatus =
   | "missing"
   | "forbidden"
   | "trimmed"
+  | "replaced"
   | "unavailable"
   | "too_many_streams"
   | (string & {})
@@ -119,9 +130,8 @@ export type UpdateStatus =
 /**
  * New data of one of many streams, a change of its status, or both.
  *
- * The server sends text that begins or ends inside a character like binary data, and does not name
- * a stream's charset. An update with `bytes` therefore also contains them as `text`, decoded as
- * UTF-8. For other charsets, and for binary streams, read `bytes`.
+ * Text that is not whole UTF-8, such as a character that two appends split, may arrive as `bytes`
+ * too. `text` is complete without them, unless the charset is neither UTF-8 nor a single-byte one.
  */
 export interface Update<Message = unknown> extends Content<Message> {
   /** The name of the stream. */
@@ -136,6 +146,8 @@ export interface Update<Message = unknown> extends Content<Message> {
 export interface Updates<Message = unknown> {
   /** The updates, in order. Empty if they only report that the reader is up to date. */
   updates: Update<Message>[]
+  /** The exact text of the server's event, for numbers that `messages` contains rounded. */
+  json: string
   /** The position in all streams after these updates. Pass it to {@link followMany}. */
   offset: string
   /** Whether the reader has received everything that was stored so far. */

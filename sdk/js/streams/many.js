@@ -2,15 +2,27 @@
 // The reader of many streams on one connection.
 "use strict"
 
-const { dataOf, fromBase64, markBlanks, textDecoder, withoutBlanks } = require("./content.js")
+const { join } = require("../client/text.js")
+const {
+  Content,
+  NO_BYTES,
+  UTF_8,
+  fromBase64,
+  markBlanks,
+  wholeLength,
+  withoutBlanks,
+} = require("./content.js")
 const { QUERY_ADVICE, StreamError } = require("./error.js")
 
 /** @typedef {import("./index").Updates<any>} Updates */
 /** @typedef {import("./index").Update<any>} Update */
 /**
  * @typedef {Pick<Update, "stream" | "offset" | "status"> &
- *   { messages?: unknown[], text?: string, base64?: string }} SentUpdate
+ *   { messages?: unknown[], text?: string, base64?: string, charset?: string }} SentUpdate
  */
+
+/** The statuses after which a stream does not continue where it was. */
+const JUMPS = ["trimmed", "replaced", "deleted"]
 
 /** The streams that a query asks for. */
 class Selection {
@@ -37,10 +49,15 @@ class ManyStreams {
   /** The time after which a first event suggests a proxy that buffers. */
   #lateAt = 0
   /**
-   * The streams that were delivered, each with its decoder while it may be inside a character.
-   * @type {Map<string, TextDecoder | undefined>}
+   * The streams that were delivered.
+   * @type {Set<string>}
    */
-  #known = new Map()
+  #known = new Set()
+  /**
+   * The bytes of each stream's incomplete last character, as in "226.130". An offset is the id of an
+   * event, followed by "~" and these entries if there are any, so that a later loop can complete them.
+   */
+  #begun = new URLSearchParams()
 
   /** @param {import("./index").FollowManyOptions} options */
   constructor({ offset, prefix, streams }) {
@@ -55,7 +72,9 @@ class ManyStreams {
   /** @type {import("./read.js").Reader<Updates>["prepare"]} */
   prepare(query, idleMs) {
     this.offset ||= query.get("offset") ?? "-1"
-    query.set("offset", this.offset)
+    const [id, ...begun] = this.offset.split("~")
+    this.#begun = new URLSearchParams(begun.join("~"))
+    query.set("offset", id)
     query.set("live", "sse")
     if (this.#prefix !== undefined) query.set("prefix", this.#prefix)
     const named = query.getAll("stream")
@@ -70,8 +89,6 @@ class ManyStreams {
 
   /** The only page is the empty one which says that all streams are closed. */
   takePage() {
-    // New streams may appear below a prefix, so only a proxy sends 204 there.
-    if (this.#selection.prefix !== undefined) throw new Error("204 for a prefix")
     this.isFinished = true
     return undefined
   }
@@ -95,10 +112,11 @@ class ManyStreams {
       const parseMarked = () => (marked ??= JSON.parse(markBlanks(data)).updates)[at].messages
       updates.push(this.#take(update, withoutBlanks(update.messages ?? [], parseMarked)))
     }
-    this.offset = id
+    const begun = String(this.#begun)
+    this.offset = begun ? `${id}~${begun}` : id
     if (!updates.length && !deleted && (!upToDate || this.#hasToldUpToDate)) return undefined
     this.#hasToldUpToDate = upToDate
-    return { updates, offset: id, upToDate, deletedExcept: deleted?.except }
+    return { updates, json: data, offset: this.offset, upToDate, deletedExcept: deleted?.except }
   }
 
   /** @type {import("./read.js").Reader<Updates>["end"]} */
@@ -113,7 +131,9 @@ class ManyStreams {
    */
   #deleteAllExcept(names) {
     const remaining = new Set(names)
-    const gone = [...this.#known.keys()].filter((stream) => !remaining.has(stream))
+    const gone = [...new Set([...this.#known, ...this.#begun.keys()])].filter(
+      (stream) => !remaining.has(stream),
+    )
     return gone.map((stream) => this.#take({ stream, status: "deleted" }, []))
   }
 
@@ -122,16 +142,31 @@ class ManyStreams {
    * @param {unknown[]} messages
    * @returns {Update}
    */
-  #take({ stream, offset, status, text = "", base64 }, messages) {
-    const bytes = base64 ? fromBase64(base64) : undefined
-    // Text that begins or ends inside a character arrives as base64, like binary data.
-    let decoder = status === "trimmed" ? undefined : this.#known.get(stream)
-    if (bytes) decoder ??= textDecoder()
-    const isWhole = Boolean(text) || status === "closed"
-    if (decoder) text = decoder.decode(bytes, { stream: !isWhole }) + text
+  #take(update, messages) {
+    const { stream, offset, status, base64 } = update
+    const bytes = base64 ? fromBase64(base64) : NO_BYTES
     if (status === "deleted") this.#known.delete(stream)
-    else if (offset) this.#known.set(stream, isWhole ? undefined : decoder)
-    return { stream, ...dataOf({ messages, text, bytes }), offset, status }
+    else if (offset) this.#known.add(stream)
+    return { stream, messages, text: this.#textOf(update, bytes), bytes, offset, status }
+  }
+
+  /**
+   * Text that is not whole UTF-8 arrives as bytes with a `charset`.
+   * @param {SentUpdate} update
+   * @param {Uint8Array} bytes
+   */
+  #textOf({ stream, status = "", text = "", charset }, bytes) {
+    if (JUMPS.includes(status)) this.#begun.delete(stream)
+    const begun = this.#begun.get(stream)
+    if (!begun && !(charset && bytes.length)) return text
+    const label = charset ?? "utf-8"
+    const all = join([Uint8Array.from(begun?.split(".") ?? [], Number), bytes])
+    const mayContinue = UTF_8.test(label) && !text && status !== "closed"
+    const end = mayContinue ? wholeLength(all) : all.length
+    if (end < all.length) this.#begun.set(stream, all.subarray(end).join("."))
+    else this.#begun.delete(stream)
+    const content = new Content(`text/plain; charset=${label}`)
+    return content.decode(all.subarray(0, end), true).text + text
   }
 }
 

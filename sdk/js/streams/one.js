@@ -25,6 +25,11 @@ const RELATIVE_OFFSET = /^(-1$|now|@|message:)/
 /** Events change the line endings of text, unless they carry it as base64. */
 const EXACT_EVENTS = "text/event-stream; encoding=base64"
 
+/** An empty text would hide the data from a program that expects it there. */
+function refuseText() {
+  throw new TypeError("`text` is only for UTF-8 and single-byte charsets. Decode `bytes` yourself")
+}
+
 class OneStream {
   isFinished = false
   /** @type {"page" | "long-poll" | "sse" | "look-back"} */
@@ -117,7 +122,10 @@ class OneStream {
     }
     const data = this.#decode(bytes, position)
     const hasData = content.isJson ? !isEmpty(data) : bytes.length > 0
-    if (hasData && position.offset === this.offset)
+    // The server names the start of a page only if it has read from the beginning.
+    const start = headers.get("stream-earliest-offset")
+    const isFromEarlier = start && start < this.offset && !RELATIVE_OFFSET.test(this.offset)
+    if (hasData && (position.offset === this.offset || isFromEarlier))
       throw new StreamError("refused", `the response repeats earlier data. ${QUERY_ADVICE}`)
     const batch = this.#advance(data, position)
     if (!position.isUpToDate) this.#pageBytes = Math.min(2 * this.#pageBytes, PAGE_BYTES.most)
@@ -208,7 +216,10 @@ class OneStream {
     this.isFinished = isClosed
     if (isEmpty(data) && (!upToDate || this.#hasToldUpToDate)) return undefined
     this.#hasToldUpToDate = upToDate
-    return { ...data, offset, upToDate }
+    const batch = { json: "[]", ...data, offset, upToDate }
+    if (this.#content?.isUndecodedText && data.bytes.length)
+      Object.defineProperty(batch, "text", { enumerable: false, get: refuseText })
+    return batch
   }
 }
 

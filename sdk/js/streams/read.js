@@ -212,7 +212,7 @@ class Session {
     // Browsers do not tell scripts why a request has failed.
     const isVague = scope.document && cause instanceof TypeError && !this.#exchange?.headers
     const reason = `${message || code}${isVague ? " (check the network, the URL and CORS)" : ""}`
-    const status = cause instanceof NotFromServer ? cause.status : undefined
+    const status = cause instanceof NotFromServer ? cause.reply.status : undefined
     const error =
       cause instanceof StreamError
         ? cause

@@ -8,8 +8,10 @@ import { connect, createServer } from "node:net"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
 import { createChats, plainText } from "streamkeeper/chats"
+import { request } from "../client/request.js"
 import { ask, data, worker } from "./answers-kit.mjs"
 import { Program, eventually, proxy } from "./kit/index.mjs"
+import { Network } from "./streams/network.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())
@@ -51,6 +53,22 @@ test("only the first repetition is immediate", async (context) => {
   await resume("name").catch(() => {})
   assert.ok(front.requests.length >= 2 && front.requests.length <= 10, `${front.requests.length}`)
 })
+
+for (const way of ["the dispatcher", "a wrapped fetch"]) {
+  test(`after a silence, ${way} tries no other idle connection`, async (context) => {
+    const network = await new Network().start(server)
+    const stream = { url: `${network.url}/v1/stream/silent`, headers: {}, retryMs: 60_000 }
+    const look = (limitMs) => request(stream, { method: "GET", accept: [404], limitMs })
+    await fetch(server.url).then((response) => response.text())
+    if (way === "a wrapped fetch") context.mock.method(globalThis, "fetch")
+    await Promise.all(Array.from({ length: 6 }, () => look()))
+    network.silence()
+    network.requests = []
+    assert.equal((await look(1500)).status, 404)
+    assert.equal(network.requests.length, 2)
+    network.cut()
+  })
+}
 
 test("a program exits although its connections are idle", async () => {
   const program = `

@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
 import { Reply } from "../client/exchange.js"
-import { find } from "../client/lives.js"
+import { create, find } from "../client/lives.js"
 import { isFromServer } from "../client/responses.js"
 import { data, typed, worker } from "./answers-kit.mjs"
 import { Program, proxy } from "./kit/index.mjs"
@@ -30,6 +30,22 @@ test("a read confirms a bare 404 to a HEAD", async (context) => {
   assert.equal(await find(stream), undefined)
   await data(worker(server).keep("found", typed("data: 1\n\n")))
   await assert.rejects(find(stream), { code: "unavailable" })
+})
+
+test("a read confirms a bare 204 to a DELETE, and the server's own needs none", async (context) => {
+  const front = await proxy(context, server)
+  const stream = { url: `${front.url}/v1/stream/doomed`, headers: {}, retryMs: 0 }
+  const incarnation = await create(stream, { contentType: "text/plain" })
+  const pretend = ({ method }, response) => method === "DELETE" && response.writeHead(204).end()
+  front.intercept = pretend
+  await assert.rejects(incarnation.delete(), { code: "unavailable" })
+  front.intercept = () => false
+  front.requests.length = 0
+  await incarnation.delete()
+  assert.equal(await find(stream), undefined)
+  assert.equal(front.requests.length, 2)
+  front.intercept = pretend
+  await incarnation.delete()
 })
 
 test("a 302 is an outage, and a 307 passes no configured header to another origin", async (context) => {

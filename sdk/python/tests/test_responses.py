@@ -30,6 +30,26 @@ def test_a_read_confirms_a_bare_404_to_a_head(server, answers, name):
     assert raised.value.code == "unavailable"
 
 
+def test_a_read_confirms_a_bare_204_to_a_delete_and_the_own_needs_none(server, name):
+    def pretend(request):
+        return 204 if request.method == "DELETE" else None
+
+    async def job(gateway):
+        stream = Answers(gateway.url, start_timeout=0)._stream(name)
+        incarnation = await stream.create("text/plain")
+        with pytest.raises(AnswerError, match="not from a stream server"):
+            await incarnation.delete()
+        gateway.fault = lambda request: None
+        gateway.requests.clear()
+        await incarnation.delete()
+        assert (await stream.find(0), len(gateway.requests)) == (None, 2)
+        gateway.fault = pretend
+        await incarnation.delete()
+
+    with Gateway(server.url, pretend) as gateway:
+        asyncio.run(job(gateway))
+
+
 def test_a_302_is_an_outage_and_a_307_passes_no_header_to_another_origin(server, name):
     def redirect(request):
         location = other.url.replace("/v1/stream", request.path)

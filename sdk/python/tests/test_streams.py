@@ -188,20 +188,65 @@ def test_a_trimmed_reader_can_continue_at_the_offset_of_the_error(url):
 
 
 @pytest.mark.parametrize(
-    ("type", "data", "expected"),
+    ("type", "data", "text"),
     [
-        ("text/plain; charset=ISO-8859-1", b"\x80\xe9", ("€é", b"")),
-        ('text/plain; charset="windows-1251"', b"\xe4\xe0", ("да", b"")),
-        ("text/plain; charset=us-ascii", "cé".encode(), ("cé", b"")),
-        ("text/plain; charset=utf-16", b"c\0", ("", b"c\0")),
-        ("text/plain; charset=shift_jis", b"\x87\x40", ("", b"\x87\x40")),
-        ("text/plain", b"c\xc3", ("c\ufffd", b"")),
-        ("text/plain; charset=zlib", b"c", ("", b"c")),
+        ("text/plain; charset=ISO-8859-1", b"\x80\xe9", "€é"),
+        ('text/plain; charset="windows-1251"', b"\xe4\xe0", "да"),
+        ("text/plain; charset=us-ascii", "cé".encode(), "cé"),
+        ("text/plain", b"c\xc3", "c\ufffd"),
     ],
 )
-def test_text_has_its_charset(url, type, data, expected):
+def test_text_has_its_charset(server, url, name, type, data, text):
     send("PUT", url, data, type, stream_closed="true")
-    assert [(batch.text, batch.bytes) for batch in follow(url)] == [expected]
+    assert [(batch.text, batch.bytes) for batch in follow(url)] == [(text, b"")]
+    batches = follow_many(server.url, streams=[name])
+    assert "".join(update.text for batch in batches for update in batch.updates) == text
+
+
+@pytest.mark.parametrize("charset", ["utf-16", "shift_jis", "zlib"])
+def test_text_in_another_charset_is_only_bytes(server, url, name, charset):
+    send("PUT", url, b"\x87\x40", f"text/plain; charset={charset}", stream_closed="true")
+    [batch] = follow(url)
+    assert batch.bytes == b"\x87\x40"
+    assert batch == pickle.loads(pickle.dumps(batch))
+    assert "bytes=" in repr(batch)
+    with pytest.raises(TypeError, match="Decode `bytes`"):
+        print(batch.text)
+    update = next(iter(follow_many(server.url, streams=[name]))).updates[0]
+    assert (update.text, update.bytes) == ("", b"\x87\x40")
+
+
+def test_a_character_is_whole_although_a_new_loop_begins_at_each_byte(server, url, name):
+    send("PUT", url, b"", "text/plain")
+    texts = []
+    offset = None
+    for byte in "😀é".encode():
+        send("POST", url, bytes([byte]), "text/plain")
+        batch = next(iter(follow_many(server.url, streams=[name], offset=offset)))
+        texts.append(batch.updates[0].text)
+        offset = batch.offset
+    assert texts == ["", "", "", "😀", "", "é"]
+
+
+@pytest.mark.parametrize("loop", ["sync", "async"])
+def test_a_compressed_history_is_decompressed(url, loop):
+    async def collect(batches):
+        return [batch async for batch in batches]
+
+    send("PUT", url, "word " * 9000, "text/plain", stream_closed="true")
+    headers = {"Accept-Encoding": "gzip"}
+    assert httpx.get(url, headers=headers).headers["content-encoding"] == "gzip"
+    batches = follow(url, headers=headers)
+    [batch] = list(batches) if loop == "sync" else asyncio.run(collect(batches))
+    assert batch.text == "word " * 9000
+
+
+def test_a_synchronous_loop_works_inside_an_event_loop(url):
+    async def main():
+        return [batch.messages for batch in follow(url)]
+
+    send("PUT", url, "1", stream_closed="true")
+    assert asyncio.run(main()) == [[1]]
 
 
 def test_many_streams_report_a_deletion_between_two_loops(server, url, name):
@@ -231,6 +276,10 @@ def test_a_proxy_that_drops_the_query_causes_an_error_and_no_repetition(server, 
         assert next(batches).messages == [1, 2]
         with pytest.raises(StreamError, match="forwards the query"):
             next(batches)
+        offset = send("POST", url, "3")
+        send("POST", url, "4")
+        with pytest.raises(StreamError, match="forwards the query"):
+            next(iter(follow(f"{gateway.url}/{name}", offset=offset)))
 
 
 def test_a_long_integer_is_delivered(server, url, name):
@@ -251,10 +300,12 @@ def test_a_request_that_is_too_long_is_refused(server, count):
         assert caught.value.code == "refused"
 
 
-def test_the_204_of_a_proxy_does_not_end_the_read_of_a_prefix(server, url, name):
+@pytest.mark.parametrize("by_prefix", [True, False])
+def test_the_204_of_a_proxy_does_not_end_a_read_of_many(server, url, name, by_prefix):
+    options = {"prefix": name} if by_prefix else {"streams": [name]}
     send("PUT", url, "1")
     with Gateway(server.url, lambda _: 204 if len(gateway.requests) == 1 else None) as gateway:
-        assert next(iter(follow_many(gateway.url, prefix=name))).updates[0].messages == [1]
+        assert next(iter(follow_many(gateway.url, **options))).updates[0].messages == [1]
 
 
 @pytest.mark.parametrize("loop", ["sync", "async"])

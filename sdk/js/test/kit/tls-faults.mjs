@@ -115,14 +115,15 @@ export const SILENCE = afterwards(() => true)
 
 /**
  * The files of a certificate for 127.0.0.1, and the variables with which both languages trust it.
+ * @param {string[]} flags further ones for `openssl req`
  */
-export function newCertificate() {
+export function newCertificate(...flags) {
   const folder = newFolder()
   const cert = join(folder, "cert.pem")
   const key = join(folder, "key.pem")
   const request =
     "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
-  execFileSync("openssl", [...request.split(" "), "-out", cert, "-keyout", key], { stdio: "pipe" })
+  execFileSync("openssl", [...request.split(" "), ...flags, "-out", cert, "-keyout", key], { stdio: "pipe" })
   return { cert, key, env: { NODE_EXTRA_CA_CERTS: cert, SSL_CERT_FILE: cert } }
 }
 

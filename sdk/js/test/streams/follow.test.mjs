@@ -65,7 +65,7 @@ test("an idle reader is told once that it is connected and up to date", async (c
   const reading = all(follow(front.url + stream.path, { offset: "now", onStatus }))
   await eventually("new connections", () => front.requests.length >= 4)
   const offset = await stream.close()
-  const empty = { messages: [], text: "", bytes: new Uint8Array() }
+  const empty = { messages: [], json: "[]", text: "", bytes: new Uint8Array() }
   assert.deepEqual(await reading, [{ ...empty, offset, upToDate: true }])
   assert.deepEqual(statuses, [{ connected: true }])
 })
@@ -205,9 +205,36 @@ test("text has its charset, and an incomplete last character is not dropped", as
 test("text in another charset of several bytes arrives as bytes", async () => {
   for (const charset of ["utf-16", "shift_jis"]) {
     const stream = await newStream(`text/plain; charset=${charset}`, Buffer.of(0x87, 0x40))
-    const { text, bytes } = await next(follow(stream.url))
-    assert.deepEqual([text, ...bytes], ["", 0x87, 0x40])
+    const batch = await next(follow(stream.url))
+    assert.deepEqual([...batch.bytes], [0x87, 0x40])
+    assert.throws(() => batch.text, /Decode `bytes`/)
   }
+})
+
+test("`json` has the numbers that `messages` has rounded", async () => {
+  const id = "1234567890123456789"
+  const name = randomUUID()
+  const stream = await newStream("application/json", id, name)
+  const batches = follow(stream.url)
+  assert.equal((await next(batches)).json, `[${id}]`)
+  await stream.append(`[1,${id}]`)
+  assert.equal((await next(batches)).json, `[1,${id}]`)
+  await Promise.all([batches.return(), stream.close()])
+  const [{ json }] = await all(followMany(`${server.url}/v1/stream`, { streams: [name] }))
+  assert.ok(json.includes(`[${id},1,${id}]`), json)
+})
+
+test("the server's pages receive the bytes of every type, with blanks", async () => {
+  const stream = await newStream("application/json", '["secret"]')
+  await stream.send("PATCH", undefined, { "stream-erase": "now-1..now" })
+  const batches = follow(stream.url, { raw: true })
+  const nextText = async () => Buffer.from((await next(batches)).bytes).toString()
+  assert.equal(await nextText(), "[null    ]")
+  await stream.append('["ü",2]')
+  assert.equal(await nextText(), '["ü",2]')
+  await batches.return()
+  const text = await newStream("text/plain", Buffer.of(0xc3))
+  assert.deepEqual([...(await next(follow(text.url, { raw: true }))).bytes], [0xc3])
 })
 
 test("a proxy that drops the query causes an error, and no repetition", async (context) => {
@@ -215,7 +242,11 @@ test("a proxy that drops the query causes an error, and no repetition", async (c
   const front = await proxy(context, server, forwarding())
   const batches = follow(front.url + stream.path, { onStatus() {} })
   assert.deepEqual((await next(batches)).messages, [1, 2])
-  await assert.rejects(batches.next(), { code: "refused", message: /forwards the query/ })
+  const refusal = { code: "refused", message: /forwards the query/ }
+  await assert.rejects(batches.next(), refusal)
+  const offset = await stream.append("3")
+  await stream.append("4")
+  await assert.rejects(follow(front.url + stream.path, { offset }).next(), refusal)
 })
 
 test("a `fetch` without `body` and a signal without methods work", async (context) => {

@@ -6,6 +6,7 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { Program, eventually, newFolder, randomOf, serveHttp } from "../kit/index.mjs"
 import { Network } from "./network.mjs"
+import { SecureNetwork } from "./secure-network.mjs"
 
 const JSON_TYPE = "application/json"
 const WORDS = [
@@ -54,6 +55,11 @@ export function startServer() {
   return Program.server(...login, "--jwt-token-grants").start()
 }
 
+function newNetwork() {
+  const { STREAMKEEPER_TRIALS_CERT: cert, STREAMKEEPER_TRIALS_KEY: key } = process.env
+  return cert ? new SecureNetwork({ cert, key }) : new Network()
+}
+
 export class Trial {
   /** What the reader must deliver, and has delivered: messages, or else single bytes. */
   #expected = []
@@ -77,7 +83,7 @@ export class Trial {
 
   async run() {
     if (this.row.steps.some(([step]) => step === "restart")) this.server = await startServer()
-    this.network = await new Network().start(this.server)
+    this.network = await newNetwork().start(this.server)
     this.tokenUrl = await serveHttp((_, response) => {
       const issued = TOKENS[this.#tokens]()
       this.#tokenRequests++

@@ -80,11 +80,17 @@ async def attempt(access: Access, wanted: Request) -> Reply | AnswerError:
 
 async def _confirm(access: Access, wanted: Request, doubted: NotFromServer) -> Reply | AnswerError:
     """Lets a read decide about a response without a body, which cannot show who has sent it."""
-    if wanted.method == "HEAD" and doubted.reply.status in MISSING:
+    is_deletion = wanted.method == "DELETE" and doubted.reply.status == 204
+    if is_deletion or (wanted.method == "HEAD" and doubted.reply.status in MISSING):
         url = f"{wanted.url}{'&' if '?' in wanted.url else '?'}offset=now"
-        read = await attempt(access, wanted._replace(method="GET", url=url, headers={}, renew=None))
-        if isinstance(read, AnswerError) or not read.is_success:
+        accept = MISSING if is_deletion else wanted.accept
+        read = await attempt(
+            access, Request("GET", url, accept=accept, is_endless=wanted.is_endless)
+        )
+        if isinstance(read, AnswerError):
             return read
+        if not read.is_success:
+            return doubted.reply if is_deletion else read
     return _outage(wanted, f"{doubted}. Check STREAM_URL", doubted)
 
 

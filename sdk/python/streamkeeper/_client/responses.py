@@ -6,6 +6,7 @@ has its cases.
 from __future__ import annotations
 
 import json
+import re
 import time
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
@@ -15,6 +16,18 @@ from .events import has_events
 
 MISSING = (404, 410)
 """Statuses for a stream that is deleted, or whose name belongs to a newer one."""
+
+_MISSING_CODE = re.compile(r"stream_|offset_|subscription_|not_found$")
+"""Our codes for these statuses. They remain if a proxy removes our headers."""
+
+_MISSING_TEXT = re.compile(
+    rb"((source )?stream|fork source) (not found|is gone|is deleted)"
+    rb'|{"error":{"code":"SUBSCRIPTION_NOT_FOUND"',
+    re.IGNORECASE,
+)
+"""Other servers of the protocol send no such code, but a sentence. This is the only decision that
+rests on the text of another program.
+"""
 
 _FINAL = (301, 400, 413, 414, 431)
 """Statuses that no retry changes, whoever has sent them."""
@@ -87,27 +100,27 @@ def is_from_server(request: Request, reply: Reply) -> bool:
     headers = reply.headers
     status = reply.status
     if reply.is_success and request.is_live:
-        return status == 204 or has_events(headers)
+        return _is_marked(headers) if status == 204 else has_events(headers)
     if "stream-next-offset" in headers or "producer-epoch" in headers:
         return True
-    if reply.is_success and request.method == "DELETE":
-        return status == 204
+    if status == 204:
+        return request.method != "GET" and _is_marked(headers)
     if reply.is_success:
         return request.result is not None and reply.member(request.result) is not None
+    if _is_marked(headers):
+        return True
     content_type = headers.get("content-type", "")
-    is_problem = content_type.startswith("application/problem+json")
-    if is_problem and (request.method == "HEAD" or reply.problem):
+    problem = reply.problem if content_type.startswith("application/problem+json") else None
+    if status in MISSING:
+        return bool(_MISSING_CODE.match(problem or "") or _MISSING_TEXT.match(reply.body))
+    if problem:
         return True
     if status in (409, 412):
         # Other servers report conflicts in plain text.
         return not content_type.startswith("text/html")
-    if status in MISSING:
-        return "stream-earliest-offset" in headers or _says_missing(reply.body)
     return status in _FINAL if request.is_endless else status not in (302, 303)
 
 
-def _says_missing(body: bytes) -> bool:
-    """Other servers of the protocol send no error code for a missing stream, but a sentence. This
-    is the only decision that rests on the text of another program.
-    """
-    return body.lower().startswith((b"stream not found", b"stream is gone"))
+def _is_marked(headers: Mapping[str, str]) -> bool:
+    """Whether a response has a header of the protocol. Each response of Streamkeeper has one."""
+    return any(name.startswith(("stream-", "producer-")) for name in headers)

@@ -27,7 +27,7 @@ class Data(NamedTuple):
     binary: bytes = b""
 
 
-def text_decoder(charset: str = "utf-8") -> codecs.IncrementalDecoder:
+def _text_decoder(charset: str) -> codecs.IncrementalDecoder:
     """Raises `LookupError` if the text is delivered as bytes."""
     if _UTF_8.fullmatch(charset):
         return utf_8.IncrementalDecoder("replace")
@@ -83,7 +83,13 @@ class Content:
         if essence.startswith("text/"):
             charset = _CHARSET.search(parameters)
             with suppress(LookupError, ValueError):
-                self._decoder = text_decoder(charset[1] if charset else "utf-8")
+                self._decoder = _text_decoder(charset[1] if charset else "utf-8")
+        self.is_undecoded_text = essence.startswith("text/") and not self._decoder
+
+    @property
+    def incomplete_character(self) -> bytes:
+        """The bytes that wait for the next call of `decode`."""
+        return self._decoder.getstate()[0] if self._decoder else b""
 
     def begins_inside_character(self, data: bytes) -> bool:
         return isinstance(self._decoder, utf_8.IncrementalDecoder) and data[0] >> 6 == 0b10

@@ -109,4 +109,5 @@ def _code_of(status: int, problem: str) -> StreamErrorCode:
         return "unauthorized"
     if status == 403:
         return "forbidden"
-    return "unavailable" if status >= 500 or status in (408, 429) else "refused"
+    # A redirect that is left has exceeded the limit, as while the nodes of a cluster disagree.
+    return "unavailable" if status >= 500 or status in (307, 308, 408, 429) else "refused"

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import time
 from base64 import b64decode
-from codecs import IncrementalDecoder
 from typing import Any, Mapping, Sequence
+from urllib.parse import parse_qsl, urlencode
 
 import httpx
 
 from .._client.events import Event
-from ._content import parse_json, parse_marked, text_decoder, without_blanks
+from ._content import Content, parse_json, parse_marked, without_blanks
 from ._errors import QUERY_ADVICE, Detour, StreamError
 from ._reader import Plan, Verdict
 from ._types import Update, Updates
+
+_JUMPS = ("trimmed", "replaced", "deleted")
+"""The statuses after which a stream does not continue where it was."""
 
 
 class _Selection:
@@ -40,14 +43,19 @@ class ManyStreams:
         self._may_be_buffered = False
         self._late_at = 0.0
         """The time after which a first event suggests a proxy that buffers."""
-        self._known: dict[str, IncrementalDecoder | None] = {}
-        """The streams that were delivered, each with its decoder while it may be inside a
-        character.
+        self._known: dict[str, None] = {}
+        """The streams that were delivered, in order."""
+        self._begun: dict[str, str] = {}
+        """The bytes of each stream's incomplete last character, as in "226.130". An offset is the
+        id of an event, followed by "~" and these entries if there are any, so that a later loop can
+        complete them.
         """
 
     def prepare(self, query: httpx.QueryParams, idle_seconds: float) -> Plan:
         self.offset = self.offset or query.get("offset") or "-1"
-        query = query.set("offset", self.offset).set("live", "sse")
+        event_id, _, begun = self.offset.partition("~")
+        self._begun = dict(parse_qsl(begun))
+        query = query.set("offset", event_id).set("live", "sse")
         if self._prefix is not None:
             query = query.set("prefix", self._prefix)
         if self._streams:
@@ -66,9 +74,6 @@ class ManyStreams:
 
     def take_page(self, headers: Mapping[str, str], body: bytes) -> None:
         """The only page is the empty one which says that all streams are closed."""
-        # New streams may appear below a prefix, so only a proxy sends 204 there.
-        if self._selection.prefix is not None:
-            raise ValueError("204 for a prefix")
         self.is_finished = True
 
     def take_event(self, event: Event) -> Updates | None:
@@ -88,7 +93,7 @@ class ManyStreams:
             raise StreamError("refused", f"the response contains other streams. {QUERY_ADVICE}")
         updates = [] if remaining is None else self._delete_all_except(set(remaining))
         updates += map(self._take, sent["updates"], _messages_of(sent["updates"], event.data))
-        self.offset = event.id.decode()
+        self.offset = event.id.decode() + (f"~{urlencode(self._begun)}" if self._begun else "")
         is_up_to_date = sent.get("upToDate") is True
         if not updates and remaining is None and (not is_up_to_date or self._has_told_up_to_date):
             return None
@@ -104,26 +109,32 @@ class ManyStreams:
 
     def _delete_all_except(self, remaining: set[str]) -> list[Update]:
         """The server cannot name the streams that were deleted between two connections."""
-        gone = [stream for stream in self._known if stream not in remaining]
+        gone = [stream for stream in {**self._known, **self._begun} if stream not in remaining]
         return [self._take({"stream": stream, "status": "deleted"}, []) for stream in gone]
 
     def _take(self, sent: dict[str, Any], messages: list[Any]) -> Update:
         stream = sent["stream"]
         status = sent.get("status")
-        text = sent.get("text", "")
         data = b64decode(sent.get("base64", ""))
-        # Text that begins or ends inside a character arrives as base64, like binary data.
-        decoder = None if status == "trimmed" else self._known.get(stream)
-        if data and not decoder:
-            decoder = text_decoder()
-        is_whole = bool(text) or status == "closed"
-        if decoder:
-            text = decoder.decode(data, is_whole) + text
         if status == "deleted":
             self._known.pop(stream, None)
         elif "offset" in sent:
-            self._known[stream] = None if is_whole else decoder
-        return Update(stream, sent.get("offset"), status, messages, text, data)
+            self._known[stream] = None
+        return Update(stream, sent.get("offset"), status, messages, self._text_of(sent, data), data)
+
+    def _text_of(self, sent: dict[str, Any], data: bytes) -> str:
+        """Text that is not whole UTF-8 arrives as bytes with a `charset`."""
+        text: str = sent.get("text", "")
+        begun = self._begun.pop(sent["stream"], "")
+        if begun and sent.get("status") not in _JUMPS:
+            data = bytes(map(int, begun.split("."))) + data
+        elif not data or "charset" not in sent:
+            return text
+        content = Content(f"text/plain; charset={sent.get('charset', 'utf-8')}")
+        decoded = content.decode(data, is_last=bool(text) or sent.get("status") == "closed")
+        if rest := content.incomplete_character:
+            self._begun[sent["stream"]] = ".".join(map(str, rest))
+        return decoded.text + text
 
 
 def _messages_of(updates: list[Any], text: bytes) -> list[list[Any]]:

@@ -15,7 +15,7 @@ from .._client.events import Event
 from ._content import Content, Data, parse_messages
 from ._errors import QUERY_ADVICE, Detour, StreamError
 from ._reader import Plan, Verdict
-from ._types import Batch
+from ._types import Batch, UndecodedBatch
 
 _FIRST_EVENT_SECONDS = 3.0
 """The server sends a first event at once. Without it in this time, a proxy holds events back."""
@@ -112,7 +112,10 @@ class OneStream:
         )
         data = self._decode(body, position)
         has_data = bool(data.messages if self._content.is_json else body)
-        if has_data and position.offset == self.offset:
+        # The server names the start of a page only if it has read from the beginning.
+        start = headers.get("stream-earliest-offset")
+        is_from_earlier = start and start < self.offset and not _is_relative(self.offset)
+        if has_data and (position.offset == self.offset or is_from_earlier):
             raise StreamError("refused", f"the response repeats earlier data. {QUERY_ADVICE}")
         batch = self._advance(data, position)
         if not position.is_up_to_date:
@@ -193,4 +196,5 @@ class OneStream:
         if not any(data) and (not is_up_to_date or self._has_told_up_to_date):
             return None
         self._has_told_up_to_date = is_up_to_date
-        return Batch(self.offset, is_up_to_date, *data)
+        kind = UndecodedBatch if self._content.is_undecoded_text and data.binary else Batch
+        return kind(self.offset, is_up_to_date, *data)

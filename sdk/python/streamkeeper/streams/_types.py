@@ -34,16 +34,36 @@ class Batch:
 
     bytes: builtins.bytes = b""
     """The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one.
+    With such text, reading `text` raises a `TypeError`.
     """
+
+
+class UndecodedBatch(Batch):
+    """An empty text would hide the data from a program that expects it there."""
+
+    @property
+    def text(self) -> str:
+        raise TypeError(
+            "`text` is only for UTF-8 and single-byte charsets. Decode `bytes` yourself"
+        )
+
+    @text.setter
+    def text(self, _: str) -> None:
+        """Only `__init__` calls this."""
+
+    def __repr__(self) -> str:
+        return f"Batch({self.offset!r}, up_to_date={self.up_to_date}, bytes={self.bytes!r})"
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Batch) and vars(self) == vars(other)
 
 
 @dataclass(frozen=True)
 class Update:
     """New data of one of many streams, a change of its status, or both.
 
-    The server sends text that begins or ends inside a character like binary data, and does not name
-    a stream's charset. An update with `bytes` therefore also contains them as `text`, decoded as
-    UTF-8. For other charsets, and for binary streams, read `bytes`.
+    Text that is not whole UTF-8, such as a character that two appends split, may arrive as `bytes`
+    too. `text` is complete without them, unless the charset is neither UTF-8 nor a single-byte one.
     """
 
     stream: str
@@ -60,6 +80,8 @@ class Update:
     * `missing`: it does not exist. It is followed once it is created.
     * `forbidden`: the credential may not read it.
     * `trimmed`: unread data was removed. The stream continues at `offset`.
+    * `replaced`: a loss of data has undone messages that were delivered. The stream continues at
+      `offset`. Discard your copy, and read that stream again.
     * `unavailable`: the server cannot read it now, and keeps trying.
     * `too_many_streams`: it is new, and exceeds the server's limit for one connection.
     """
