@@ -38,10 +38,10 @@ async function namesBelow(parent) {
 async function readPage(folder, after) {
   const query = { list: "true", limit: "1000", ...(after && { after }) }
   const init = { method: "GET", query, result: "streams", accept: [404, 410] }
-  const { headers, json } = await request(folder, init)
+  const reply = await request(folder, init)
   /** @type {any} */
-  const page = json()
-  const isList = page?.prefix === "" && !headers.has("stream-next-offset")
+  const page = reply.json()
+  const isList = page?.prefix === "" && !reply.headers.has("stream-next-offset")
   if (isList && (after === undefined || page.next !== after)) return page
   throw new AnswerError(
     "refused",
