@@ -4,7 +4,7 @@ const js = require("@eslint/js")
 const globals = require("globals")
 
 module.exports = [
-  { ignores: ["*/client.mjs"] },
+  { ignores: ["*/client.mjs", "streams/writer.mjs"] },
   js.configs.recommended,
   {
     languageOptions: { sourceType: "commonjs" },

@@ -15,7 +15,9 @@ const { canShare, soon } = require("./transport.js")
  * @property {string} [incarnation]
  * @property {string} [contentType]
  * @property {string} [text]
+ * @property {Uint8Array} [bytes] in place of `text`. The batch route takes them as `base64`
  * @property {{ id: string, epoch: number, seq: number }} [producer]
+ * @property {string} [note]
  * @property {string} [ifMatch]
  * @property {string} [seq]
  * @property {boolean} [close]
@@ -31,6 +33,8 @@ const { canShare, soon } = require("./transport.js")
  * @property {(now: number) => Entry | undefined} take is called when the request leaves, so the
  *   entry has all that waits by then
  * @property {(outcome: Outcome) => void} settle
+ * @property {Partial<import("./request.js").Init>} [init] further settings of a single request
+ * @property {() => void} [doubt] is called if the entry is repeated, although it may be stored
  */
 
 /** Longest wait of a token for others. A request costs a worker as much as ten tokens. */
@@ -106,7 +110,8 @@ class Channel {
    */
   constructor(key, { batch, stream }) {
     this.#key = key
-    this.#route = { ...stream, url: batch?.url ?? "" }
+    // The channel belongs to no writer, so it keeps the credentials of its key.
+    this.#route = { ...stream, url: batch?.url ?? "", renew: undefined }
     this.#singleUntil = batch ? -Infinity : Infinity
   }
 
@@ -115,10 +120,9 @@ class Channel {
    * @param {Incarnation} incarnation
    */
   static join(incarnation) {
-    const key =
-      canShare && incarnation.batch
-        ? JSON.stringify([incarnation.batch.url, incarnation.stream.headers])
-        : ""
+    const { batch, stream } = incarnation
+    const { headers, credentials, limitMs } = stream
+    const key = canShare && batch ? JSON.stringify([batch.url, headers, credentials, limitMs]) : ""
     const channel = channels.get(key) ?? new Channel(key, incarnation)
     if (key) channels.set(key, channel)
     channel.#writers++
@@ -149,6 +153,12 @@ class Channel {
     else this.#waiting.push(job)
     this.#isUrgent ||= Boolean(isUrgent)
     if (isUrgent || !this.#timer || this.#hasEnough) this.#schedule()
+  }
+
+  /** Lets the entries that wait for others leave now. */
+  hurry() {
+    this.#isUrgent ||= this.#waiting.length > 0
+    this.#schedule()
   }
 
   /**
@@ -209,13 +219,14 @@ class Channel {
       const job = this.#waiting[taken++]
       const entry = job.take(this.#sentAt)
       if (!entry) continue
-      const own = ENTRY_LENGTH + (entry.stream?.length ?? 0) + (entry.text?.length ?? 0)
+      const body = entry.text?.length ?? 2 * (entry.bytes?.length ?? 0)
+      const own = ENTRY_LENGTH + (entry.stream?.length ?? 0) + body
       if (isSingle || own > this.#longest / 8) {
         sendAlone(job)
       } else {
         length += own
         jobs.push(job)
-        entries.push(entry)
+        entries.push(entry.bytes ? withBase64(entry, entry.bytes) : entry)
       }
     }
     this.#waiting.splice(0, taken)
@@ -254,10 +265,22 @@ class Channel {
     } else {
       if (reply.status === 413) this.#longest = Math.min(this.#longest, body.length / 2)
       else this.#singleUntil = performance.now() + SINGLE_MS
-      for (const job of jobs) sendAlone(job)
+      for (const job of jobs) {
+        if (reply.status !== 413) job.doubt?.()
+        sendAlone(job)
+      }
     }
     this.#schedule()
   }
+}
+
+/**
+ * @param {Entry} entry
+ * @param {Uint8Array} bytes few enough to be the arguments of a call
+ */
+function withBase64(entry, bytes) {
+  const base64 = btoa(Reflect.apply(String.fromCharCode, undefined, bytes))
+  return { ...entry, bytes: undefined, base64 }
 }
 
 /**
@@ -272,14 +295,15 @@ const isOutage = (reply) =>
  * Sends an entry as the request that every server of the protocol knows. Never rejects.
  * @param {Job} job
  */
-async function sendAlone({ incarnation, take, settle }) {
+async function sendAlone({ incarnation, take, settle, init: own }) {
   const entry = take(performance.now())
   if (!entry) return
   const init = {
     method: entry.head ? "HEAD" : "POST",
     headers: headersOf(entry),
-    body: entry.text,
+    body: entry.text ?? entry.bytes,
     isFrequent: true,
+    ...own,
   }
   const reply = await attempt(incarnation.stream, incarnation.bound(init))
   if (reply instanceof Error) return settle(reply)
@@ -295,13 +319,14 @@ async function sendAlone({ incarnation, take, settle }) {
  * @param {Entry} entry
  * @returns {Record<string, string>}
  */
-const headersOf = ({ contentType, producer, ifMatch, seq, close }) => ({
+const headersOf = ({ contentType, producer, note, ifMatch, seq, close }) => ({
   ...(contentType && { "Content-Type": contentType }),
   ...(producer && {
     "Producer-Id": producer.id,
     "Producer-Epoch": `${producer.epoch}`,
     "Producer-Seq": `${producer.seq}`,
   }),
+  ...(note && { "Producer-Note": note }),
   ...(ifMatch && { "If-Match": ifMatch }),
   ...(seq && { "Stream-Seq": seq }),
   ...(close && { "Stream-Closed": "true" }),

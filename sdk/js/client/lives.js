@@ -65,6 +65,15 @@ class Incarnation {
   }
 
   /**
+   * The same incarnation, with another address or other credentials.
+   * @param {Stream} stream
+   * @returns {Incarnation}
+   */
+  through(stream) {
+    return this.#copy(stream, this.offset)
+  }
+
+  /**
    * The same incarnation after an append.
    * @param {string} offset
    * @returns {Incarnation}
@@ -119,11 +128,10 @@ async function find(stream) {
 }
 
 /**
- * Creates a stream, unless it exists.
- * @param {Stream} stream
+ * The request that creates a stream, unless it exists.
  * @param {Settings} settings
  */
-async function create(stream, { contentType, ttl, body }) {
+function creation({ contentType, ttl, body }) {
   const headers = {
     "Content-Type": contentType,
     ...(ttl && { "Stream-TTL": String(ttl) }),
@@ -131,12 +139,16 @@ async function create(stream, { contentType, ttl, body }) {
     ...ASK_FOR_BATCH,
   }
   // Servers that ignore the condition answer 200 or 409 for a stream that exists.
-  const reply = await request(stream, {
-    method: "PUT",
-    headers,
-    body,
-    accept: [409, 412],
-  })
+  return { method: "PUT", headers, body, accept: [409, 412] }
+}
+
+/**
+ * Creates a stream, unless it exists.
+ * @param {Stream} stream
+ * @param {Settings} settings
+ */
+async function create(stream, settings) {
+  const reply = await request(stream, creation(settings))
   if (reply.problem === "stream_soft_deleted") throw refusal(stream, "PUT", reply)
   return reply.status === 201 ? new Incarnation(stream, reply.headers) : undefined
 }
@@ -164,4 +176,4 @@ async function replace(stream, settings) {
 const uniqueId = () =>
   Array.from({ length: 3 }, () => Math.random().toString(36).slice(2, 10)).join("")
 
-module.exports = { GONE, Incarnation, create, find, replace, uniqueId }
+module.exports = { ASK_FOR_BATCH, GONE, Incarnation, create, creation, find, replace, uniqueId }

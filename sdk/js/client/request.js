@@ -14,6 +14,7 @@ const { Backoff, sleep } = require("./time.js")
  * @property {string} url
  * @property {Record<string, string>} headers of each request
  * @property {number} retryMs time for which a request that fails is repeated
+ * @property {number} [limitMs] replaces the usual limit of each wait for the network
  * @property {RequestInit["credentials"]} [credentials] as for `fetch`
  * @property {() => Renewed | Promise<Renewed>} [renew] is called before each attempt
  * @property {boolean} [isRoute] whether its requests serve a chat's route, and so never a page
@@ -31,7 +32,7 @@ const { Backoff, sleep } = require("./time.js")
  * @property {string} [result] a member of the JSON that a success contains in place of an offset
  * @property {boolean} [isFrequent] whether it is made for tokens or turns
  * @property {boolean} [isEndless] as for the rule in `responses.js`
- * @property {number} [limitMs] replaces the usual limit of each wait for the network
+ * @property {number} [limitMs] replaces the limit of the stream
  * @property {number} [waitMs] time for which the server may hold the request
  * @property {AbortSignal} [signal]
  */
@@ -121,7 +122,7 @@ const networkError = (error) => Object(Object(error).cause ?? error)
  */
 async function attempt(stream, init) {
   const { method, accept, signal } = init
-  const exchange = new Exchange((init.limitMs ?? ATTEMPT_MS) + (init.waitMs ?? 0))
+  const exchange = new Exchange((init.limitMs ?? stream.limitMs ?? ATTEMPT_MS) + (init.waitMs ?? 0))
   const close = () => exchange.close(signal?.reason)
   if (signal?.aborted) close()
   signal?.addEventListener("abort", close)
@@ -200,7 +201,8 @@ async function confirm(stream, wanted, { reply, message }) {
     if (read instanceof Error) return read
     if (!read.ok) return isDeletion ? reply : read
   }
-  return new ForeignResponse("unavailable", `${nameOf(stream, method)}: ${message}`)
+  const retryAfter = Number(reply.headers.get("retry-after"))
+  return new ForeignResponse("unavailable", `${nameOf(stream, method)}: ${message}`, { retryAfter })
 }
 
 /**

@@ -1,14 +1,15 @@
 // @ts-check
-// Appends to one incarnation of a stream, in order and exactly once, also across restarts of the
-// server.
+// The only writer of an answer's stream. It paces its appends, sends heartbeats, and notices when
+// another client ends the stream.
 "use strict"
 
-const { Channel, LAZY_MS, sendAlone } = require("./channel.js")
+const { LAZY_MS } = require("./channel.js")
 const { AnswerError, hasStatus } = require("./error.js")
 const { Feed } = require("./feed.js")
 const { GONE, uniqueId } = require("./lives.js")
+const { Producer } = require("./producer.js")
 const { pauseAfter } = require("./request.js")
-const { Backoff, deferred } = require("./time.js")
+const { Backoff } = require("./time.js")
 
 /** @typedef {import("./channel.js").Entry} Entry */
 /** @typedef {import("./error.js").Failure} Failure */
@@ -47,22 +48,10 @@ const THINKING_MS = 100
  *   another client has ended the stream
  */
 
-/** One append is in flight. The messages that wait for it go together in the next one. */
-class Writer {
-  #incarnation
+/** @extends {Producer<string>} */
+class Writer extends Producer {
   #options
-  #producer
-  #channel
-  /** @type {import("./channel.js").Job} */
-  #job
-  #number = 0
-  /** @type {string[]} */
-  #waiting = []
-  #waitingLength = 0
-  /** @type {"open" | "closing" | "ended"} */
-  #state = "open"
-  /** Whether an append is scheduled or in flight. */
-  #isBusy = false
+  #isClosing = false
   /**
    * Whether the next append waits for nothing. That holds after `flush`, and so for the first
    * token.
@@ -71,11 +60,6 @@ class Writer {
   #isLazy = false
   /** Whether a message has followed a silence. Only the first such message is hurried. */
   #hasThought = false
-  /**
-   * The append in flight. It is repeated unchanged.
-   * @type {Entry | undefined}
-   */
-  #entry
   /** @type {Backoff | undefined} */
   #backoff
   /**
@@ -83,36 +67,19 @@ class Writer {
    * @type {{ ifMatch?: string, error?: unknown } | undefined}
    */
   #opening
-  /**
-   * Resolves after the next append. It exists only while it is awaited.
-   * @type {ReturnType<typeof deferred<void>> | undefined}
-   */
-  #progress
   #sentAt = 0
   #lookedAt = 0
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #ticker
-  /**
-   * Set while the next append waits for its time.
-   * @type {(() => void) | undefined}
-   */
-  #cancelPause
 
   /**
    * @param {import("./lives.js").Incarnation} incarnation
    * @param {Options} options
    */
   constructor(incarnation, options) {
-    this.#incarnation = incarnation
+    super(incarnation, options.producer ?? uniqueId())
     this.#options = options
-    this.#producer = options.producer ?? uniqueId()
-    this.#channel = Channel.join(incarnation)
-    if (options.remembersProof) this.#channel.rememberProof()
-    this.#job = {
-      incarnation,
-      take: (now) => this.#take(now),
-      settle: (outcome) => this.#settle(outcome),
-    }
+    if (options.remembersProof) this.channel.rememberProof()
     this.feed = new Feed(incarnation, () => this.add(options.heartbeat))
   }
 
@@ -123,17 +90,17 @@ class Writer {
 
   /** Whether it takes more messages. */
   get isOpen() {
-    return this.#state === "open"
+    return !this.isEnded && !this.#isClosing
   }
 
   /** Whether the source should wait for `ready`. */
   get isFull() {
-    return this.#waitingLength >= FULL
+    return this.queue.size >= FULL
   }
 
   /** Whether messages pile up. */
   get isBehind() {
-    if (this.#waiting.length < 2) return false
+    if (this.queue.length < 2) return false
     return !this.#isLazy || performance.now() - this.#sentAt > 2 * LAZY_MS
   }
 
@@ -144,7 +111,7 @@ class Writer {
   setLazy(isLazy) {
     this.#isLazy = isLazy
     this.#isPrompt = !isLazy
-    if (!isLazy && this.#cancelPause && !this.#backoff) this.#send()
+    if (!isLazy && this.isCollecting) this.send()
   }
 
   /** Whether the server was away during the last append. */
@@ -172,7 +139,7 @@ class Writer {
 
   /** Notes for other writers that these credentials may append and read. */
   prove() {
-    this.#channel.isProven = true
+    this.channel.isProven = true
   }
 
   /**
@@ -182,9 +149,8 @@ class Writer {
    * @param {string} message
    */
   openIfProven(message) {
-    if (!this.#channel.isProven) return false
-    this.#waiting.push(message)
-    this.#waitingLength += message.length
+    if (!this.channel.isProven) return false
+    this.queue.push(message, message.length + 1)
     this.#start()
     return true
   }
@@ -196,7 +162,7 @@ class Writer {
   }
 
   #start() {
-    if (this.#incarnation.id) this.feed.open()
+    if (this.incarnation.id) this.feed.open()
     this.#tickLater()
   }
 
@@ -205,10 +171,9 @@ class Writer {
    * @param {string} message
    */
   add(message) {
-    if (this.#state !== "open") return
-    this.#waiting.push(message)
-    this.#waitingLength += message.length
-    if (this.#isBusy) return
+    if (!this.isOpen) return
+    this.queue.push(message, message.length + 1)
+    if (this.isBusy) return
     if (!this.#hasThought) this.#noteSilence(message)
     this.#next()
   }
@@ -227,8 +192,8 @@ class Writer {
 
   /** Resolves when all messages are stored, or the writer has failed. */
   async flush() {
-    if (!this.#isBusy) this.#next()
-    while (this.#isBusy) await this.#hurry()
+    if (!this.isBusy) this.#next()
+    while (this.isBusy) await this.#hurry()
     this.#isPrompt = true
   }
 
@@ -237,121 +202,82 @@ class Writer {
    * @param {string[]} last
    */
   async close(...last) {
-    if (this.#state === "open") {
+    if (this.isOpen) {
       for (const message of last) this.add(message)
-      this.#state = "closing"
+      this.#isClosing = true
     }
     await this.flush()
   }
 
   /** Stops writing, and leaves the stream as it is. */
   abandon() {
-    if (this.#state === "ended") return
-    this.#state = "ended"
-    this.#waiting = []
-    this.#waitingLength = 0
-    this.#isBusy = false
+    if (this.isEnded) return
+    super.abandon()
     clearTimeout(this.#ticker)
-    this.#cancelPause?.()
-    this.#channel.leave()
     this.feed.close()
-    this.#progress?.resolve()
   }
 
   /** Ends the wait for more messages, and resolves after the next append. */
   #hurry() {
-    if (this.#cancelPause && !this.#backoff) this.#send()
-    return (this.#progress ??= deferred()).promise
+    if (this.isCollecting) this.send()
+    return this.progress()
   }
 
   #next() {
-    this.#isBusy = this.#waiting.length > 0 || this.#state === "closing"
-    if (!this.#isBusy) return
+    this.isBusy = this.queue.length > 0 || (this.#isClosing && !this.isEnded)
+    if (!this.isBusy) return
     const { flushMs = 0 } = this.#options
-    const isLazy = this.#isLazy && this.#waitingLength < BATCH
-    if (!isLazy && (!flushMs || this.#isPrompt)) return this.#send()
-    if (isLazy && !flushMs) this.#cancelPause = this.#channel.afterLazyPeriod(this.#send)
-    else this.#sendAfter(Math.max(isLazy ? LAZY_MS : 0, this.#sentAt + flushMs - performance.now()))
+    const isLazy = this.#isLazy && this.queue.size < BATCH
+    if (!isLazy && (!flushMs || this.#isPrompt)) return this.send()
+    if (isLazy && !flushMs) this.sendAfterLazyPeriod()
+    else this.sendAfter(Math.max(isLazy ? LAZY_MS : 0, this.#sentAt + flushMs - performance.now()))
   }
 
-  /** @param {number} ms */
-  #sendAfter(ms) {
-    const timer = setTimeout(this.#send, ms)
-    this.#cancelPause = () => clearTimeout(timer)
-  }
-
-  #send = () => {
-    this.#cancelPause?.()
-    this.#cancelPause = undefined
-    // Some attempts go alone, in case that only the batch route fails.
-    if (this.#backoff && this.#backoff.failures % 4 === 0) sendAlone(this.#job)
-    else
-      this.#channel.send(
-        this.#job,
-        !this.#backoff && (this.#isPrompt || this.#waitingLength >= BATCH),
-      )
+  get isUrgent() {
+    return this.#isPrompt || this.queue.size >= BATCH
   }
 
   /** @param {number} now */
-  #take(now) {
-    if (this.#state === "ended") return undefined
-    if (this.#entry) return this.#entry
-    const messages = this.#batch()
+  nextAppend(now) {
+    const { messages } = this.queue.take(BATCH)
     const text = messages.length ? this.#options.join(messages) : undefined
-    const isFirst = this.#number === 0
+    const isFirst = this.seq === 0
     this.#sentAt = now
     this.#isPrompt = false
-    return (this.#entry = {
-      stream: this.#incarnation.batch?.name,
-      incarnation: this.#incarnation.id,
+    return {
       contentType: text && this.#options.contentType,
       text,
-      producer: { id: this.#producer, epoch: 0, seq: this.#number++ },
       seq: isFirst ? "0" : undefined,
       ifMatch: isFirst ? this.#opening?.ifMatch : undefined,
-      close: (this.#state === "closing" && !this.#waiting.length) || undefined,
-    })
-  }
-
-  #batch() {
-    let count = 0
-    let length = 0
-    for (const message of this.#waiting) {
-      if (count && length + message.length + count > BATCH) break
-      length += message.length
-      count++
+      close: (this.#isClosing && !this.queue.length) || undefined,
     }
-    this.#waitingLength -= length
-    return this.#waiting.splice(0, count)
   }
 
-  /** @param {import("./channel.js").Outcome} outcome */
-  #settle(outcome) {
-    if (this.#state === "ended" || !this.#entry) return
-    if (outcome instanceof Error) return this.#retry(outcome)
-    const { text = "", close = false } = this.#entry
-    this.#entry = this.#backoff = undefined
+  /**
+   * @param {Entry} entry
+   * @param {import("./channel.js").Result} result
+   */
+  onStored({ text = "", close = false }, result) {
+    this.#backoff = undefined
     // A repeated append gets 204 with the present end, which may be that of another client.
-    this.feed.publish(text, outcome.status === 200 || !text ? outcome.offset : undefined, close)
-    if (close) return this.abandon()
-    this.#next()
-    this.#progress?.resolve()
-    this.#progress = undefined
+    this.feed.publish(text, result.status === 200 || !text ? result.offset : undefined, close)
+    if (close) this.abandon()
+    else this.#next()
   }
 
   /** @param {Failure} error */
-  #retry(error) {
-    this.#channel.isProven = false
+  onFailure(error) {
+    this.channel.isProven = false
     if (error.code === "unavailable") {
       this.#backoff ??= new Backoff(
-        this.#opening ? this.#incarnation.stream.retryMs : this.#options.retryMs,
+        this.#opening ? this.incarnation.stream.retryMs : this.#options.retryMs,
       )
       const pause = pauseAfter(error, this.#backoff)
-      if (pause !== undefined) return this.#sendAfter(pause)
+      if (pause !== undefined) return this.sendAfter(pause)
       this.feed.detach(error)
     }
     this.abandon()
-    const failure = explain(this.#incarnation, error)
+    const failure = explain(this.incarnation, error)
     if (this.#opening && !isReplaced(failure)) this.#opening.error = failure
     else this.#options.onFailure(failure)
   }
@@ -367,8 +293,8 @@ class Writer {
   /** @param {number} period */
   #tick(period) {
     this.#tickLater()
-    if (this.#isBusy) return
-    if (this.#waiting.length) return void this.flush()
+    if (this.isBusy) return
+    if (this.queue.length) return void this.flush()
     const { heartbeat, heartbeatMs, flushMs = 0, watches } = this.#options
     const now = performance.now()
     if (now - this.#sentAt > heartbeatMs - period) this.add(heartbeat)
@@ -381,18 +307,17 @@ class Writer {
 
   /** Looks at the stream. If it has changed, the result of a heartbeat shows how. */
   #look() {
-    const incarnation = this.#incarnation
-    const number = this.#number
+    const incarnation = this.incarnation
+    const { seq } = this
     this.#lookedAt = Infinity
-    this.#channel.send({
+    this.channel.send({
       incarnation,
       take: () => ({ stream: incarnation.batch?.name, incarnation: incarnation.id, head: true }),
       settle: (outcome) => {
         this.#lookedAt = performance.now()
         const hasChanged =
           outcome instanceof Error || outcome.closed || outcome.offset !== this.offset
-        if (hasChanged && number === this.#number && !this.#isBusy)
-          this.add(this.#options.heartbeat)
+        if (hasChanged && seq === this.seq && !this.isBusy) this.add(this.#options.heartbeat)
       },
     })
   }

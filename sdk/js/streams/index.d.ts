@@ -1,5 +1,5 @@
 /**
- * Reads streams in browsers, Node.js, Bun and Deno, and continues after any interruption. A page
+ * Reads and writes streams in browsers, Node.js, Bun and Deno, and continues after any interruption. A page
  * without a bundler loads the file `streams/client.mjs`.
  *
  * ```js
@@ -10,6 +10,8 @@
  *
  * @module
  */
+
+export * from "./writer"
 
 /**
  * A value, or a function that is called before each request. If the function throws, or takes
@@ -168,7 +170,7 @@ export interface Updates<Message = unknown> {
  * * `replaced`: another stream now has its name, or a restore has lost the data at the offset.
  * * `trimmed`: the data at the offset was removed. You can continue at `earliestOffset`.
  * * `unauthorized`: the server has refused two credentials in a row with 401.
- * * `forbidden`: the credential does not allow this read.
+ * * `forbidden`: the credential does not allow this request.
  * * `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
  * * `unavailable`: any other failure. It is only reported to `onStatus`, and never thrown.
  * * `closed`: a writer has appended to a closed stream.
@@ -188,7 +190,7 @@ export type StreamErrorCode =
   | "superseded"
   | "too_large"
 
-/** A stream cannot be read. The message names the URL without its query, and the cause. */
+/** A stream cannot be read or written. The message names the URL without its query, and the cause. */
 export class StreamError extends Error {
   private constructor()
   /** The kind of failure. It is stable, unlike the message. */

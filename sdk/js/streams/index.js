@@ -3,5 +3,6 @@
 "use strict"
 
 const { StreamError, follow, followMany } = require("./readers.js")
+const { openWriter } = require("./writer/index.js")
 
-module.exports = { StreamError, follow, followMany }
+module.exports = { StreamError, follow, followMany, openWriter }

@@ -9,6 +9,7 @@ const { sleep } = require("../client/time.js")
 const { parseUrl, renew } = require("./arguments.js")
 const { Detour, StreamError, errorOf } = require("./error.js")
 const { Retries, retryAfterMs } = require("./retries.js")
+const { statusReporter } = require("./status.js")
 
 /** @typedef {import("./index").ReadOptions} Options */
 /** @typedef {import("./index").Renewable<string | URL>} Address */
@@ -50,9 +51,6 @@ function throwIfAborted(signal) {
   throw signal.reason ?? Object.assign(new Error("The read was aborted."), { name: "AbortError" })
 }
 
-/** @param {import("./index").Status} status */
-const warn = ({ error }) => error && console.warn(`Trying again. ${error.message}`)
-
 /** @template Batch */
 class Session {
   #reader
@@ -68,11 +66,7 @@ class Session {
   #plan
   /** The URL without its query, which may contain a credential. */
   #name = "the stream"
-  /**
-   * The message of the last reported error, or "" for a connection.
-   * @type {string | undefined}
-   */
-  #reported
+  #report
 
   /**
    * @param {Reader<Batch>} reader
@@ -89,6 +83,7 @@ class Session {
     this.#reader = reader
     this.#url = url
     this.#options = options
+    this.#report = statusReporter(options.onStatus)
     this.#idleMs = Math.min(idleTimeout, LONGEST_IDLE_MS)
   }
 
@@ -219,19 +214,6 @@ class Session {
         : new StreamError("unavailable", reason, { status, cause })
     error.message = `Cannot read ${this.#name}: ${error.message}`
     return error
-  }
-
-  /**
-   * Reports a change of the status.
-   * @param {StreamError} [error]
-   */
-  #report(error) {
-    const message = error?.message ?? ""
-    if (message === this.#reported) return
-    this.#reported = message
-    const { onStatus = warn } = this.#options
-    const tell = async () => onStatus(error ? { connected: false, error } : { connected: true })
-    tell().catch((thrown) => console.error("`onStatus` has thrown", thrown))
   }
 }
 

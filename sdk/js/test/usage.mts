@@ -6,7 +6,7 @@ import { AnswerError, createAnswers, pipe, sign } from "streamkeeper/answers"
 import { resumableFetch } from "streamkeeper/answers/client"
 import { answerTransport, useAnswers, type UseChatResult } from "streamkeeper/answers/react"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
-import { StreamError, follow, followMany, type Status } from "streamkeeper/streams"
+import { StreamError, follow, followMany, openWriter, type Status } from "streamkeeper/streams"
 
 const { keep, load, resume, stop } = createAnswers({ format: "ai-sdk", ttl: 60 })
 
@@ -52,4 +52,13 @@ export async function read(signal: AbortSignal): Promise<string[]> {
   for await (const { updates } of followMany<string>(new URL("/"), { prefix: "chat/" }))
     for (const { stream, messages } of updates) said.push(stream, ...messages)
   return said
+}
+
+export async function write(): Promise<number | null> {
+  const writer = await openWriter<{ step: string }>("http://localhost", { name: "a", replay: true })
+  await writer.append({ step: "build" })
+  // @ts-expect-error: the message has another type
+  await writer.append(1)
+  await writer.close()
+  return writer.count
 }

@@ -17,6 +17,10 @@ export const STREAMS_BUNDLES = [
   join(sdk, "python/streamkeeper/static/streams.js"),
   join(sdk, "../crates/observer/assets/streams.js"),
 ]
+export const WRITER_BUNDLES = [
+  join(sdk, "js/streams/writer.mjs"),
+  join(sdk, "python/streamkeeper/static/writer.js"),
+]
 
 /** Presents the package's CommonJS files as ES modules, of which esbuild keeps only the used parts. */
 const asModules = {
@@ -49,4 +53,5 @@ if (process.argv[1] === import.meta.filename) {
   for (const file of ANSWERS_BUNDLES) writeFileSync(file, await bundle("answers"))
   writeFileSync(TRANSPORT_BUNDLE, await bundle("answers", "transport.js"))
   for (const file of STREAMS_BUNDLES) writeFileSync(file, await bundle("streams", "readers.js"))
+  for (const file of WRITER_BUNDLES) writeFileSync(file, await bundle("streams", "writer/index.js"))
 }

@@ -9,8 +9,9 @@ import time
 from contextlib import suppress
 from typing import Any, Callable
 
+from .._client.appender import APPEND_BYTES
 from .._client.errors import AnswerError
-from .._client.producer import APPEND_BYTES, Producer
+from .._client.producer import Producer
 from .._client.stream import Incarnation, Stream
 from .._client.tasks import spawn
 from . import running

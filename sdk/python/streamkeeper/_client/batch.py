@@ -14,9 +14,9 @@ from weakref import WeakValueDictionary
 
 from .errors import AnswerError
 from .exchange import NotFromServer
-from .options import Options
+from .options import Access
 from .request import attempt
-from .responses import Reply, Request
+from .responses import LIMIT_SECONDS, Reply, Request
 from .tasks import spawn
 
 MAX_ENTRY_BYTES = 64 << 10
@@ -61,9 +61,10 @@ class Member(Protocol):
 class Batcher:
     """Sends the entries of one event loop, server and credential."""
 
-    def __init__(self, options: Options, url: str) -> None:
-        self._options = options
+    def __init__(self, access: Access, url: str, limit: float) -> None:
+        self._access = access
         self._url = url
+        self._limit = limit
         self._loop = asyncio.get_running_loop()
         self._waiting: deque[Member] = deque()
         self._requests = 0
@@ -72,7 +73,7 @@ class Batcher:
         self._linger = 0.0
         self._refused_until = 0.0
         self._full_bytes = _FULL_BYTES
-        self._credential = (url, options.identity)
+        self._credential = (url, access.identity)
         self._remembers_proof = False
         self.is_proven = False
         """Whether the last append with this credential was stored."""
@@ -99,12 +100,19 @@ class Batcher:
         """Asks the member for its entry when the next request leaves."""
         self._waiting.append(member)
         if is_urgent:
-            self._next_at = self._linger = 0
-            if self._timer:
-                self._timer.cancel()
-                self._timer = None
-        if not self._timer:
+            self.hurry()
+        elif not self._timer:
             self._schedule()
+
+    def hurry(self) -> None:
+        """Lets the entries that wait for others leave now."""
+        if not self._waiting:
+            return
+        self._next_at = self._linger = 0
+        if self._timer:
+            self._timer.cancel()
+            self._timer = None
+        self._schedule()
 
     def _schedule(self) -> None:
         if self._waiting and not self._timer and self._requests < _MAX_REQUESTS:
@@ -138,8 +146,8 @@ class Batcher:
 
     async def _post(self, body: bytes, count: int) -> list[Result]:
         headers = {"content-type": "application/json"}
-        wanted = Request("POST", self._url, headers, body, result="results")
-        outcome = await attempt(self._options, wanted)
+        wanted = Request("POST", self._url, headers, body, result="results", limit=self._limit)
+        outcome = await attempt(self._access, wanted)
         if isinstance(outcome, AnswerError):
             cause = outcome.__cause__
             reply = cause.reply if isinstance(cause, NotFromServer) else outcome.reply
@@ -176,7 +184,7 @@ class Batcher:
 _batchers: WeakValueDictionary[object, Batcher] = WeakValueDictionary()
 
 
-def batcher(options: Options, url: str) -> Batcher:
-    """The batcher for these options. It exists for as long as a writer refers to it."""
-    key = (asyncio.get_running_loop(), url, options.identity)
-    return _batchers.get(key) or _batchers.setdefault(key, Batcher(options, url))
+def batcher(access: Access, url: str, limit: float = LIMIT_SECONDS) -> Batcher:
+    """The batcher for these settings. It exists for as long as a writer refers to it."""
+    key = (asyncio.get_running_loop(), url, access.identity, limit)
+    return _batchers.get(key) or _batchers.setdefault(key, Batcher(access, url, limit))

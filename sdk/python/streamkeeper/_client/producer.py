@@ -1,28 +1,24 @@
-"""The only writer of one incarnation: appends in order and exactly once, with heartbeats."""
+"""The only writer of an answer's stream. It paces its appends, sends heartbeats, and notices when
+another client ends the stream.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import base64
-import json
 import time
-from collections import deque
 from typing import Callable, Literal
 
-from .batch import MAX_ENTRY_BYTES, Result, batcher
+from .appender import APPEND_BYTES, Append, Appender
+from .batch import Result, batcher
 from .errors import AnswerError
 from .feed import Feed
 from .stream import MISSING, Incarnation, Page
-from .tasks import Change, spawn
 from .watch import Watch
 
 State = Literal["open", "closed", "overtaken", "fenced", "failed"]
 """`overtaken`: another client has closed, replaced or deleted the stream. `fenced`: it has taken a
 later epoch.
 """
-
-APPEND_BYTES = 1 << 19
-"""Half of the largest body that nginx accepts by default."""
 
 _QUEUE_BYTES = 1 << 20
 _SINGLE_PACE_SECONDS = 0.04
@@ -32,38 +28,26 @@ _LAZY_SECONDS = 0.1
 _THINKING_SECONDS = 0.1
 """A message after this silence may be the first token, which follows an opening event."""
 _WATCH_SECONDS = 0.4
-_quote = json.JSONEncoder().encode
 
 
-class Producer:
-    """One append is in flight, and what waits goes into the next. It needs no task while its
-    batches succeed.
-
-    `on_abort` is called if it leaves the state `open` for another reason than `close`. Call
+class Producer(Appender):
+    """`on_abort` is called if it leaves the state `open` for another reason than `close`. Call
     `release` at the end.
     """
 
     def __init__(self, incarnation: Incarnation, id: str, heartbeat: bytes) -> None:
+        super().__init__(id, incarnation.id, incarnation.content_type)
         self.incarnation = incarnation
         self.state: State = "open"
         self.error: AnswerError | None = None
         self.feed = Feed(incarnation)
-        self._id = id
         self._heartbeat = heartbeat
         self.on_abort: Callable[[], object] = lambda: None
         self._options = incarnation.stream.options
-        self._loop = asyncio.get_running_loop()
-        self._batcher = batcher(self._options, incarnation.route.url) if incarnation.route else None
+        route = incarnation.route
+        self._share(batcher(self._options, route.url) if route else None, route)
         if self._batcher and self._options.run_ahead:
             self._batcher.remember_proof()
-        fixed = {
-            "stream": incarnation.route and incarnation.route.name,
-            "incarnation": incarnation.id,
-        }
-        self._entry = _quote(
-            {**fixed, "contentType": incarnation.content_type, "producer": {"id": id, "epoch": 0}}
-        )[:-2]
-        self._sequence = 0
         self._first_event = 1
         """The number of the append that will have the first event."""
         self._is_awaited = True
@@ -72,15 +56,8 @@ class Producer:
         self._has_thought = False
         """Whether a message has followed a silence. Only the first such message is hurried."""
         self._is_hurried = False
-        self._queue: deque[bytes] = deque()
-        self._queued_bytes = 0
         self._is_closing = False
-        self._is_sending = False
-        self._body = b""
-        self._closes = False
         self._sent_at = time.monotonic()
-        self._progress = Change()
-        self._single: asyncio.Task[None] | None = None
         self._pause: asyncio.Handle | None = None
         self._watch = Watch(incarnation, self._suspect)
         self._timer = self._loop.call_soon(self._tick)
@@ -88,12 +65,12 @@ class Producer:
     @property
     def is_full(self) -> bool:
         """Whether the source should wait for `progress`."""
-        return self._queued_bytes >= _QUEUE_BYTES and self.state == "open"
+        return self._queue.size >= _QUEUE_BYTES and self.state == "open"
 
     @property
     def is_behind(self) -> bool:
         """Whether data waits to be stored."""
-        return self.state == "open" and (self._is_sending or bool(self._queue))
+        return self.state == "open" and (self._is_sending or bool(self._queue.messages))
 
     @property
     def is_collecting(self) -> bool:
@@ -109,8 +86,7 @@ class Producer:
     def add(self, message: bytes) -> None:
         """Queues data that one append will contain as a whole. Does nothing after the end."""
         if self.state == "open" and not self._is_closing:
-            self._queue.append(message)
-            self._queued_bytes += len(message)
+            self._queue.push(message)
             if not self._is_sending:
                 if not self._has_thought:
                     self._note_silence(message)
@@ -122,8 +98,7 @@ class Producer:
         """
         if not (self._batcher and self._batcher.is_proven):
             return False
-        self._queue.append(message)
-        self._queued_bytes += len(message)
+        self._queue.push(message)
         self.take_over()
         return True
 
@@ -168,20 +143,9 @@ class Producer:
             self._leave("failed")
         self.feed.end(has_failed=self.state == "failed")
 
-    def entry(self) -> str | None:
-        if self.state != "open":
-            return None
-        self._take()
-        if len(self._body) > MAX_ENTRY_BYTES:
-            self._send_alone()
-            return None
-        try:
-            data = f',"text":{_quote(self._body.decode())}' if self._body else ""
-        except UnicodeDecodeError:
-            data = f',"base64":"{base64.b64encode(self._body).decode()}"'
-        close = ',"close":true' if self._closes else ""
-        claim = "" if self._sequence else ',"seq":"0"'
-        return f'{self._entry},"seq":{self._sequence}}}{claim}{data}{close}}}'
+    @property
+    def _is_active(self) -> bool:
+        return self.state == "open"
 
     def settle(self, result: Result) -> None:
         if self.state != "open":
@@ -192,7 +156,7 @@ class Producer:
             self._batcher.is_proven = status in (200, 204)
         if status in (200, 204) and isinstance(offset, str):
             self._stored(
-                offset, is_new=status == 200 or (not self._body and offset == self.feed.tail)
+                offset, is_new=status == 200 or (not self._append.body and offset == self.feed.tail)
             )
         else:
             self._send_alone(result.get("retryAfter") or 0)
@@ -203,13 +167,13 @@ class Producer:
             self._has_thought = self._is_hurried = silence >= _THINKING_SECONDS
 
     def _schedule(self) -> None:
-        if self._pause and self._queued_bytes < APPEND_BYTES:
+        if self._pause and self._queue.size < APPEND_BYTES:
             return
         pace = min(self._options.flush_interval, self._options.heartbeat)
         if not self._batcher or not self._batcher.is_usable:
             pace = max(pace, _SINGLE_PACE_SECONDS)
         may_wait = self._is_lazy or (pace and not self._is_starting)
-        if not may_wait or self._queued_bytes >= APPEND_BYTES:
+        if not may_wait or self._queue.size >= APPEND_BYTES:
             self._send()
             return
         now = time.monotonic()
@@ -227,58 +191,27 @@ class Producer:
             self._pause = None
         if self._is_sending or self.state != "open":
             return
-        self._is_sending = True
-        if self._batcher and self._batcher.is_usable and self._queued_bytes <= MAX_ENTRY_BYTES:
-            self._batcher.submit(self, self._is_starting or self._is_hurried)
-        else:
-            self._loop.call_soon(self._take_alone)
+        self._submit(self._is_starting or self._is_hurried)
         self._is_hurried = False
 
-    def _take(self) -> None:
-        """Makes the next append of as many messages as fit, and at least one."""
-        queue = self._queue
-        messages = [queue.popleft()]
-        size = len(messages[0])
-        while queue and size + len(queue[0]) <= APPEND_BYTES:
-            size += len(queue[0])
-            messages.append(queue.popleft())
-        self._queued_bytes -= size
-        self._body = b"".join(messages)
-        self._closes = self._is_closing and not queue
+    def _take(self) -> Append:
+        body = b"".join(self._queue.take(APPEND_BYTES))
         self._sent_at = time.monotonic()
+        closes = self._is_closing and not self._queue.messages
+        # Only one writer can make the first append.
+        return Append(body, closes, stream_seq=None if self._sequence else "0")
 
-    def _take_alone(self) -> None:
-        if self.state == "open":
-            self._take()
-            self._send_alone()
-
-    def _send_alone(self, delay: float = 0) -> None:
-        self._single = spawn(self._append(delay), self.fail)
-
-    async def _append(self, delay: float) -> None:
+    async def _post(self, delay: float) -> None:
         stream = self.incarnation.stream
         is_start = self._is_awaited and not self._sequence
         retry_for = self._options.start_timeout if is_start else self._options.retry_timeout
         if delay := min(delay, retry_for):
             await asyncio.sleep(delay)
-        headers = {
-            "producer-id": self._id,
-            "producer-epoch": "0",
-            "producer-seq": str(self._sequence),
-        }
-        if not self._sequence:
-            # Only one writer can make the first append.
-            headers["stream-seq"] = "0"
-        if self._body:
-            headers["content-type"] = self.incarnation.content_type
-        if self._closes:
-            headers["stream-closed"] = "true"
         reply = await stream.request(
             "POST",
             retry_for - delay,
-            headers=headers,
-            incarnation=self.incarnation.id,
-            body=self._body,
+            headers=self._headers(),
+            body=self._append.body,
             accept=(403, 409, 412, *MISSING),
             is_bulk=not self._is_starting,
         )
@@ -296,17 +229,15 @@ class Producer:
             self._abort("overtaken")
 
     def _stored(self, offset: str | None, is_new: bool) -> None:
+        append = self._append
         if is_new and offset:
-            self.feed.publish(Page(self._body, offset, self._closes))
+            self.feed.publish(Page(append.body, offset, append.closes))
         else:
             self.feed.skip_to(offset)
-        self._sequence += 1
-        self._body = b""
-        self._is_sending = False
-        self._progress.notify()
-        if self._closes:
+        self._advance()
+        if append.closes:
             self._leave("closed")
-        elif self._queue:
+        elif self._queue.messages:
             self._schedule()
 
     def _tick(self) -> None:
@@ -314,7 +245,11 @@ class Producer:
         heartbeat = self._options.heartbeat
         silence = now - self._sent_at
         if not self._is_sending:
-            if not self._sequence and self._queue and silence >= min(heartbeat, _WATCH_SECONDS / 2):
+            if (
+                not self._sequence
+                and self._queue.messages
+                and silence >= min(heartbeat, _WATCH_SECONDS / 2)
+            ):
                 self._first_event = 1
                 self._send()
             elif silence >= heartbeat:
@@ -333,7 +268,7 @@ class Producer:
             self._beat()
 
     def _beat(self) -> None:
-        if not self._queue:
+        if not self._queue.messages:
             self.add(self._heartbeat)
         self._send()
 
@@ -346,7 +281,7 @@ class Producer:
         if self._batcher:
             self._batcher.leave()
         self._batcher = None
-        self._queue.clear()
+        self._queue.messages.clear()
         self._watch.end()
         for activity in (self._timer, self._pause, self._single):
             if activity:

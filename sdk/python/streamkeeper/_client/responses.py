@@ -17,6 +17,8 @@ from .events import has_events
 MISSING = (404, 410)
 """Statuses for a stream that is deleted, or whose name belongs to a newer one."""
 
+LIMIT_SECONDS = 10.0
+
 _MISSING_CODE = re.compile(r"stream_|offset_|subscription_|not_found$")
 """Our codes for these statuses. They remain if a proxy removes our headers."""
 
@@ -46,7 +48,7 @@ class Request(NamedTuple):
     """The statuses besides 2xx that are no error."""
     result: str | None = None
     """A member of the JSON that a success contains in place of an offset."""
-    limit: float = 10.0
+    limit: float = LIMIT_SECONDS
     """Seconds of each wait for the network. A machine that has lost power reports no error."""
     wait: float = 0
     """Further seconds for which the server may hold the request."""

@@ -87,9 +87,7 @@ class Stream:
         self, content_type: str, ttl: int | None = None, body: bytes = b""
     ) -> Incarnation | None:
         """Creates the stream. `None` if it exists."""
-        headers = {"content-type": content_type, "if-none-match": "*", "stream-batch": "true"}
-        if ttl:
-            headers["stream-ttl"] = str(ttl)
+        headers = creation_headers(content_type, ttl)
         reply = await self.request(
             "PUT", self.options.start_timeout, headers=headers, body=body, accept=(412,)
         )
@@ -144,7 +142,7 @@ class Stream:
             offset = page.offset
 
     def _incarnation(self, reply: Reply, content_type: str) -> Incarnation:
-        route = _route(self.url, reply.headers.get("stream-batch-name"))
+        route = route_of(self.url, reply.headers.get("stream-batch-name"))
         offset = reply.headers["stream-next-offset"]
         is_closed = reply.headers.get("stream-closed") == "true"
         return Incarnation(self, _incarnation_of(reply), offset, content_type, route, is_closed)
@@ -204,7 +202,15 @@ class Incarnation:
         return bool(now and now.id == self.id)
 
 
-def _route(url: str, name: str | None) -> Route | None:
+def creation_headers(content_type: str, ttl: int | None) -> dict[str, str]:
+    """The headers of a PUT that creates a stream, unless it exists."""
+    headers = {"content-type": content_type, "if-none-match": "*", "stream-batch": "true"}
+    if ttl:
+        headers["stream-ttl"] = str(ttl)
+    return headers
+
+
+def route_of(url: str, name: str | None) -> Route | None:
     if not name:
         return None
     mount, *rest = url.rsplit("/", name.count("/") + 1)

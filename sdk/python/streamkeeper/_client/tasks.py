@@ -61,6 +61,18 @@ async def within(seconds: float, work: Awaitable[T]) -> T:
 
 def run_in_pool(purpose: str, work: Callable[[], T]) -> asyncio.Future[T]:
     """Runs a blocking function in one of the threads for that purpose."""
+    try:
+        return _submit(purpose, work)
+    except RuntimeError:
+        # Pools take no work once the main thread has ended, but other threads may still write.
+        return asyncio.ensure_future(_run_here(work))
+
+
+async def _run_here(work: Callable[[], T]) -> T:
+    return work()
+
+
+def _submit(purpose: str, work: Callable[[], T]) -> asyncio.Future[T]:
     loop = asyncio.get_running_loop()
     monkey = sys.modules.get("gevent.monkey")
     if not (monkey and monkey.is_module_patched("threading")):

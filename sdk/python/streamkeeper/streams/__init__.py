@@ -1,11 +1,12 @@
-"""Reads streams, and continues after any interruption.
+"""Reads and writes streams, and continues after any interruption.
 
     from streamkeeper.streams import follow
 
     for batch in follow("http://localhost:4437/v1/stream/news"):  # or `async for`
         print(batch.messages)
 
-For pages, the file `static/streams.js` of this package has the same functions.
+For pages, the file `static/streams.js` of this package has the same readers, and
+`static/writer.js` the writer.
 """
 
 # `_one` and `_many` decide what to request, and turn responses into batches. `_session` adds the
@@ -16,8 +17,10 @@ from ._errors import StreamError, StreamErrorCode
 from ._follower import Follower
 from ._functions import follow, follow_many
 from ._types import Batch, Status, Update, Updates
+from ._writer.writer import AsyncWriter, Writer, open_writer
 
 __all__ = [
+    "AsyncWriter",
     "Batch",
     "Follower",
     "Status",
@@ -25,6 +28,8 @@ __all__ = [
     "StreamErrorCode",
     "Update",
     "Updates",
+    "Writer",
     "follow",
     "follow_many",
+    "open_writer",
 ]

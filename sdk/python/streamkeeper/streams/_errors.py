@@ -26,7 +26,7 @@ StreamErrorCode = Literal[
 * `replaced`: another stream now has its name, or a restore has lost the data at the offset.
 * `trimmed`: the data at the offset was removed. You can continue at `earliest_offset`.
 * `unauthorized`: the server has refused two credentials in a row with 401.
-* `forbidden`: the credential does not allow this read.
+* `forbidden`: the credential does not allow this request.
 * `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
 * `unavailable`: any other failure. It is only reported to `on_status`, and never raised.
 * `closed`: a writer has appended to a closed stream.
@@ -49,7 +49,9 @@ TOO_LONG = "the URL or the headers are too long. For many streams, use a prefix"
 
 
 class StreamError(Exception):
-    """A stream cannot be read. The message names the URL without its query, and the cause."""
+    """A stream cannot be read or written. The message names the URL without its query, and the
+    cause.
+    """
 
     code: StreamErrorCode
     """The kind of failure. It is stable, unlike the message."""

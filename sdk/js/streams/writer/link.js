@@ -1,0 +1,188 @@
+// @ts-check
+// A writer's way to its stream: the current credentials, and what follows a failed request.
+"use strict"
+
+const { isControlFlow } = require("../../client/foreign.js")
+const { attempt } = require("../../client/request.js")
+const { sleep } = require("../../client/time.js")
+const { parseUrl, renew } = require("../arguments.js")
+const { StreamError, errorOf } = require("../error.js")
+const { Retries, retryAfterMs } = require("../retries.js")
+const { statusReporter } = require("../status.js")
+
+/** @typedef {import("../../client/exchange.js").Reply} Reply */
+/** @typedef {import("../../client/error.js").Failure} Failure */
+
+const REQUEST_MS = 30_000
+/** It still fits into a timer. */
+const LONGEST_REQUEST_MS = 2e9
+
+/** Time for which shared requests reuse the results of the functions `url` and `headers`. */
+const FRESH_MS = 1000
+
+/** Statuses that other servers of the protocol send in plain text, but so may a proxy. */
+const AMBIGUOUS = [400, 409, 412]
+
+/**
+ * The meaning of a refusal for a writer, if it differs from that for a reader. Other servers send
+ * no error codes, so headers decide.
+ * @param {Reply} reply
+ * @returns {import("../index").StreamErrorCode | undefined}
+ */
+function codeOf({ status, headers, problem }) {
+  if (status === 403 && headers.has("producer-epoch")) return "superseded"
+  if (status === 409 && headers.has("stream-closed")) return "closed"
+  // With the last two, the server has forgotten what it had acknowledged.
+  if (status === 412 || headers.has("producer-expected-seq") || problem === "epoch_not_at_zero")
+    return "replaced"
+  return status === 413 ? "too_large" : undefined
+}
+
+/** @param {import("../index").ReadOptions["headers"]} headers */
+const normalized = (headers) => Object.fromEntries(new Headers(/** @type {Headers} */ (headers)))
+
+class Link {
+  #url
+  #headers
+  #report
+  #retries = new Retries()
+  #renewedAt = -Infinity
+  #aborter = new AbortController()
+  /** The settings of each single request. */
+  init = { isEndless: true, signal: this.#aborter.signal }
+  /** Whether the server is known to be Streamkeeper, whose refusals all have an error code. */
+  hasErrorCodes = false
+  /**
+   * It is replaced when the address or the credentials change.
+   * @type {import("../../client/request.js").Stream}
+   */
+  stream
+
+  /**
+   * @param {import("../index").Renewable<string | URL>} url
+   * @param {import("../writer").WriterOptions} options
+   */
+  constructor(url, { headers, credentials, onStatus, requestTimeout = REQUEST_MS }) {
+    if (!(requestTimeout > 0)) throw new TypeError("`requestTimeout` must be milliseconds above 0")
+    this.#url = url
+    this.#headers = headers
+    this.#report = statusReporter(onStatus)
+    const isFixed = typeof url !== "function" && typeof headers !== "function"
+    this.stream = {
+      url: typeof url === "function" ? "the stream" : parseUrl(url).href,
+      headers: typeof headers === "function" ? {} : normalized(headers),
+      credentials,
+      retryMs: Infinity,
+      limitMs: Math.min(requestTimeout, LONGEST_REQUEST_MS),
+      renew: isFixed ? undefined : () => this.renew(),
+    }
+  }
+
+  /** Whether a shared request may use `stream` as it is. */
+  get isFresh() {
+    return !this.stream.renew || performance.now() - this.#renewedAt < FRESH_MS
+  }
+
+  /** Calls the functions `url` and `headers`. */
+  async renew() {
+    const url = parseUrl(await renew(this.#url)).href
+    const headers = normalized(await renew(this.#headers))
+    const { stream } = this
+    if (url !== stream.url || JSON.stringify(headers) !== JSON.stringify(stream.headers))
+      this.stream = { ...stream, url, headers }
+    this.#renewedAt = performance.now()
+    return this.stream
+  }
+
+  /**
+   * Repeats a request until it succeeds, or the server sends a status of `accept`. Throws any other
+   * refusal.
+   * @param {import("../../client/request.js").Init} init
+   */
+  async request({ accept, ...init }) {
+    const { signal } = this.#aborter
+    for (;;) {
+      const outcome = await attempt(this.stream, { ...init, ...this.init })
+      if (signal.aborted) throw signal.reason
+      if (!(outcome instanceof Error)) return this.succeed(outcome)
+      if (isControlFlow(outcome.cause)) throw outcome.cause
+      const { reply } = outcome
+      const error = this.explain(outcome)
+      if (reply && error.code !== "unavailable" && accept?.includes(reply.status))
+        return this.succeed(reply)
+      await sleep(this.pauseAfter(error, outcome), signal)
+    }
+  }
+
+  /**
+   * Notes that the server has answered.
+   * @template Answer
+   * @param {Answer} answer
+   */
+  succeed(answer) {
+    this.#retries.after({ hasAdvanced: true, lastedMs: 0, retryAfterMs: 0 })
+    this.#report()
+    return answer
+  }
+
+  /**
+   * Returns the pause before the next attempt, or throws the error if it is final.
+   * @param {StreamError} error
+   * @param {Failure} failure its origin
+   */
+  pauseAfter(error, { reply, retryAfter }) {
+    this.#renewedAt = -Infinity
+    const header = reply?.headers.get("retry-after") ?? String(retryAfter)
+    const next = this.#retries.after({
+      failure: error,
+      hasAdvanced: false,
+      lastedMs: 0,
+      retryAfterMs: retryAfterMs(header, Date.now()),
+    })
+    if (next.error) this.#report(next.error)
+    return next.pauseMs
+  }
+
+  /** @param {Failure} failure */
+  explain({ reply, message, status, cause }) {
+    if (!reply || this.#isFromProxy(reply) || reply.status >= 500)
+      return this.error("unavailable", message, { status, cause })
+    return this.refusal(reply)
+  }
+
+  /** @param {Reply} reply */
+  refusal(reply) {
+    const { code, message, status } = errorOf(reply)
+    return this.error(codeOf(reply) ?? (code === "not_found" ? "deleted" : code), message, {
+      status,
+    })
+  }
+
+  /** @type {(...parts: ConstructorParameters<typeof StreamError>) => StreamError} */
+  error(code, message, details) {
+    // The query may contain a credential.
+    return new StreamError(
+      code,
+      `Cannot write ${this.stream.url.split("?")[0]}: ${message}`,
+      details,
+    )
+  }
+
+  /** @param {Reply} reply */
+  #isFromProxy({ status, headers, problem }) {
+    if (!AMBIGUOUS.includes(status)) return false
+    const type = headers.get("content-type") ?? ""
+    if (problem && type.startsWith("application/problem+json")) return false
+    return this.hasErrorCodes || type.startsWith("text/html")
+  }
+
+  /**
+   * Ends the current request, unless it is shared.
+   * @param {unknown} [reason]
+   */
+  abort(reason) {
+    this.#aborter.abort(reason)
+  }
+}
+
+module.exports = { FRESH_MS, Link }

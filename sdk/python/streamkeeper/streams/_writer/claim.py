@@ -1,0 +1,155 @@
+"""Finds or creates the stream of a writer, and starts the epoch of its producer."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from typing import Collection, Literal, NamedTuple
+
+from ..._client.responses import Reply
+from ..._client.stream import creation_headers
+from .link import Link
+
+_NO_CLAIMS = 400
+"""The status with which a server without claims refuses the empty append."""
+
+_COUNT = re.compile(r"([0-9]{1,15})(:|$)")
+"""A note begins with the count. Anything else follows after a colon."""
+
+Kind = Literal["claimed", "temporary", "guessed"]
+"""The origin of an epoch. It is guessed on a server without claims."""
+
+
+class Settings(NamedTuple):
+    name: str | None
+    replay: bool
+    content_type: str
+    ttl: int | None
+
+
+class Claim(NamedTuple):
+    id: str
+    kind: Kind
+    epoch: int
+    sequence: int
+    """The number of the first append."""
+    stored: int | None
+    """The producer's count."""
+    is_closed: bool
+    incarnation_id: str | None
+    batch_name: str | None
+
+
+def guess_above(epoch: int) -> int:
+    """An epoch above another one, which no rival is likely to choose too. The server would take
+    one's appends for repetitions of the other's.
+    """
+    return epoch + 1 + secrets.randbits(20)
+
+
+def epoch_of(reply: Reply) -> int:
+    return int(reply.headers.get("producer-epoch", 0))
+
+
+def _count_of(reply: Reply) -> int | None:
+    found = _COUNT.match(reply.headers.get("producer-note", ""))
+    return int(found[1]) if found else None
+
+
+def _is_closed(reply: Reply) -> bool:
+    return reply.headers.get("stream-closed") == "true"
+
+
+class Claimant:
+    def __init__(self, link: Link, settings: Settings) -> None:
+        self._link = link
+        self._settings = settings
+        self._id = settings.name or f"sk-temporary-{secrets.token_hex(8)}"
+        self._incarnation_id: str | None = None
+        self._batch_name: str | None = None
+
+    async def claim(self) -> Claim:
+        # The claim comes first, because it needs only the grant `append`.
+        offer = await self._send(0, 0, (_NO_CLAIMS, 404))
+        if not offer.is_success:
+            await self._create(lacks_claims=offer.status == _NO_CLAIMS)
+            offer = await self._send(0, 0, (_NO_CLAIMS,))
+        while offer.is_success:
+            self._bind(offer)
+            epoch = epoch_of(offer)
+            if not self._settings.name:
+                return self._result("temporary", epoch, 0, offer)
+            # A writer that will be refused must not supersede another one.
+            self._check_replay(_count_of(offer))
+            if _is_closed(offer):
+                return self._result("claimed", epoch, 0, offer)
+            sequence = secrets.randbits(32)
+            taken = await self._send(epoch, sequence, (_NO_CLAIMS, 403))
+            if taken.is_success:
+                return self._result("claimed", epoch, sequence + 1, taken)
+            if taken.status == _NO_CLAIMS:
+                break
+            # With the same epoch, a rival has received the same offer, and has taken it first.
+            if epoch_of(taken) != epoch:
+                raise self._link.refusal(taken)
+            offer = await self._send(0, 0, (_NO_CLAIMS,))
+        return self._result("guessed", guess_above(0), 0, None)
+
+    async def _send(self, epoch: int, sequence: int, accept: Collection[int]) -> Reply:
+        """With the epoch 0, it only asks for an offer. The note counts only for a new producer."""
+        headers = {
+            "producer-claim": "true",
+            "producer-id": self._id,
+            "producer-epoch": str(epoch),
+            "producer-seq": str(sequence),
+            "stream-batch": "true",
+        }
+        if self._settings.name:
+            headers["producer-note"] = "0"
+        if self._incarnation_id:
+            headers["stream-incarnation"] = self._incarnation_id
+        reply = await self._link.request("POST", headers, accept=accept)
+        if reply.problem == "invalid_producer":
+            raise self._link.refusal(reply)
+        return reply
+
+    async def _create(self, lacks_claims: bool) -> None:
+        """Without claims, only these requests can say whether the stream exists, and name it."""
+        headers = creation_headers(self._settings.content_type, self._settings.ttl)
+        # Servers that ignore the condition answer 200 or 409 for a stream that exists.
+        accept = (409, 412, 403) if lacks_claims else (409, 412)
+        reply = await self._link.request("PUT", headers, accept=accept)
+        if lacks_claims and not reply.is_success:
+            reply = await self._link.request("HEAD", {"stream-batch": "true"}, accept=(403,))
+        if reply.is_success:
+            self._bind(reply)
+
+    def _bind(self, reply: Reply) -> None:
+        if not self._incarnation_id:
+            self._incarnation_id = reply.headers.get("stream-incarnation")
+            self._batch_name = reply.headers.get("stream-batch-name")
+            self._link.has_error_codes = bool(self._incarnation_id)
+
+    def _check_replay(self, count: int | None) -> None:
+        if count is None and self._settings.replay:
+            raise self._link.error(
+                "refused",
+                "`replay` needs the count of this `name`, which is unknown: the server does not "
+                "count, or another client has written with that name",
+            )
+
+    def _result(self, kind: Kind, epoch: int, sequence: int, reply: Reply | None) -> Claim:
+        named = _count_of(reply) if reply else None
+        count = named if self._settings.name else 0
+        self._check_replay(count)
+        is_closed = bool(reply and _is_closed(reply))
+        return Claim(
+            self._id,
+            kind,
+            epoch,
+            sequence,
+            count,
+            is_closed,
+            self._incarnation_id,
+            self._batch_name,
+        )

@@ -1,0 +1,316 @@
+"""`open_writer`: the shared trials, and what they cannot show."""
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import threading
+import time
+
+import httpx
+import pytest
+
+import streamkeeper
+from gateway import Gateway
+from kit import HERE, ROOT, install, until
+from streamkeeper.streams import StreamError, open_writer
+
+ENVIRONMENT = {**os.environ, "PYTHONPATH": str(HERE.parent)}
+
+
+@pytest.fixture
+def url(server, name):
+    return f"{server.url}/{name}"
+
+
+def stored(url):
+    response = httpx.get(url)
+    return response.json(), "stream-closed" in response.headers
+
+
+def is_append(request):
+    return request.method == "POST" and bool(request.body)
+
+
+def run(code, *arguments, **options):
+    command = [sys.executable, "-c", code, *map(str, arguments)]
+    options = {"env": ENVIRONMENT, **options}
+    return subprocess.run(command, capture_output=True, text=True, timeout=120, **options)
+
+
+def code_of(call, *arguments, **options):
+    with pytest.raises(StreamError) as raised:
+        call(*arguments, **options)
+    return raised.value.code
+
+
+# Both kinds of writer have one sender, so each takes one of the two types.
+@pytest.mark.parametrize("kind, trials", [("sync", "^JSON"), ("async", "^text")])
+def test_the_shared_trials_pass(kind, trials):
+    if not shutil.which("node"):
+        pytest.skip("there is no node")
+    environment = {
+        "STREAMKEEPER_TRIALS": trials,
+        **ENVIRONMENT,
+        "STREAMKEEPER_BIN": str(streamkeeper.binary_path()),
+    }
+    runner = ["node", ROOT / "sdk/js/test/writers/trials.mjs", "package"]
+    adapter = [sys.executable, HERE / "streams_writer.py", kind]
+    subprocess.run([*runner, *adapter], env=environment, check=True)
+
+
+def test_the_guide_works_with_the_installed_package(server, tmp_path):
+    install(tmp_path, HERE.parent)
+    assert (tmp_path / "streamkeeper/static/writer.js").exists()
+    guide = (ROOT / "docs/guides/writing.md").read_text()
+    code = re.search(r"```python\n(.*?)```", guide, re.DOTALL)[1]
+    code = code.replace("http://localhost:4437/v1/stream", server.url)
+    result = run(code, cwd=tmp_path, env={**os.environ, "PYTHONPATH": str(tmp_path)})
+    assert (result.stdout, result.stderr) == ("3\n", "")
+    assert httpx.get(f"{server.url}/writing/log").text == "build\ntest\ndeploy\n"
+
+
+def test_a_list_is_one_message_and_one_that_is_not_json_does_not_count(url):
+    messages = [[1, 2], [], None, "é", {"a": []}]
+    with open_writer(url, ttl=600) as writer:
+        for wrong in (b"", {1}, float("nan")):
+            with pytest.raises((TypeError, ValueError)):
+                writer.append(wrong)
+        for message in messages:
+            writer.append(message)
+    assert (writer.count, stored(url)) == (5, (messages, True))
+    assert httpx.head(url).headers["stream-ttl"] == "600"
+    assert code_of(writer.append, 1) == "closed"
+
+
+@pytest.mark.parametrize("job", ["job", None])
+def test_bytes_are_copied_and_empty_messages_count(url, job):
+    options = {"name": job, "content_type": "application/octet-stream"}
+    with open_writer(url, **options) as writer:
+        buffer = bytearray(b"\xff\x00")
+        for message in (b"", buffer, "é", b"\xfe" * 600_000, ""):
+            writer.append(message)
+            buffer[1] += message is buffer
+            writer.flush()
+        with pytest.raises(TypeError):
+            writer.append(1)
+    assert httpx.get(url).content == b"\xff\x00\xc3\xa9" + b"\xfe" * 600_000
+    assert (writer.count, open_writer(url, **options).count) == (5, 5 if job else 0)
+
+
+def test_an_exception_and_detach_leave_the_stream_open(url):
+    async def fail():
+        async with open_writer(url) as writer:
+            await writer.append(2)
+            raise KeyError
+
+    with pytest.raises(KeyError), open_writer(url) as writer:
+        writer.append(1)
+        raise KeyError
+    with pytest.raises(KeyError):
+        asyncio.run(fail())
+    with open_writer(url) as writer:
+        writer.append(3)
+        writer.detach()
+    assert code_of(writer.close) == "closed"
+    assert stored(url) == ([1, 2, 3], False)
+
+
+def test_the_newer_writer_of_a_name_wins(url):
+    old = open_writer(url, name="job")
+    old.append(1)
+    old.flush()
+    new = open_writer(url, name="job")
+    assert new.count == 1
+    old.append(2)
+    assert {code_of(call) for call in (old.flush, old.close, old.detach)} == {"superseded"}
+    assert code_of(old.append, 3) == "superseded"
+    new.close()
+    assert code_of(open_writer(url, name="job").append, 4) == "closed"
+    assert stored(url) == ([1], True)
+
+
+def test_threads_share_a_writer_and_writers_share_a_stream(url):
+    def write(id, writer):
+        for number in range(2000):
+            writer.append([id, number])
+            if number % 500 == 0:
+                writer.flush()
+
+    writers = [open_writer(url), open_writer(url)]
+    threads = [threading.Thread(target=write, args=(id, writers[id % 2])) for id in range(4)]
+    for step in (threading.Thread.start, threading.Thread.join):
+        for thread in threads:
+            step(thread)
+    for step in ("flush", "close"):
+        for writer in writers:
+            getattr(writer, step)()
+    messages, _ = stored(url)
+    for id in range(4):
+        assert [number for each, number in messages if each == id] == list(range(2000))
+
+
+def test_messages_travel_while_the_event_loop_is_blocked(url):
+    async def main():
+        writer = await open_writer(url, headers=dict)
+        await writer.append(1)
+        until(lambda: stored(url) == ([1], False), "message")
+
+    asyncio.run(main())
+
+
+def test_async_functions_run_in_the_loop_of_the_caller(url):
+    loops = set()
+
+    async def note_loop(_=None):
+        loops.add(asyncio.get_running_loop())
+        return {}
+
+    async def main():
+        async with open_writer(url, headers=note_loop, on_status=note_loop) as writer:
+            await writer.append(1)
+        assert loops == {asyncio.get_running_loop()}
+
+    asyncio.run(main())
+
+
+def test_writers_with_equal_headers_share_requests(server, name):
+    with Gateway(server.url) as gateway:
+        urls = [f"{gateway.url}/{name}{number}" for number in range(20)]
+        tokens = "ab" * 10
+        writers = [
+            open_writer(url, headers={"authorization": token})
+            for url, token in zip(urls, tokens, strict=True)
+        ]
+        for writer, token in zip(writers, tokens, strict=True):
+            writer.append(token)
+        for writer in writers:
+            writer.detach()
+    appends = list(filter(is_append, gateway.requests))
+    assert len(appends) < 10
+    for request in appends:
+        texts = {entry["text"] for entry in json.loads(request.body)["entries"]}
+        assert texts == {f'["{request.headers["authorization"]}"]'}
+
+
+def test_without_claims_each_run_of_a_name_is_stored_but_replay_is_refused(server, name, url):
+    def refuse_claims(request):
+        return {"status": 400, "code": "empty_body"} if request.headers["producer-claim"] else None
+
+    with Gateway(server.url, refuse_claims) as gateway:
+        for number, job in enumerate(["job", "job", "job", None]):
+            writer = open_writer(f"{gateway.url}/{name}", name=job)
+            writer.append(number)
+            writer.detach()
+            assert writer.count == (None if job else 1)
+        assert code_of(open_writer, f"{gateway.url}/{name}", name="job", replay=True) == "refused"
+    assert stored(url) == ([0, 1, 2, 3], False)
+    writer = open_writer(url, name="job")
+    assert writer.count is None
+    assert code_of(open_writer, url, name="job", replay=True) == "refused"
+    writer.close()
+
+
+def test_a_batch_that_was_stored_before_a_413_is_not_stored_again_in_halves(server, name, url):
+    faults = ["late", "lost", 413]
+
+    def fault(request):
+        return faults.pop(0) if faults and is_append(request) else None
+
+    with Gateway(server.url, fault) as gateway:
+        writer = open_writer(f"{gateway.url}/{name}")
+        writer.append(0)
+        until(lambda: len(faults) == 2, "append")
+        for number in range(1, 5):
+            writer.append(number)
+        assert code_of(writer.close) == "too_large"
+    assert stored(url) == ([0, 1, 2, 3, 4], False)
+
+
+def test_a_cancelled_block_does_not_wait_for_the_server(server, name, url):
+    is_down = False
+
+    async def write():
+        nonlocal is_down
+        async with open_writer(f"{gateway.url}/{name}") as writer:
+            is_down = True
+            await writer.append(1)
+            asyncio.get_running_loop().call_later(0.1, asyncio.current_task().cancel)
+            await writer.flush()
+
+    with Gateway(server.url, lambda _: 502 if is_down else None) as gateway:
+        with pytest.raises(asyncio.CancelledError):
+            asyncio.run(write())
+        is_down = False
+        until(lambda: stored(url) == ([1], False), "message")
+
+
+def test_an_error_that_no_call_receives_is_logged(url, caplog):
+    writer = open_writer(url)
+    httpx.delete(url)
+    writer.append(1)
+    del writer
+    until(lambda: "Messages that are not confirmed: 1" in caplog.text, "report")
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"replay": True}, {"name": "a\n"}, {"ttl": 0.5}, {"content_type": ""}, {"request_timeout": 0}],
+)
+def test_options_that_no_retry_can_correct_are_refused(url, options):
+    with pytest.raises(ValueError, match=next(iter(options))):
+        open_writer(url, **options)
+
+
+ENDINGS = {
+    "script": "write()",
+    "asyncio": "async def main(): await (await open_writer(url)).append(1)\nasyncio.run(main())",
+    "thread": "threading.Thread(target=lambda: (threading.main_thread().join(), write())).start()",
+    "child": "child = multiprocessing.get_context('fork').Process(target=write)\nchild.start()",
+    "gevent": "write()",
+}
+PROGRAM = """
+import asyncio, multiprocessing, os, sys, threading
+from streamkeeper.streams import StreamError, open_writer
+url = sys.argv[1].replace("127.0.0.1", "localhost")
+first = open_writer(url)
+def write():
+    open_writer(url, headers=dict).append(1)
+"""
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_a_program_that_ends_without_close_stays_until_its_messages_are_stored(
+    server, name, url, ending
+):
+    def delay(request):
+        time.sleep(0.5 if is_append(request) else 0)
+
+    patch = "import gevent.monkey; gevent.monkey.patch_all()" if ending == "gevent" else ""
+    with Gateway(server.url, delay) as gateway:
+        result = run(patch + PROGRAM + ENDINGS[ending], f"{gateway.url}/{name}")
+        assert (result.returncode, result.stderr, stored(url)) == (0, "", ([1], False))
+
+
+def test_a_program_that_ends_reports_what_is_not_stored(url):
+    result = run(PROGRAM + "import httpx; httpx.delete(url); first.append(1)", url)
+    assert re.fullmatch(r"Cannot write .* Messages that are not confirmed: 1\n", result.stderr)
+
+
+def test_the_child_of_a_fork_cannot_use_the_writer_of_its_parent(url):
+    code = """
+first.append(1)
+if not os.fork():
+    try:
+        first.append(2)
+    except StreamError as error:
+        sys.exit(print(error.code))
+os.wait()
+first.close()
+"""
+    result = run(PROGRAM + code, url)
+    assert (result.stdout, stored(url)) == ("refused\n", ([1], True))
+    assert "not confirmed" not in result.stderr
