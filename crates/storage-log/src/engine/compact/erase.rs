@@ -246,15 +246,17 @@ impl Engine {
     }
 
     /// The two newest compacted segments, if the older one is small. Erasing seals the journal
-    /// early, so it would otherwise leave a small file each time.
+    /// early, so it would otherwise leave a small file each time. The older one is small if it is
+    /// tiny, or not much larger than the new data. So the work follows the size of that data.
     fn small_newest_pair(&self) -> Option<[Cover; 2]> {
         let compacted = self.compacted.read();
         let mut newest = compacted.iter().rev();
-        let (newer, _) = newest.next()?;
+        let (newer, new) = newest.next()?;
         let (older, file) = newest.next()?;
-        let is_small = |file: &CompactedSegment| file.size < self.options.segment_bytes / 2;
+        let segment_bytes = self.options.segment_bytes;
+        let limit = (2 * new.size).clamp(segment_bytes / 64, segment_bytes / 2);
         let is_whole = !file.is_damaged() && !self.hides_missing_file(older.first, newer.last);
-        (is_small(file) && is_whole).then_some([*older, *newer])
+        (file.size < limit && is_whole).then_some([*older, *newer])
     }
 
     /// Removes the files that compaction and merging have replaced but failed to remove, and makes

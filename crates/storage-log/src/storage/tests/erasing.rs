@@ -261,18 +261,34 @@ async fn an_old_file_that_cannot_be_removed_fails_the_erasure() {
 }
 
 #[tokio::test]
-async fn frequent_erasures_leave_few_files() {
+async fn frequent_erasures_leave_older_data_alone_and_few_files() {
     let env = SimEnv::new(1);
-    let (log, mut stream) = filled(&env, 0).await;
-    let mut revisions = vec![log.revision()];
-    for number in 0..7 {
+    let options = LogOptions { segment_bytes: 256 << 10, has_reserve: false, ..Default::default() };
+    let (log, _) =
+        LogStorage::open_in(Arc::new(env.process()), Path::new("/log"), options).unwrap();
+    let config = StreamConfig { content_type: ContentType::text(), ..Default::default() };
+    let mut stream = Written::create(&log, config).await;
+    let compacted = || -> Vec<PathBuf> {
+        let is_compacted = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "filed");
+        env.paths().into_iter().filter(is_compacted).collect()
+    };
+    let older = 200;
+    for number in 0..older {
+        stream.append(&log, message(number), 0).await;
+    }
+    log.erase(Written::ID, vec![position(0)], Vec::new()).await.unwrap();
+    let untouched = compacted();
+    let mut revision = log.revision().get();
+    for number in older..older + 200 {
         stream.append(&log, message(number), 0).await;
         log.erase(Written::ID, vec![position(number)], Vec::new()).await.unwrap();
-        revisions.push(log.revision());
-        let is_compacted = |path: &&PathBuf| path.extension().is_some_and(|kind| kind == "filed");
-        assert_eq!(env.paths().iter().filter(is_compacted).count(), 1);
+        log.settle();
+        assert!(std::mem::replace(&mut revision, log.revision().get()) < revision);
+        let files = compacted();
+        assert!(number > older + 20 || files.contains(&untouched[0]), "{number}: {files:?}");
+        assert!(files.len() <= 12, "{number}: {files:?}");
+        assert!(number % 100 > 0 || copies(&env, number) == 0, "{number}");
     }
-    assert!(revisions.is_sorted_by(|older, newer| older.get() < newer.get()), "{revisions:?}");
 }
 
 #[tokio::test]
