@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
+use streamkeeper::server::ServerExt;
 use streamkeeper::{EraseError, EraseRequest, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_protocol::Filter;
 
@@ -76,13 +77,17 @@ impl Erasure {
         target: &Target,
     ) -> Result<Response, Problem> {
         let mut request = EraseRequest::new();
-        let resolve = async |position: Position| -> Result<ReadFrom, Problem> {
-            Ok(position.resolve(keeper, name).await?)
+        let positions = self.parts.iter().flat_map(|(from, until)| until.iter().chain([from]));
+        let numbers = positions.filter_map(|position| position.number());
+        let offsets = keeper.find_messages(name, numbers.collect()).await?;
+        let resolve = |position| match position {
+            Position::From(from) => from,
+            Position::Message(number) => ReadFrom::At(offsets[&number]),
         };
         for (from, until) in self.parts {
             request = match until {
-                Some(until) => request.range(resolve(from).await?, resolve(until).await?),
-                None => request.message(resolve(from).await?),
+                Some(until) => request.range(resolve(from), resolve(until)),
+                None => request.message(resolve(from)),
             };
         }
         if let Some(filter) = self.filter {

@@ -22,6 +22,13 @@ impl Position {
         }
     }
 
+    pub(super) fn number(self) -> Option<u64> {
+        match self {
+            Self::From(_) => None,
+            Self::Message(number) => Some(number),
+        }
+    }
+
     /// Finds the offset of a message number.
     pub(super) async fn resolve(
         self,

@@ -2,6 +2,7 @@
 
 mod ext;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -63,6 +64,14 @@ impl ServerExt for Streamkeeper {
         max_bytes: u64,
     ) -> Option<Result<Page, ReadError>> {
         self.peek_page(name, from, max_bytes)
+    }
+
+    fn find_messages(
+        &self,
+        name: &StreamName,
+        numbers: BTreeSet<u64>,
+    ) -> impl Future<Output = Result<BTreeMap<u64, Offset>, ReadError>> + Send {
+        self.find_numbers(name, numbers)
     }
 
     fn message_number_after(

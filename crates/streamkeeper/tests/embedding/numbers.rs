@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use streamkeeper::server::NumberedOffset;
+use streamkeeper::server::{NumberedOffset, ServerExt};
 use streamkeeper::{CreateRequest, MemoryStorage, ReadError, ReadFrom, Streamkeeper};
 use streamkeeper_testkit_embedded::faulty::Method;
 
@@ -28,6 +28,15 @@ async fn check(keeper: &Streamkeeper, name: &str, ends: &[u64], dropped: usize) 
         let NumberedOffset { offset, number: same, .. } = found.unwrap();
         assert_eq!((offset.position(), same), (begin, number), "{name}");
         assert_eq!(keeper.message_number(name, offset).await, Ok(number), "{name}");
+    }
+    for step in 1..4 {
+        let numbers = (dropped as u64..count + 3).step_by(step).chain([u64::MAX]);
+        let found = keeper.find_messages(&name.parse().unwrap(), numbers.clone().collect()).await;
+        let found = found.unwrap();
+        for number in numbers {
+            let alone = keeper.find_message(name, number).await.unwrap();
+            assert_eq!(found[&number].to_string(), alone.offset.to_string(), "{name} {number}");
+        }
     }
     let end = keeper.find_message(name, u64::MAX).await.unwrap();
     assert_eq!((end.offset.position(), end.number), (ends.last().copied().unwrap_or(0), count));
@@ -125,4 +134,19 @@ async fn a_late_message_is_found_as_fast_as_an_early_one() {
         let page = keeper.read_messages("long", found, 1).await.unwrap();
         assert_eq!(page.messages[0].data, number.to_string());
     }
+}
+
+#[tokio::test]
+async fn many_numbers_in_one_append_share_their_reads() {
+    let storage = Scripted::new();
+    let keeper = Streamkeeper::builder().shared_storage(storage.clone()).start().await.unwrap();
+    let body = format!("{:?}", (100_000..300_000).collect::<Vec<u64>>());
+    keeper.create("bulk", CreateRequest::json().body(body)).await.unwrap();
+    storage.take_read_bytes();
+    let numbers = (0..200_000).step_by(50).collect();
+    let found = keeper.find_messages(&name("bulk"), numbers).await.unwrap();
+    assert_eq!(found.len(), 4_000);
+    assert!(found.iter().all(|(number, offset)| offset.position() == 7 * number));
+    let bytes = storage.take_read_bytes();
+    assert!(bytes < 3 * 1_400_000, "{bytes} bytes");
 }

@@ -2,6 +2,8 @@
 //!
 //! A stream's own messages follow those that it inherits, so a fork has the numbers of its source.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use streamkeeper_protocol::stream::{NumberSearch, Numbered, StreamId, Trimmed};
 use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
 use streamkeeper_storage::{Chunk, Range, StorageError};
@@ -73,6 +75,55 @@ impl Streamkeeper {
         let (_, live) = self.find_live(name).await?;
         let search = self.find_number(name, &live, number);
         unless_deleted(&*self.system.runtime.storage, &live, search).await
+    }
+
+    /// See [`ServerExt::find_messages`](crate::server::ServerExt::find_messages).
+    pub(crate) async fn find_numbers(
+        &self,
+        name: &StreamName,
+        numbers: BTreeSet<u64>,
+    ) -> Result<BTreeMap<u64, Offset>, ReadError> {
+        if numbers.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let (_, live) = self.find_live(name).await?;
+        let search = self.find_in_order(name, &live, numbers);
+        unless_deleted(&*self.system.runtime.storage, &live, search).await
+    }
+
+    /// A search takes as long as reading the append that it ends in. So the messages after one that
+    /// was found are read once, and answer all numbers among them.
+    async fn find_in_order(
+        &self,
+        name: &StreamName,
+        live: &Live,
+        mut numbers: BTreeSet<u64>,
+    ) -> Result<BTreeMap<u64, Offset>, ReadError> {
+        let mut offsets = BTreeMap::new();
+        let mut bytes = FIRST_READ_BYTES;
+        while let Some(first) = numbers.pop_first() {
+            let found = self.find_number(name, live, first).await?;
+            offsets.insert(first, found.offset);
+            // A message has at least one byte.
+            if numbers.first().is_none_or(|next| next - found.number > bytes) {
+                continue;
+            }
+            let page = self.page(live, found.into(), bytes).await?;
+            let begins = page.chunks.iter().flat_map(|shared| shared.chunk.messages());
+            let mut after = found.number;
+            for (begin, _) in begins {
+                if numbers.first() == Some(&after) {
+                    numbers.pop_first();
+                    offsets.insert(after, live.offset(begin));
+                }
+                after += 1;
+            }
+            let is_near = numbers.first().is_some_and(|next| next - after < after - found.number);
+            bytes = if is_near { LARGEST_READ_BYTES.min(2 * bytes) } else { FIRST_READ_BYTES };
+            // Reading cached data never waits.
+            tokio::task::yield_now().await;
+        }
+        Ok(offsets)
     }
 
     async fn find_number(

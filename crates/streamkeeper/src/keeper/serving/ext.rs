@@ -1,5 +1,6 @@
 //! The trait of the methods for servers and clusters.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -98,6 +99,18 @@ pub trait ServerExt: sealed::Sealed {
         from: ReadFrom,
         max_bytes: u64,
     ) -> Option<Result<Page, ReadError>>;
+
+    /// Returns the offset of each of some message numbers, like
+    /// [`find_message`](Streamkeeper::find_message). Numbers that are near each other share a read.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Streamkeeper::find_message`].
+    fn find_messages(
+        &self,
+        name: &StreamName,
+        numbers: BTreeSet<u64>,
+    ) -> impl Future<Output = Result<BTreeMap<u64, Offset>, ReadError>> + Send;
 
     /// Returns the number of the message at an offset, like
     /// [`message_number`](Streamkeeper::message_number). Faster if it is near a known message
