@@ -90,7 +90,9 @@ async fn invalid_claims_and_notes_are_refused() {
 async fn a_batch_has_claims_and_notes() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = Stream::create(server.address(), TEXT).await;
-    let name = stream.path.strip_prefix(MOUNT).unwrap().trim_start_matches('/');
+    // A writer that may only append learns the name from its claim.
+    let asked = stream.send(&stream.post_claim("job", 0, 0).header("Stream-Batch", "true")).await;
+    let name = asked.header("stream-batch-name").unwrap();
     let entry = |epoch: u64, seq: u64, mut more: Value| {
         more["stream"] = json!(name);
         more["producer"] = json!({ "id": "job", "epoch": epoch, "seq": seq });

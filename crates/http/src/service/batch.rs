@@ -61,9 +61,12 @@ pub(super) fn offer(api: &Api, target: &Target) -> impl FnOnce(Response) -> Resp
     let name = asked
         .filter(|asked| api.options.batch && asked.eq_ignore_ascii_case(b"true"))
         .and_then(|_| target.request.uri.path().get(target.mount + 1..))
-        .map(|path| (header::STREAM_BATCH_NAME, header::value(escape_path(path))));
+        // Boxed, because the future of every append contains it.
+        .map(|path| Box::new(header::value(escape_path(path))));
     |mut response| {
-        response.headers_mut().extend(name);
+        if let Some(name) = name {
+            response.headers_mut().insert(header::STREAM_BATCH_NAME, *name);
+        }
         response
     }
 }

@@ -221,7 +221,8 @@ impl Call {
                     Ok(body) => body,
                     Err(problem) => return api.respond(Err(problem)),
                 };
-                api.respond(post::handle(&api, target, name, body).await)
+                let offer = batch::offer(&api, &target);
+                api.respond(post::handle(&api, target, name, body).await.map(offer))
             }),
             (_, ticket) => Self { api, cors }.without_body(target, name, query, ticket),
         }

@@ -99,7 +99,7 @@ impl Tour {
         let claim = json!({ "stream": "b", "producer": producer, "claim": true, "note": "0" });
         let body = json!({ "entries": [by(0), by(0), by(9), claim, head, close] }).to_string();
         let numbers = [("Producer-Id", "job"), ("Producer-Epoch", "0"), ("Producer-Seq", "0")];
-        let claim = [("Producer-Claim", "true"), ("Producer-Note", "0")];
+        let claim = [("Producer-Claim", "true"), ("Producer-Note", "0"), asks];
         self.ask("POST b", &[&numbers[..], &claim].concat(), "", 204).await;
         self.ask("POST __ds/batch", &[JSON], &body, 200).await;
         self.ask("POST __ds/batch", &[TEXT], &body, 415).await;
