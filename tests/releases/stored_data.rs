@@ -118,6 +118,14 @@ async fn producers_go_on(server: &mut Server) {
             server.append("prod/a", "application/json", "1", ("till-1", epoch, sequence)).await;
         assert_eq!(answer.status, status, "{what}: {answer:?}");
     }
+    // From format 5 on, archives have producers whose notes are their ids.
+    if server.names().await.iter().any(|name| name == "prod/noted") {
+        for id in ["compacted", "journaled"] {
+            let ask = Request::new("POST", server::path_of("prod/noted")).producer(id, 0, 0);
+            let answer = server.send(&ask.header("Producer-Claim", "true")).await;
+            assert_eq!(answer.header("producer-note"), Some(id));
+        }
+    }
 }
 
 /// The messages of older versions have numbers, too.

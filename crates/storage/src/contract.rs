@@ -41,6 +41,7 @@ macro_rules! storage_contract {
             a_large_message_is_a_page_of_its_own
             what_files_hold_is_what_is_read
             a_refused_commit_changes_nothing
+            producers_keep_their_notes
             a_deleted_stream_is_gone_and_its_name_is_free
             a_soft_deleted_stream_stays_readable_until_its_last_fork_lets_go
             a_fork_holds_its_own_data_from_its_point_on

@@ -1,5 +1,7 @@
 //! Versions: stored data of an earlier release, data of a later one, and nodes of two versions.
 
+use std::env;
+
 use async_nats::jetstream::{self, Context};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -8,7 +10,7 @@ use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, Stream, rig, until};
 
-use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS};
+use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS, settle};
 use crate::cluster::moves;
 
 /// All messages of a cluster in format 1, by shard and sequence number, followed by its answers.
@@ -126,6 +128,15 @@ async fn data_that_the_release_0_1_7_wrote_is_served_backed_up_and_erased() {
     back_up_and_erase(include_str!("release-0.1.7.jsonl")).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn notes_of_the_fourth_format_are_served() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = serve(&cluster, include_str!("format-4.jsonl")).await;
+    for id in ["in-state", "in-journal"] {
+        assert_eq!(moves::stream(&node.server, "chat").claim(id).await.1.as_deref(), Some(id));
+    }
+}
+
 async fn back_up_and_erase(sample: &str) {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let node = serve(&cluster, sample).await;
@@ -220,6 +231,87 @@ async fn the_first_erasure_raises_the_first_format() {
     chat.send(&erase).await.expect(200);
     assert_eq!(bucket.get("format").await.unwrap().unwrap(), "2");
     assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_note_raises_the_format_once_no_older_node_is_listed() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    cluster.create_in_first_format().await;
+    let node = cluster.node("n1");
+    let chat = moves::stream(&node.server, "chat");
+    chat.send(&chat.put()).await.expect(201);
+    announce_old_node(&cluster, Some(3)).await;
+    let noted = chat.post("1").producer("job", 0, 0).note("1");
+    for request in [&chat.post_claim("job", 0, 0), &noted] {
+        chat.send(request).await.expect_problem(400, "notes_unsupported");
+    }
+    let without_note = chat.post("").producer("job", 0, 0).header("Producer-Claim", "true");
+    chat.send(&without_note).await.expect(204);
+    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
+
+    bucket.delete("node.old").await.unwrap();
+    chat.send(&noted).await.expect(200);
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "4");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn notes_survive_a_takeover_a_backup_and_an_import_into_an_older_cluster() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = cluster.node("n1");
+    let chat = moves::stream(&node.server, "chat");
+    chat.send(&chat.put()).await.expect(201);
+    let (epoch, _) = chat.claim("job").await;
+    chat.send(&chat.post("1").producer("job", epoch, 1).note("1")).await.expect(200);
+    node.server.kill().unwrap();
+
+    let dir = tempfile::tempdir().unwrap();
+    moves::run(&cluster, dir.path(), "backup NATS copy").unwrap();
+    moves::run(&cluster, dir.path(), "log export copy -o all.jsonl").unwrap();
+    let Some(older) = Cluster::start(LONG_LEASE) else { return };
+    older.create_in_first_format().await;
+    moves::run(&older, dir.path(), "log import all.jsonl NATS").unwrap();
+    let bucket = connect(&older).await.get_key_value("streamkeeper").await.unwrap();
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "4");
+    let copy = moves::serve(&dir.path().join("copy"));
+    for server in [&cluster.node("n1").server, &copy, &older.node("n1").server] {
+        assert_eq!(moves::stream(server, "chat").claim("job").await.1.as_deref(), Some("1"));
+    }
+}
+
+/// Needs the last release in `STREAMKEEPER_OLDER_NODES`.
+#[tokio::test(flavor = "multi_thread")]
+async fn notes_begin_when_a_rolling_upgrade_ends() {
+    let Some(binaries) = env::var_os("STREAMKEEPER_OLDER_NODES") else { return };
+    let release = env::split_paths(&binaries).next().unwrap();
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let start_old =
+        |name| cluster.start_binary(&release, &cluster.nats.urls().join(","), name, &[]);
+    let first = start_old("n1").unwrap();
+    let old = start_old("n2").unwrap();
+    first.server.terminate(DEADLINE).unwrap();
+    let new = cluster.node("n1");
+    settle(&[&new, &old]).await;
+    let streams = [new.create("here").await, new.through(&old.create("there").await)];
+    for stream in &streams {
+        for node in [&new, &old] {
+            node.through(stream).send(&stream.post_claim("job", 0, 0)).await.expect(400);
+        }
+        stream.send(&stream.post("a").producer("earlier", 0, 0)).await.expect(200);
+    }
+
+    old.server.terminate(DEADLINE).unwrap();
+    let upgraded = cluster.node("n2");
+    settle(&[&new, &upgraded]).await;
+    for stream in &streams {
+        assert_eq!(stream.claim("earlier").await.1, None);
+        let (epoch, _) = stream.claim("job").await;
+        stream.send(&stream.post("b").producer("job", epoch, 1).note("1")).await.expect(200);
+        assert_eq!(upgraded.through(stream).claim("job").await.1.as_deref(), Some("1"));
+        assert_eq!(stream.text().await, "ab");
+    }
+    let refusal = start_old("n3").unwrap_err().to_string();
+    assert!(refusal.contains("has format \"4\""), "{refusal}");
 }
 
 /// Writes a heartbeat of the node `old`, with this version of the requests between nodes.

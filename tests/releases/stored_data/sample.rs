@@ -21,6 +21,17 @@ const NAMES: [&str; 8] = [
     "name/trail/",
 ];
 
+/// The headers of the first append of a producer whose note is its id.
+fn noted(id: &str) -> [(&str, &str); 5] {
+    [
+        TEXT,
+        ("Producer-Id", id),
+        ("Producer-Epoch", "1"),
+        ("Producer-Seq", "0"),
+        ("Producer-Note", id),
+    ]
+}
+
 /// Requests to the streams of a server, each of which has to succeed.
 struct Writer<'a>(&'a mut Server);
 
@@ -95,6 +106,8 @@ pub(super) async fn write(server: &mut Server) {
         let producer = [("Producer-Id", id), ("Producer-Epoch", epoch), ("Producer-Seq", sequence)];
         to.append("prod/a", &[&[JSON], &producer[..]].concat(), r#"{"n":1}"#).await;
     }
+    to.create("prod/noted", &[TEXT], "").await;
+    to.append("prod/noted", &noted("compacted"), "a").await;
     to.create("prod/seq", &[TEXT, ("Stream-Seq", "007")], "").await;
     to.append("prod/seq", &[TEXT, ("Stream-Seq", "008")], "8").await;
     for name in NAMES {
@@ -133,6 +146,7 @@ pub(super) async fn write_more(server: &mut Server) {
     let producer =
         [JSON, ("Producer-Id", "till-1"), ("Producer-Epoch", "3"), ("Producer-Seq", "1")];
     to.append("prod/a", &producer, r#"{"n":2}"#).await;
+    to.append("prod/noted", &noted("journaled"), "b").await;
     for incarnation in ["first", "second"] {
         to.create("again/x", &[TEXT], incarnation).await;
         if incarnation == "first" {

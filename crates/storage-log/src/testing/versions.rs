@@ -162,10 +162,9 @@ fn read_only_tools_do_not_upgrade_a_directory() {
     assert_eq!(text(), "streamkeeper-log 1\n");
     assert_eq!(check_format(&log.path()).unwrap(), Some(1));
     assert_eq!(check_format(&log.sibling("")).unwrap(), None);
-    // Opening a backup is a restore.
-    for (dir, version) in [(&log.path(), 3), (&copy, 4)] {
+    for dir in [&log.path(), &copy] {
         assert_eq!(contents(dir), before);
-        assert_eq!(check_format(dir).unwrap(), Some(version));
+        assert_eq!(check_format(dir).unwrap(), Some(5));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::writer::{ALL, Writer, append_record, appended, batch, fresh_id};
 use crate::{Entry, Storage, StorageError};
 use streamkeeper_protocol::stream::Record;
-use streamkeeper_protocol::{Producer, StreamName, StreamSeq, Timestamp};
+use streamkeeper_protocol::{Batch, Producer, ProducerNote, StreamName, StreamSeq, Timestamp};
 
 /// A created stream can be loaded, with its first messages; other names do not exist.
 pub async fn a_created_stream_is_loaded(storage: &impl Storage) {
@@ -83,6 +83,25 @@ pub async fn a_refused_commit_changes_nothing(storage: &impl Storage) {
     writer.write(record).await;
     writer.assert_loads().await;
     assert_eq!(writer.text(0, ALL, ALL).await, "x");
+}
+
+/// The state has the note of each producer's last record.
+pub async fn producers_keep_their_notes(storage: &impl Storage) {
+    let mut writer = Writer::created(storage, "notes").await;
+    for (seq, note, message) in [("0", "a", ""), ("1", "b", "x"), ("2", "", "y"), ("3", "c", "")] {
+        let producer = Producer::parse(Some(b"p"), Some(b"1"), Some(seq.as_bytes()));
+        let record = Record::Appended {
+            batch: Batch::one(message.into()),
+            producer: producer.expect("a producer"),
+            note: ProducerNote::parse(note.as_bytes()).ok(),
+            seq: None,
+            closes: false,
+            at: Timestamp::from_millis(2),
+        };
+        writer.write(record).await;
+        writer.assert_loads().await;
+    }
+    assert_eq!(writer.text(0, ALL, ALL).await, "xy");
 }
 
 /// Writes to one stream do not affect other streams.

@@ -7,6 +7,7 @@ mod kit;
 mod actors;
 mod answers;
 mod api;
+mod claims;
 mod clock_jumps;
 mod clock_restarts;
 mod crash_reports;

@@ -175,7 +175,7 @@ async fn a_log_with_stubs_is_refused_without_its_archive() {
     for error in errors {
         assert!(error.contains("only in its archive"), "{error}");
     }
-    assert_eq!(check_format(dir).unwrap(), Some(3));
+    assert_eq!(check_format(dir).unwrap(), Some(5));
     // An interrupted stub does no harm, and a server without a limit reads the stubs.
     fs::write(dir.join("filed/stub.tmp"), b"SKSTUB\0").unwrap();
     kit.restart(store.bucket("a"), quick()).await.unwrap();

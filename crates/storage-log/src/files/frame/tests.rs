@@ -5,7 +5,9 @@ use proptest::prelude::*;
 use streamkeeper_protocol::stream::{
     Ancestor, Expiry, Origin, Retention, StreamConfig, StreamState,
 };
-use streamkeeper_protocol::{Batch, ContentType, Offset, Producer, StreamSeq, Timestamp, Ttl};
+use streamkeeper_protocol::{
+    Batch, ContentType, Offset, Producer, ProducerNote, StreamSeq, Timestamp, Ttl,
+};
 use uuid::Uuid;
 
 fn id() -> impl Strategy<Value = StreamId> {
@@ -82,7 +84,7 @@ fn record() -> impl Strategy<Value = Record> {
             |(batch, producer, closes, at)| Record::Appended {
                 batch,
                 producer,
-                note: None,
+                note: ProducerNote::parse(b"7").ok().filter(|_| at.as_millis() % 2 == 0),
                 seq: StreamSeq::parse(b"seq-1").ok().filter(|_| closes),
                 closes,
                 at,

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use streamkeeper_protocol::stream::{Record, StreamConfig};
-use streamkeeper_protocol::{Batch, Producer, ProducerId, Timestamp};
+use streamkeeper_protocol::{Batch, Producer, ProducerId, ProducerNote, Timestamp};
 
 use super::*;
 use crate::testing::fixture::id;
@@ -39,8 +39,10 @@ impl Busy {
             let producer = Some(Producer { id, epoch: 0, seq });
             let batch = Batch::one("x".into());
             let at = Timestamp::from_millis(seq as i64);
-            let record =
-                Record::Appended { batch, producer, note: None, seq: None, closes: false, at };
+            // Notes appear, change and disappear.
+            let note = ProducerNote::parse(seq.to_string().as_bytes()).ok();
+            let note = note.filter(|_| (number + seq) % 3 > 0);
+            let record = Record::Appended { batch, producer, note, seq: None, closes: false, at };
             self.commit(log, record).await;
         }
     }

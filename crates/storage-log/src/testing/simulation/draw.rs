@@ -6,7 +6,9 @@ use streamkeeper_protocol::stream::{
     Ancestor, Expiry, Fork, Origin, Record, Retention, StreamConfig, StreamId, StreamState,
     decide_fork,
 };
-use streamkeeper_protocol::{Batch, Offset, Producer, StreamName, StreamSeq, Timestamp, Ttl};
+use streamkeeper_protocol::{
+    Batch, Offset, Producer, ProducerNote, StreamName, StreamSeq, Timestamp, Ttl,
+};
 use streamkeeper_storage::Entry;
 use uuid::Uuid;
 
@@ -167,7 +169,9 @@ fn append_record(chance: &mut Chance, ahead: &States) -> Record {
     let producer = chance.one_in(4).then(|| producer(chance)).flatten();
     let seq = chance.one_in(6).then(|| format!("s{}", chance.below(1000)));
     let seq = seq.and_then(|text| StreamSeq::parse(text.as_bytes()).ok());
-    Record::Appended { batch, producer, note: None, seq, closes, at: time(chance) }
+    let noted = producer.as_ref().filter(|producer| producer.seq % 2 == 0);
+    let note = noted.and_then(|it| ProducerNote::parse(it.epoch.to_string().as_bytes()).ok());
+    Record::Appended { batch, producer, note, seq, closes, at: time(chance) }
 }
 
 /// Draws messages: mostly one small one, sometimes several, a large one, or one that looks like a
