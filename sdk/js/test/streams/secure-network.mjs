@@ -7,6 +7,9 @@ import { connect, createServer } from "node:net"
 import { listen } from "../kit/index.mjs"
 import { Network } from "./network.mjs"
 
+/** Time for an event to get from the plain network to the reader. */
+const TRANSIT_MS = 300
+
 const withoutHopHeaders = (headers) =>
   Object.fromEntries(
     Object.entries(headers).filter(
@@ -17,6 +20,7 @@ const withoutHopHeaders = (headers) =>
 /** A cut and a silence hit the reader's own connections. The other faults happen behind them. */
 export class SecureNetwork extends Network {
   #links = new Set()
+  #listensSince
 
   /** @param files the paths `cert` and `key` */
   constructor(files) {
@@ -37,7 +41,13 @@ export class SecureNetwork extends Network {
     return this
   }
 
+  get isListening() {
+    this.#listensSince = super.isListening ? (this.#listensSince ?? performance.now()) : undefined
+    return performance.now() - this.#listensSince > TRANSIT_MS
+  }
+
   cut() {
+    this.#listensSince = undefined
     for (const { client } of this.#links) client.destroy()
     super.cut()
   }
