@@ -9,12 +9,11 @@ import selectors
 import sys
 import time
 
-import httpcore
 from fastapi import FastAPI, Request
 from fastapi.responses import StreamingResponse
 
 import streamkeeper
-from streamkeeper._client import connections, stream
+from streamkeeper._client import connections, responses
 
 now = 1.0
 time.monotonic = lambda: now
@@ -49,24 +48,26 @@ class Selector(selectors.DefaultSelector):
         return []
 
 
-async def request_store(options, method, url, headers, body, wait=0):
+async def start(connection, method, url, headers, body, _seconds):
+    """Replaces the network below the package's exchange."""
     id = next(numbers)
     replies[id] = loop.create_future()
-    unsent.append(["store", id, method, url, {**options.headers, **headers}, body.decode("latin-1")])
+    unsent.append(["store", id, method, url, headers, body.decode("latin-1")])
     given = await replies[id]
     if not given:
         raise ConnectionError
-    reply = connections.Reply(httpcore.Response(given["status"], headers=given["headers"]))
-    reply.body = given["body"].encode("latin-1")
-    return reply
+    connection.pieces = iter([given["body"].encode("latin-1")])
+    return responses.Reply(given["status"], given["headers"])
 
 
-async def refuse_connection(*_):
-    raise ConnectionError
+async def read(connection, _seconds):
+    return next(connection.pieces, None)
 
 
-stream.send = request_store
-connections.Connection.start = refuse_connection
+connections.Connection.start = start
+connections.Connection.read = read
+# A pool would wake the loop to close connections that were never open.
+connections.SharedPool.put = lambda *_: None
 # This process simulates hundreds of workers. If they shared one worker's limit of appends, some
 # would wait, and a fault could hit the two pages of a history at different tokens.
 connections._MAX_APPENDS = sys.maxsize

@@ -23,7 +23,10 @@ function reply(status, stream, body = "") {
   return { status, headers, body: Buffer.from(body) }
 }
 
-const problem = (status, code, headers = {}) => ({ status, headers, body: Buffer.from(JSON.stringify({ code })) })
+function problem(status, code, more) {
+  const headers = { "stream-server": "streamkeeper", ...more }
+  return { status, headers, body: Buffer.from(JSON.stringify({ code })) }
+}
 
 function wake(stream) {
   for (const resolve of stream.waiting.splice(0)) resolve()
