@@ -11,6 +11,7 @@
  * @module
  */
 
+export * from "./work"
 export * from "./writer"
 
 /**

@@ -3,6 +3,7 @@
 "use strict"
 
 const { StreamError, follow, followMany } = require("./readers.js")
+const { work } = require("./worker/index.js")
 const { openWriter } = require("./writer/index.js")
 
-module.exports = { StreamError, follow, followMany, openWriter }
+module.exports = { StreamError, follow, followMany, openWriter, work }

@@ -2,3 +2,4 @@
 
 export { StreamError, follow, followMany } from "./readers.js"
 export { openWriter } from "./writer/index.js"
+export { work } from "./worker/index.js"

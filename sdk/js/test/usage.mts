@@ -6,7 +6,14 @@ import { AnswerError, createAnswers, pipe, sign } from "streamkeeper/answers"
 import { resumableFetch } from "streamkeeper/answers/client"
 import { answerTransport, useAnswers, type UseChatResult } from "streamkeeper/answers/react"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
-import { StreamError, follow, followMany, openWriter, type Status } from "streamkeeper/streams"
+import {
+  StreamError,
+  follow,
+  followMany,
+  openWriter,
+  work,
+  type Status,
+} from "streamkeeper/streams"
 
 const { keep, load, resume, stop } = createAnswers({ format: "ai-sdk", ttl: 60 })
 
@@ -62,3 +69,14 @@ export async function write(): Promise<number | null> {
   await writer.close()
   return writer.count
 }
+
+export const count = (signal: AbortSignal): Promise<void> =>
+  work<{ n: number }>(
+    "http://localhost/v1/stream/__ds/subscriptions/a",
+    (stream, { messages, startOffset }) => console.log(stream, startOffset, messages[0].n),
+    {
+      create: { pattern: "jobs/*", wakeStream: "wakes" },
+      signal,
+      onEvent: (event) => event.type === "failed" && console.log(event.error),
+    },
+  )

@@ -21,11 +21,12 @@ test("the bundle of the writer is current", async () => {
     assert.ok(readFileSync(file, "utf8") === text, "run `npm run --prefix tests/chats bundle`")
 })
 
-test("a bundler gives the writer only to a page that imports it", async () => {
+test("a bundler gives the writer and the worker only to a page that imports them", async () => {
   const resolveDir = join(import.meta.dirname, "../../../sdk/js")
-  for (const name of ["follow", "openWriter"]) {
+  for (const name of ["follow", "openWriter", "work"]) {
     const stdin = { contents: `export { ${name} } from "streamkeeper/streams"`, resolveDir }
     const { outputFiles } = await build({ stdin, bundle: true, format: "esm", write: false })
     assert.equal(outputFiles[0].text.includes("Producer-Seq"), name === "openWriter")
+    assert.equal(outputFiles[0].text.includes("wake_id"), name === "work")
   }
 })

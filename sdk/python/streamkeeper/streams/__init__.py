@@ -17,19 +17,26 @@ from ._errors import StreamError, StreamErrorCode
 from ._follower import Follower
 from ._functions import follow, follow_many
 from ._types import Batch, Status, Update, Updates
+from ._worker.function import work
+from ._worker.values import Failed, Skipped, Subscription, WorkBatch
 from ._writer.writer import AsyncWriter, Writer, open_writer
 
 __all__ = [
     "AsyncWriter",
     "Batch",
+    "Failed",
     "Follower",
+    "Skipped",
     "Status",
     "StreamError",
     "StreamErrorCode",
+    "Subscription",
     "Update",
     "Updates",
+    "WorkBatch",
     "Writer",
     "follow",
     "follow_many",
     "open_writer",
+    "work",
 ]

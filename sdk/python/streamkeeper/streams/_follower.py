@@ -15,7 +15,8 @@ from typing import Any, AsyncGenerator, Callable, Generator, Generic, TypeVar
 from .._client.connections import BlockingConnection, Connection, OwnConnections
 from .._client.exchange import Exchange
 from .._client.options import Access
-from .._client.tasks import logger, spawn, within
+from .._client.tasks import within
+from ._callbacks import guarded, warn_of_status
 from ._reader import Reader
 from ._session import FAILURES, Session, failed_function
 from ._types import Status
@@ -35,16 +36,7 @@ class Settings:
     trust_env: bool
 
     def report(self, status: Status) -> None:
-        """Calls `on_status`, which may be `async`. Logs its exception."""
-        if not self.on_status:
-            if status.error:
-                logger.warning("Trying again. %s", status.error)
-            return
-        try:
-            if inspect.isawaitable(result := self.on_status(status)):
-                spawn(asyncio.wait_for(result, None), _log_failed_callback)
-        except Exception as error:
-            _log_failed_callback(error)
+        guarded("on_status", self.on_status or warn_of_status)(status)
 
 
 class Follower(Generic[Item]):
@@ -163,7 +155,3 @@ async def _next(items: AsyncGenerator[Item, None]) -> Item | None:
         return await items.__anext__()
     except StopAsyncIteration:
         return None
-
-
-def _log_failed_callback(error: Exception) -> None:
-    logger.error("on_status has failed: %r", error, exc_info=error)

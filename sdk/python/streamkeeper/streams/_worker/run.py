@@ -1,0 +1,144 @@
+"""The loop of a worker: waits for a wake, claims, works, and ends the lease."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+
+from ..._client.tasks import within
+from .._errors import StreamError
+from .._reader import Verdict
+from .._retries import Retries
+from .._types import Status
+from .claim import Claim
+from .lease import Lease
+from .subscription import SubscriptionClient, retry_after_of
+from .unfinished import Unfinished
+from .values import Handler, Settings
+
+# The times for which a worker keeps a lease without working. The longest is also the time that new
+# work can wait beside a failing stream.
+_FIRST_HOLD_SECONDS = 0.05
+_LONGEST_HOLD_SECONDS = 1.0
+
+_STOP_SECONDS = 5.0
+"""The time that a stopped worker waits for the server."""
+
+_POLL_SECONDS = 0.1
+"""An event loop cannot wait for the event of another thread."""
+
+
+class Run:
+    def __init__(self, client: SubscriptionClient, handler: Handler, settings: Settings) -> None:
+        self._client = client
+        self._handler = handler
+        self._settings = settings
+        self._unfinished = Unfinished(settings.retry_pause)
+        self._retries = Retries()
+        self._to_create = settings.create
+        """A subscription that is deleted later stays deleted."""
+        self._hold_seconds = _FIRST_HOLD_SECONDS
+        self._reported: str | None = None
+        """The message of the last reported error, or "" for a connection."""
+        self._claiming: asyncio.Future[Claim | None] | None = None
+        """The current claim. It outlives a cancellation, so that its work can be released."""
+
+    async def until_stopped(self) -> None:
+        """Stops in order, also when it is cancelled."""
+        loop = asyncio.ensure_future(self._until_refused())
+        try:
+            while not self._settings.is_stopped():
+                await asyncio.wait([loop], timeout=_POLL_SECONDS)
+                if loop.done():
+                    return loop.result()
+        finally:
+            loop.cancel()
+            await asyncio.gather(loop, return_exceptions=True)
+            with suppress(StreamError, TimeoutError):
+                await within(_STOP_SECONDS, self._release())
+
+    async def _release(self) -> None:
+        """Acknowledges finished work, and ends the lease. If that fails, the lease expires."""
+        if self._claiming and not self._claiming.cancelled() and (claim := await self._claiming):
+            claim.lease.finish()
+            await claim.lease.keep(claim)
+
+    async def _until_refused(self) -> None:
+        while True:
+            try:
+                return await self._follow_wakes()
+            except StreamError as failure:
+                self._claiming = None
+                pause, error = self._retries.after(
+                    Verdict(failure), is_live=False, has_advanced=False, seconds=0
+                )
+                if error:
+                    self._report(Status(False, error))
+                await asyncio.sleep(pause + retry_after_of(failure))
+
+    async def _follow_wakes(self) -> None:
+        """Claims work after each wake, until the worker is stopped."""
+        if self._to_create:
+            await self._client.create(self._to_create)
+        self._to_create = None
+        # The first batch is empty, so no wake after the first claim is missed. That claim finds the
+        # work of earlier wakes.
+        wakes = self._client.wakes(self._report)
+        try:
+            async for _ in wakes:
+                has_more = True
+                while has_more:
+                    if self._settings.is_stopped():
+                        return
+                    has_more = await self._claim_and_work()
+                    self._claiming = None
+                self._retries = Retries()
+        finally:
+            await wakes.aclose()
+
+    async def _claim(self) -> Claim | None:
+        claimed_at = time.monotonic()
+        claimed = await self._client.claim(self._settings.name)
+        if not claimed:
+            return None
+        lease = Lease(self._client, claimed, claimed_at)
+        return Claim(self._client, lease, self._unfinished, self._handler, self._settings)
+
+    async def _claim_and_work(self) -> bool:
+        """Returns whether to claim again at once."""
+        self._claiming = asyncio.ensure_future(self._claim())
+        claim = await asyncio.shield(self._claiming)
+        if not claim:
+            return False
+        kept = asyncio.ensure_future(claim.lease.keep(claim))
+        working = asyncio.ensure_future(self._work_or_hold(claim))
+        try:
+            await asyncio.wait([working, kept], return_when=asyncio.FIRST_COMPLETED)
+            if working.done():
+                working.result()
+                claim.lease.finish()
+            return await kept
+        finally:
+            # The lease is extended until the last handler has ended.
+            working.add_done_callback(lambda _: kept.cancel())
+            working.cancel()
+            await asyncio.gather(working, kept, return_exceptions=True)
+
+    async def _work_or_hold(self, claim: Claim) -> None:
+        await claim.work()
+        if claim.has_progressed:
+            self._hold_seconds = _FIRST_HOLD_SECONDS
+            self._retries = Retries()
+            return
+        # The server wakes all workers as soon as the lease ends, so they would spin.
+        next_retry = self._unfinished.next_retry(claim.lease.items) - time.monotonic()
+        await asyncio.sleep(min(next_retry, self._hold_seconds))
+        self._hold_seconds = min(2 * self._hold_seconds, _LONGEST_HOLD_SECONDS)
+
+    def _report(self, status: Status) -> None:
+        """Reports a change of the status."""
+        message = str(status.error) if status.error else ""
+        if message != self._reported:
+            self._reported = message
+            self._settings.on_status(status)
