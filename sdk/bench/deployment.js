@@ -1,6 +1,6 @@
 // Starts the store and the worker of a case.
 
-import { generateKeyPairSync, sign } from "node:crypto"
+import { generateKeyPairSync, randomUUID, sign } from "node:crypto"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { Program, freePort, newCertificate, newFolder } from "../js/test/kit/index.mjs"
@@ -12,7 +12,11 @@ import { THINK_MS } from "./tokens.js"
 
 /** The measured process has one core. All others share the second. */
 export const [MEASURED_CORE, SHARED_CORE] = [0, 1]
-const PYTHON_PACKAGES = ["fastapi==0.168.5", "uvicorn[standard]==0.58.0", "redis[hiredis]==8.2.1"]
+export const PYTHON_PACKAGES = [
+  "fastapi==0.168.5",
+  "uvicorn[standard]==0.58.0",
+  "redis[hiredis]==8.2.1",
+]
 const DISTANT_MS = 20
 const cwd = import.meta.dirname
 
@@ -20,7 +24,7 @@ const cwd = import.meta.dirname
 const usesRedis = (store) => store === "redis" || store === "resumable"
 
 /** An identity provider: the server's flags, and a function that issues the token of a user. */
-function newIssuer() {
+export function newIssuer() {
   const { publicKey, privateKey } = generateKeyPairSync("ed25519")
   const file = join(newFolder(), "jwks.json")
   writeFileSync(file, JSON.stringify({ keys: [publicKey.export({ format: "jwk" })] }))
@@ -39,7 +43,13 @@ function newIssuer() {
     login(/** @type {string} */ sub) {
       const parts = [
         { alg: "EdDSA" },
-        { iss: "bench", aud: "bench", sub, exp: Math.round(Date.now() / 1000) + 3600 },
+        {
+          iss: "bench",
+          aud: "bench",
+          sub,
+          jti: randomUUID(),
+          exp: Math.round(Date.now() / 1000) + 3600,
+        },
       ]
       const text = parts
         .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
@@ -73,7 +83,7 @@ async function startStore({ store, variant, load }) {
  * @param {Program} target
  * @param {number} roundTripMs
  */
-async function startDistance(target, roundTripMs) {
+export async function startDistance(target, roundTripMs) {
   const port = await freePort()
   return new Program([process.execPath, "distance.js", port, target.port, roundTripMs], {
     port,

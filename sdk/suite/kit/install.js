@@ -76,6 +76,7 @@ function findOrInstall(program, name, version) {
 
 export const oldestPython = () => findOrInstall("python3.8", "python", "3.8")
 export const redisBinary = () => findOrInstall("redis-server", "redis-server", "8")
+export const minioBinary = () => findOrInstall("minio", "minio-server", "2025")
 
 const PIP = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"]
 const PYTHON_PACKAGE = join(ROOT, "sdk/python")

@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { Program, freePort, newFolder } from "../../js/test/kit/index.mjs"
 
-const NGINX_FILES =
+export const NGINX_FILES =
   "access_log off; client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;"
 
 /**

@@ -1,5 +1,6 @@
 // Streamkeeper alone and as a cluster, and Redis. All of them sync each write.
 
+import { execFileSync } from "node:child_process"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { BINARY, Program, freePort, newFolder, patiently } from "../../js/test/kit/index.mjs"
@@ -15,10 +16,10 @@ export const isOk = (url) =>
  * @param {string[]} flags
  * @param {number} [core]
  */
-export async function startServer(flags = [], core) {
+export async function startServer(flags = [], core, binary = BINARY) {
   const port = await freePort()
   const isReady = (/** @type {string} */ log) => log.includes("listening on")
-  return new Program([BINARY, "--listen", `127.0.0.1:${port}`, ...flags], {
+  return new Program([binary, "--listen", `127.0.0.1:${port}`, ...flags], {
     port,
     isReady,
     core,
@@ -31,7 +32,7 @@ export async function startServer(flags = [], core) {
  * @param {number} replicas
  * @param {number} [core]
  */
-export async function startCluster(replicas, core) {
+export async function startCluster(replicas, core, binary = BINARY) {
   const ports = () => Promise.all(Array.from({ length: replicas }, freePort))
   const clients = await ports()
   const monitors = await ports()
@@ -71,10 +72,10 @@ export async function startCluster(replicas, core) {
   // On a busy machine, living nodes miss the default lease.
   flags.push("--cluster-lease", "5s")
   const nodes = await Promise.all(
-    ["a", "b", "c"].map((name) => startServer([...flags, "--node-name", name], core)),
+    ["a", "b", "c"].map((name) => startServer([...flags, "--node-name", name], core, binary)),
   )
   await patiently("each node has a third of the shards", () => {
-    const status = Program.run("cluster", "--nats", urls(clients), "status")
+    const status = String(execFileSync(binary, ["cluster", "--nats", urls(clients), "status"]))
     return status.match(/ up +4 /g)?.length === 3
   })
   return { nodes, nats }

@@ -1,0 +1,270 @@
+// The rows that run in Node.js, and their preparations: node client.js FUNCTION ARGUMENT...
+
+import assert from "node:assert/strict"
+import { once } from "node:events"
+import { writeSync } from "node:fs"
+import { Agent, request } from "node:http"
+import { createRequire } from "node:module"
+import { setTimeout as sleep } from "node:timers/promises"
+import { startClock } from "../usage.js"
+import { message } from "./message.js"
+
+const { STREAM_URL, NEW = "", SDK, IOREDIS, REDIS_PORT, STORE_PIDS = "" } = process.env
+const N = Number(process.env.N)
+
+/** Each job of `jobs` writes for three seconds. */
+const JOB = { messages: 30, pauseMs: 100 }
+const MESSAGES_PER_STREAM = 100
+const STREAMS_PER_READ = 100
+const PIPELINE = 1000
+const CONCURRENCY = 16
+const TURNS = 20
+
+/** @type {(path: string) => any} */
+const load = createRequire(`${SDK}/js/package.json`)
+const agent = new Agent({ keepAlive: true })
+
+/** @param {number} length */
+const range = (length) => Array.from({ length }, (_, n) => n)
+
+/** Reports the cost of an action to `shell.js`. */
+async function timed(/** @type {() => Promise<unknown>} */ action) {
+  // The first request loads the code of `fetch`.
+  await fetch(`${STREAM_URL}/missing`, { method: "HEAD" })
+  const serverMicros = startClock(STORE_PIDS.split(" ").map((pid) => ({ pid: Number(pid) })))
+  const began = performance.now()
+  const usage = process.cpuUsage()
+  await action()
+  const { user, system } = process.cpuUsage(usage)
+  const time = performance.now() - began
+  const cost = { time, client: (user + system) / 1000, server: serverMicros() / 1000 }
+  writeSync(3, `${JSON.stringify(cost)}\n`)
+}
+
+/**
+ * @param {string} name
+ * @param {unknown} value
+ */
+async function put(name, value, headers = {}) {
+  const options = {
+    method: "PUT",
+    agent,
+    headers: { "content-type": "application/json", ...headers },
+  }
+  const sent = request(`${STREAM_URL}/${name}`, options).end(JSON.stringify(value))
+  const [response] = await once(sent, "response")
+  assert.equal(response.resume().statusCode, 201)
+}
+
+/** @type {(prefix: string, messages: unknown[], headers?: object) => Promise<unknown>} */
+function createStreams(prefix, messages, headers) {
+  const queue = range(N).values()
+  return Promise.all(
+    range(64).map(async () => {
+      for (const n of queue) await put(`${prefix}/${n + 1}`, messages, headers)
+    }),
+  )
+}
+
+/** @param {string} name */
+async function assertStored(name, count = N) {
+  const { headers } = await fetch(`${STREAM_URL}/${name}`, { method: "HEAD" })
+  assert.equal(Number(headers.get("stream-message-count")), count)
+}
+
+async function connectRedis(options = {}) {
+  const Redis = createRequire(`${IOREDIS}/package.json`)("ioredis")
+  const redis = new Redis(Number(REDIS_PORT), "127.0.0.1", options)
+  await redis.ping()
+  return redis
+}
+
+/** Runs the jobs, whose starts are spread over one pause. */
+const runJobs = (/** @type {(job: number, n: number) => Promise<unknown>} */ write) =>
+  Promise.all(
+    range(N).map(async (job) => {
+      const began = performance.now() + (JOB.pauseMs * job) / N
+      for (let n = 0; n < JOB.messages; n++) {
+        await sleep(Math.max(Math.ceil(began + n * JOB.pauseMs - performance.now()), 0))
+        await write(job, n)
+      }
+    }),
+  )
+
+/** @type {(id: string, role: string, words: number) => object} */
+const chatMessage = (id, role, words) => ({
+  id,
+  role,
+  parts: [{ type: "text", text: "word ".repeat(words) }],
+})
+
+function answer() {
+  const events = [
+    { type: "text-start", id: "0" },
+    { type: "text-delta", id: "0", delta: "word ".repeat(400) },
+    { type: "text-end", id: "0" },
+  ]
+  const body = events.map((event) => `data: ${JSON.stringify(event)}\n\n`).join("")
+  return new Response(body, { headers: { "content-type": "text/event-stream" } })
+}
+
+/** @param {string} name */
+const fetchJson = async (name) => {
+  const headers = { "accept-encoding": "identity" }
+  const response = await fetch(`${STREAM_URL}/${name}?page-size=all`, { headers })
+  assert.ok(response.ok)
+  return /** @type {Promise<unknown[]>} */ (response.json())
+}
+
+/** @type {Record<string, (...words: string[]) => Promise<unknown>>} */
+const functions = {
+  create(prefix, limited) {
+    const headers = limited ? { "stream-retention-max-messages": "1" } : {}
+    return timed(() => createStreams(prefix, [1, 2, 3], headers))
+  },
+
+  async follow() {
+    const { follow } = load("./streams")
+    let count = 0
+    await timed(async () => {
+      for await (const { messages } of follow(`${STREAM_URL}/log`)) count += messages.length
+    })
+    assert.equal(count, N)
+  },
+
+  fetch: () => timed(async () => assert.equal((await fetchJson("log")).length, N)),
+
+  async seed() {
+    const chats = load("./chats").createChats()
+    const turn = (/** @type {number} */ n) => [
+      chatMessage(`q${n}`, "user", 40),
+      chatMessage(`a${n}`, "assistant", 400),
+    ]
+    await chats.add([NEW, "chat"], range(N).flatMap(turn))
+  },
+
+  async load() {
+    const chats = load("./chats").createChats()
+    await chats.load([NEW, "missing"])
+    await timed(async () => assert.equal((await chats.load([NEW, "chat"])).length, 2 * N))
+  },
+
+  history: (times) =>
+    timed(async () => {
+      for (let n = 0; n < Number(times); n++) await fetchJson(`${NEW}/chat/history`)
+    }),
+
+  async turns() {
+    let onEnd = Function()
+    const chats = load("./chats").createChats({ onEnd: () => onEnd() })
+    async function ask(/** @type {string} */ id) {
+      const ended = new Promise((resolve) => (onEnd = resolve))
+      const body = JSON.stringify({ kind: "ask", tab: "t", message: chatMessage(id, "user", 40) })
+      const init = { method: "POST", body, headers: { "content-type": "application/json" } }
+      const asked = new Request("http://localhost/", init)
+      assert.ok((await chats.handle([NEW, "chat"], asked, answer)).ok)
+      await ended
+    }
+    await ask("first")
+    await timed(async () => {
+      for (let n = 0; n < TURNS; n++) await ask(`new${n}`)
+    })
+  },
+
+  async write() {
+    const writer = await load("./streams").openWriter(`${STREAM_URL}/${NEW}`)
+    await timed(async () => {
+      for (let n = 0; n < N; n++) await writer.append(message(n))
+      await writer.close()
+    })
+    await assertStored(NEW)
+  },
+
+  async jobs() {
+    const { openWriter } = load("./streams")
+    const writers = await Promise.all(range(N).map((n) => openWriter(`${STREAM_URL}/${NEW}/${n}`)))
+    await timed(async () => {
+      await runJobs((job, n) => writers[job].append(message(n)))
+      await Promise.all(writers.map((writer) => writer.flush()))
+    })
+    await Promise.all(writers.map((writer) => writer.close()))
+    await assertStored(`${NEW}/${N - 1}`, JOB.messages)
+  },
+
+  async subscribe() {
+    await put(`${NEW}-wakes`, [])
+    const subscription = { type: "pull-wake", pattern: `${NEW}/*`, wake_stream: `${NEW}-wakes` }
+    await put(`__ds/subscriptions/${NEW}`, subscription)
+    await createStreams(NEW, range(MESSAGES_PER_STREAM).map(message))
+  },
+
+  async work() {
+    const { work } = load("./streams")
+    const stop = new AbortController()
+    let left = N * MESSAGES_PER_STREAM
+    /** @type {(stream: string, batch: { messages: unknown[] }) => unknown} */
+    const handle = (_, { messages }) => (left -= messages.length) > 0 || stop.abort()
+    const options = { concurrency: CONCURRENCY, signal: stop.signal }
+    await timed(() => work(`${STREAM_URL}/__ds/subscriptions/${NEW}`, handle, options))
+    assert.equal(left, 0)
+  },
+
+  // A rewrite runs in another process, whose time would not count.
+  redis_configure: async () =>
+    (await connectRedis()).config("SET", "auto-aof-rewrite-percentage", 0),
+
+  async redis_write() {
+    const redis = await connectRedis()
+    await timed(async () => {
+      for (let n = 0; n < N; ) {
+        const pipeline = redis.pipeline()
+        for (const end = Math.min(n + PIPELINE, N); n < end; n++)
+          pipeline.xadd(NEW, "*", "m", JSON.stringify(message(n)))
+        await pipeline.exec()
+      }
+    })
+    assert.equal(await redis.xlen(NEW), N)
+    await redis.del(NEW)
+  },
+
+  async redis_jobs() {
+    const redis = await connectRedis({ enableAutoPipelining: true })
+    await timed(() =>
+      runJobs((job, n) => redis.xadd(`${NEW}/${job}`, "*", "m", JSON.stringify(message(n)))),
+    )
+  },
+
+  async redis_fill() {
+    const redis = await connectRedis({ enableAutoPipelining: true })
+    const texts = range(MESSAGES_PER_STREAM).map((n) => JSON.stringify(message(n)))
+    for (let first = 0; first < N; first += 10) {
+      const keys = range(Math.min(10, N - first)).map((n) => `jobs/${first + n}`)
+      await Promise.all(keys.flatMap((key) => texts.map((text) => redis.xadd(key, "*", "m", text))))
+    }
+  },
+
+  async redis_work() {
+    const redis = await connectRedis({ enableAutoPipelining: true })
+    const keys = range(N).map((n) => `jobs/${n}`)
+    await Promise.all(keys.map((key) => redis.xgroup("CREATE", key, NEW, "0")))
+    let left = N * MESSAGES_PER_STREAM
+    await timed(async () => {
+      while (keys.length) {
+        const some = keys.splice(0, STREAMS_PER_READ)
+        const ids = some.map(() => ">")
+        /** @type {[string, [string, string[]][]][]} */
+        const found = await redis.xreadgroup("GROUP", NEW, "worker", "STREAMS", ...some, ...ids)
+        const acks = found.map(([key, entries]) => {
+          left -= entries.map(([, fields]) => JSON.parse(fields[1])).length
+          return redis.xack(key, NEW, ...entries.map(([id]) => id))
+        })
+        await Promise.all(acks)
+      }
+    })
+    assert.equal(left, 0)
+  },
+}
+
+const [name, ...words] = process.argv.slice(2)
+await functions[name](...words)
+process.exit()

@@ -1,0 +1,201 @@
+"""The rows that run in Python, as in client.js: python client.py FUNCTION ARGUMENT..."""
+
+import asyncio
+import inspect
+import json
+import os
+import sys
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import httpx
+import redis
+import redis.asyncio
+from starlette.requests import Request
+
+from streamkeeper import streams
+from streamkeeper.chats import Chats
+
+URL = os.environ["STREAM_URL"]
+NEW = os.environ["NEW"]
+N = int(os.environ["N"])
+REDIS: dict[str, Any] = {"host": "127.0.0.1", "port": int(os.environ.get("REDIS_PORT", 0))}
+
+JOB_MESSAGES = 30
+JOB_PAUSE = 0.1
+MESSAGES_PER_STREAM = 100
+STREAMS_PER_READ = 100
+PIPELINE = 1000
+CONCURRENCY = 16
+TURNS = 20
+REDIS_CONNECTIONS = 64
+
+
+def message(n: int) -> dict[str, object]:
+    text = "compiled a module, with the usual amount of text in its line, and no warning"
+    return {"n": n, "level": "error" if n % 100 == 7 else "info", "text": text}
+
+
+def clocks() -> dict[str, float]:
+    # Linux derives the id of a process's CPU clock from its pid.
+    ids = [(~int(pid) << 3) | 2 for pid in os.environ["STORE_PIDS"].split()]
+    server = sum(map(time.clock_gettime, ids))
+    return {"time": time.perf_counter(), "client": time.process_time(), "server": server}
+
+
+@contextmanager
+def timed() -> Iterator[None]:
+    """Reports the cost of the block to shell.js."""
+    before = clocks()
+    yield
+    cost = {name: 1000 * (value - before[name]) for name, value in clocks().items()}
+    os.write(3, json.dumps(cost).encode() + b"\n")
+
+
+def follow() -> None:
+    with timed():
+        assert sum(len(batch.messages) for batch in streams.follow(f"{URL}/log")) == N
+
+
+def fetch() -> None:
+    with httpx.Client(headers={"accept-encoding": "identity"}) as client, timed():
+        assert len(client.get(f"{URL}/log?page-size=all").json()) == N
+
+
+async def load() -> None:
+    chats = Chats()
+    # The first request loads modules.
+    await chats.load([NEW, "missing"])
+    with timed():
+        assert len(await chats.load([NEW, "chat"])) == 2 * N
+
+
+def history(times: str) -> None:
+    with httpx.Client(headers={"accept-encoding": "identity"}) as client, timed():
+        for _ in range(int(times)):
+            client.get(f"{URL}/{NEW}/chat/history").raise_for_status().json()
+
+
+async def answer(turn: object) -> AsyncIterator[dict[str, str]]:
+    yield {"type": "text-start", "id": "0"}
+    yield {"type": "text-delta", "id": "0", "delta": "word " * 400}
+    yield {"type": "text-end", "id": "0"}
+
+
+async def turns() -> None:
+    ended = asyncio.Event()
+    chats = Chats(on_end=lambda *_: ended.set())
+    headers = [(b"content-type", b"application/json")]
+    scope = {"type": "http", "method": "POST", "path": "/", "query_string": b"", "headers": headers}
+
+    async def send(part: Any) -> None:
+        assert part.get("status", 200) < 300
+
+    async def ask(id: str) -> None:
+        question = {"id": id, "role": "user", "parts": [{"type": "text", "text": "word " * 40}]}
+        body = json.dumps({"kind": "ask", "tab": "t", "message": question}).encode()
+        parts: asyncio.Queue[Any] = asyncio.Queue()
+        parts.put_nowait({"type": "http.request", "body": body})
+        ended.clear()
+        response: Any = await chats.handle(Request(scope, parts.get), [NEW, "chat"], answer)
+        await response(scope, parts.get, send)
+        await ended.wait()
+
+    await ask("first")
+    with timed():
+        for n in range(TURNS):
+            await ask(f"new{n}")
+
+
+def stored(name: str) -> int:
+    return int(httpx.head(f"{URL}/{name}").headers["stream-message-count"])
+
+
+def write() -> None:
+    writer = streams.open_writer(f"{URL}/{NEW}")
+    with timed():
+        for n in range(N):
+            writer.append(message(n))
+        writer.close()
+    assert stored(NEW) == N
+
+
+async def run_jobs(write: Callable[[int, int], Awaitable[object]]) -> None:
+    async def run(job: int) -> None:
+        began = time.monotonic() + JOB_PAUSE * job / N
+        for n in range(JOB_MESSAGES):
+            await asyncio.sleep(began + n * JOB_PAUSE - time.monotonic())
+            await write(job, n)
+
+    await asyncio.gather(*map(run, range(N)))
+
+
+async def jobs() -> None:
+    writers = await asyncio.gather(*(streams.open_writer(f"{URL}/{NEW}/{n}") for n in range(N)))
+    with timed():
+        await run_jobs(lambda job, n: writers[job].append(message(n)))
+        await asyncio.gather(*(writer.flush() for writer in writers))
+    await asyncio.gather(*(writer.close() for writer in writers))
+    assert stored(f"{NEW}/{N - 1}") == JOB_MESSAGES
+
+
+async def work() -> None:
+    stop = asyncio.Event()
+    left = N * MESSAGES_PER_STREAM
+
+    async def handle(stream: str, batch: streams.WorkBatch) -> None:
+        nonlocal left
+        left -= len(batch.messages)
+        if left <= 0:
+            stop.set()
+
+    url = f"{URL}/__ds/subscriptions/{NEW}"
+    with timed():
+        await streams.work(url, handle, concurrency=CONCURRENCY, stop=stop)
+    assert left == 0
+
+
+def redis_write() -> None:
+    client = redis.Redis(**REDIS)
+    pipeline = client.pipeline(transaction=False)
+    with timed():
+        for n in range(N):
+            pipeline.xadd(NEW, {"m": json.dumps(message(n))})
+            if n % PIPELINE == PIPELINE - 1:
+                pipeline.execute()
+        pipeline.execute()
+    assert client.xlen(NEW) == N
+    client.delete(NEW)
+
+
+async def redis_jobs() -> None:
+    pool = redis.asyncio.BlockingConnectionPool(max_connections=REDIS_CONNECTIONS, **REDIS)
+    client = redis.asyncio.Redis(connection_pool=pool)
+    await asyncio.gather(*(client.ping() for _ in range(REDIS_CONNECTIONS)))
+    with timed():
+        await run_jobs(lambda job, n: client.xadd(f"{NEW}/{job}", {"m": json.dumps(message(n))}))
+    await pool.disconnect()
+
+
+def redis_work() -> None:
+    client = redis.Redis(**REDIS)
+    pipeline = client.pipeline(transaction=False)
+    keys = [f"jobs/{n}" for n in range(N)]
+    for key in keys:
+        pipeline.xgroup_create(key, NEW, "0")
+    pipeline.execute()
+    left = N * MESSAGES_PER_STREAM
+    with timed():
+        for first in range(0, N, STREAMS_PER_READ):
+            some = dict.fromkeys(keys[first : first + STREAMS_PER_READ], ">")
+            for key, entries in client.xreadgroup(NEW, "worker", some):
+                left -= len([json.loads(fields[b"m"]) for _, fields in entries])
+                pipeline.xack(key, NEW, *(id for id, _ in entries))
+            pipeline.execute()
+    assert left == 0
+
+
+if inspect.iscoroutine(result := globals()[sys.argv[1]](*sys.argv[2:])):
+    asyncio.run(result)
