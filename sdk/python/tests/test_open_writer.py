@@ -180,6 +180,8 @@ def test_async_functions_run_in_the_loop_of_the_caller(url):
 def test_writers_with_equal_headers_share_requests(server, name):
     with Gateway(server.url) as gateway:
         urls = [f"{gateway.url}/{name}{number}" for number in range(20)]
+        for url in urls[10:]:
+            open_writer(url).detach()
         tokens = "ab" * 10
         writers = [
             open_writer(url, headers={"authorization": token})
@@ -268,6 +270,14 @@ def test_options_that_no_retry_can_correct_are_refused(url, options):
 ENDINGS = {
     "script": "write()",
     "asyncio": "async def main(): await (await open_writer(url)).append(1)\nasyncio.run(main())",
+    "renewal": """
+async def main():
+    writer = await open_writer(url, headers=lambda: asyncio.sleep(0.3, {}))
+    await asyncio.sleep(1)
+    await writer.append(1)
+    await asyncio.sleep(0.1)
+asyncio.run(main())
+""",
     "thread": "threading.Thread(target=lambda: (threading.main_thread().join(), write())).start()",
     "child": "child = multiprocessing.get_context('fork').Process(target=write)\nchild.start()",
     "gevent": "write()",

@@ -52,7 +52,7 @@ class Link:
         self._url_function = url if callable(url) else None
         self._headers_function = headers if callable(headers) else None
         self._is_fixed = not (callable(url) or callable(headers))
-        self._on_status = on_status or _warn
+        self._on_status = on_status
         self._context = contextvars.copy_context()
         self._renewed_at = -math.inf
         self._reported: str | None = None
@@ -150,28 +150,34 @@ class Link:
         result = await run_in_pool("credentials", lambda: self._context.copy().run(function))
         return await self._in_caller_loop(result) if inspect.isawaitable(result) else result
 
-    def _in_caller_loop(self, work: Awaitable[Any]) -> Awaitable[Any]:
+    async def _in_caller_loop(self, work: Awaitable[Any]) -> Any:
         async def run() -> Any:
             return await work
 
         loop = self.caller_loop
         if not (loop and loop.is_running()):
-            return run()
-        return asyncio.wrap_future(self._context.run(asyncio.run_coroutine_threadsafe, run(), loop))
+            return await work
+        done = asyncio.wrap_future(self._context.run(asyncio.run_coroutine_threadsafe, run(), loop))
+        try:
+            await asyncio.wait([done])
+        finally:
+            done.cancel()
+        # The end of `asyncio.run` cancels the function, but must not cancel the writer.
+        if done.cancelled():
+            raise RuntimeError("its event loop has ended")
+        return done.result()
 
     def _report(self, error: StreamError | None) -> None:
         """Reports a change of the status."""
         message = str(error) if error else ""
-        if message != self._reported:
-            self._reported = message
-            spawn(self._tell(Status(error is None, error)), _log_failed_callback)
-
-    async def _tell(self, status: Status) -> None:
-        async def tell() -> None:
-            if inspect.isawaitable(result := self._on_status(status)):
-                await result
-
-        await self._in_caller_loop(tell())
+        if message == self._reported:
+            return
+        self._reported = message
+        if self._on_status:
+            telling = _tell(self._on_status, Status(error is None, error))
+            spawn(self._in_caller_loop(telling), _log_failed_callback)
+        elif error:
+            logger.warning("Trying again. %s", error)
 
 
 def _code_of(reply: Reply) -> StreamErrorCode | None:
@@ -188,9 +194,9 @@ def _code_of(reply: Reply) -> StreamErrorCode | None:
     return "too_large" if reply.status == 413 else None
 
 
-def _warn(status: Status) -> None:
-    if status.error:
-        logger.warning("Trying again. %s", status.error)
+async def _tell(on_status: Callable[[Status], object], status: Status) -> None:
+    if inspect.isawaitable(result := on_status(status)):
+        await result
 
 
 def _log_failed_callback(error: Exception) -> None:
