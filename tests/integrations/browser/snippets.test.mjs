@@ -31,6 +31,7 @@ const SIGNED_STREAM = ONE_STREAM.replace(
 )
 const PAGES = { "/one": ONE_STREAM, "/many": MANY_STREAMS, "/signed": SIGNED_STREAM }
 const BUNDLE = readFileSync(join(ROOT, "sdk/python/streamkeeper/static/streams.js"))
+const WRITER = readFileSync(join(ROOT, "sdk/python/streamkeeper/static/writer.js"))
 
 const keys = join(newFolder(), "keys.json")
 const secret = Program.run("key", "create", "--keys", keys, "--grant", "read:*", "--sign").trim()
@@ -50,6 +51,7 @@ const site = await serveHttp(({ url, headers }, response) => {
   const { pathname, searchParams } = new URL(url, site)
   if (pathname === SIGNING_ROUTE) return response.end(signed.get(new URL(headers.referer).searchParams.get("url")))
   if (pathname === "/streams.js") return response.setHeader("content-type", "text/javascript").end(BUNDLE)
+  if (pathname === "/writer.js") return response.setHeader("content-type", "text/javascript").end(WRITER)
   response.setHeader("content-type", "text/html; charset=utf-8")
   if (PAGES[pathname]) return response.end(PAGES[pathname].replace("http://localhost:4437", searchParams.get("url")))
   response.end(
@@ -184,6 +186,21 @@ describe(ENGINE, () => {
     const code = onlyBlockWith("new EventSource").replace("http://localhost:4437", server.url)
     await tab.run(addModule, `console.log = (messages) => (window.logged = messages)\n${code}`)
     await tab.shows(() => window.logged ?? null, [{ say: "first" }])
+  })
+
+  test("a page at another origin writes, learns its count, and is told of a successor", async () => {
+    await tab.open(site)
+    const code = `import { openWriter } from "/writer.js"
+      const open = (stream) => openWriter("${server.url}/v1/stream/reading/" + stream, { name: "tab", ttl: 600 })
+      const [old, other] = [await open("written"), await open("other")]
+      await Promise.all([old.append([1]), other.append(1)])
+      await Promise.all([old.flush(), other.close()])
+      const next = await open("written")
+      await old.append(2)
+      window.outcome = [next.count, await old.flush().catch(({ code }) => code)]`
+    await tab.run(addModule, code)
+    await tab.shows(() => window.outcome ?? null, [1, "superseded"])
+    assert.deepEqual(await (await fetch(new Stream(server, "reading/written").url)).json(), [[1]])
   })
 
   test("a message that the page cannot show causes an error", async () => {

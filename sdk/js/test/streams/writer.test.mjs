@@ -153,6 +153,8 @@ test("writers share requests, even with a function of their own for equal header
   const open = (path, token) =>
     openWriter(front.url + path, { headers: async () => ({ authorization: token }) })
   const paths = Array.from({ length: 20 }, newPath)
+  // Half of the streams exist already.
+  for (const path of paths.slice(10)) await (await open(path, "a")).detach()
   const writers = await Promise.all(paths.map((path, n) => open(path, n % 2 ? "a" : "b")))
   await Promise.all(writers.map((writer, n) => writer.append(n % 2 ? "a" : "b")))
   await Promise.all(writers.map((writer) => writer.detach()))

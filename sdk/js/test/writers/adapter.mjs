@@ -1,10 +1,9 @@
-// The adapter of `openWriter` for the trials, in Node.js, Bun or Deno. The argument is the module to
-// import, by default the package.
+// The adapter of `openWriter` for the trials, in Node.js, Bun or Deno.
 
 import { readFileSync } from "node:fs"
 import process from "node:process"
+import { openWriter } from "streamkeeper/streams"
 
-const { openWriter } = await import(process.argv[2] ?? "streamkeeper/streams")
 const { STREAM, CONTENT_TYPE, TOKEN_FILE, REQUEST_SECONDS } = process.env
 
 /** Unlike `readline`, it reads no further than its caller. */
