@@ -12,6 +12,7 @@ pub(crate) mod options;
 pub(crate) mod payload;
 pub(crate) mod retry;
 pub(crate) mod scan;
+pub(crate) mod settings;
 pub(crate) mod version;
 
 use std::fmt;
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 
 use crate::nats::credentials::{Credentials, UrlCredentials};
 use crate::nats::options::ConnectError;
+use crate::nats::settings::with_cure;
 
 /// Interval of pings. A server that does not answer three of them is considered dead.
 const PING: Duration = Duration::from_millis(500);
@@ -141,7 +143,7 @@ impl NatsOptions {
                 Err(error) if error.kind() == TimedOut && Instant::now() < deadline => {}
                 Err(error) => {
                     let servers = places.join(", ");
-                    let reason = error.to_string();
+                    let reason = with_cure(error.to_string());
                     return Err(ConnectError::Connect { servers, reason });
                 }
             }
@@ -166,6 +168,7 @@ fn report_refusals(refusals: broadcast::Sender<String>) -> impl Fn(Event) -> Rea
     move |event| {
         if let Event::ServerError(ServerError::Other(error)) = event {
             if std::mem::replace(&mut *previous.lock(), error.clone()) != error {
+                let error = with_cure(error.clone());
                 tracing::warn!(error, "the NATS server reports an error");
             }
             // Usually there is no receiver.

@@ -71,9 +71,26 @@ impl ShardStreams {
                     self.find(shard).await?.ok_or_else(|| self.missing(shard))?
                 }
             };
-            check(shard, &info.config)
+            check(shard, &info.config).map(|()| info.config.num_replicas)
         };
-        futures::stream::iter((0..).zip(found)).map(open).buffered(AT_ONCE).try_collect().await
+        let opened = futures::stream::iter((0..).zip(found)).map(open).buffered(AT_ONCE);
+        let replicas: Vec<usize> = opened.try_collect().await?;
+        if replicas.iter().any(|count| *count > 1) { self.check_consumers().await } else { Ok(()) }
+    }
+
+    /// A takeover reads two replicas of a shard at once, each through a consumer.
+    async fn check_consumers(&self) -> Result<(), ConnectError> {
+        if self.account().await.is_some_and(|info| info["limits"]["max_consumers"] == 1) {
+            let what = "the account's `max_consumers` is 1".to_owned();
+            let reason = "a shard with several replicas needs at least 2".to_owned();
+            return Err(ConnectError::JetStream { what, reason });
+        }
+        Ok(())
+    }
+
+    /// The usage and the limits of the account; `None` if JetStream does not answer.
+    async fn account(&self) -> Option<Value> {
+        self.jetstream.request("INFO", &json!({})).await.ok()
     }
 
     async fn find(&self, shard: u32) -> Result<Option<stream::Info>, ConnectError> {
@@ -128,7 +145,7 @@ impl ShardStreams {
 
     /// The space of all replicas in the account; `None` if JetStream does not answer.
     pub async fn account_usage(&self) -> Option<StoreUsage> {
-        let info: Value = self.jetstream.request("INFO", &json!({})).await.ok()?;
+        let info = self.account().await?;
         Some(StoreUsage::new(info["storage"].as_u64()?, info["limits"]["max_storage"].as_i64()?))
     }
 

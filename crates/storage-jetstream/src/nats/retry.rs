@@ -8,6 +8,7 @@ use async_nats::jetstream::context::{CreateStreamError, CreateStreamErrorKind as
 use tokio::time::{Instant, sleep};
 
 use crate::nats::errors::Meaning;
+use crate::nats::settings::with_cure;
 
 /// Maximum time to retry while servers are not ready.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,11 +61,11 @@ pub async fn patiently<T, E: Error, Answer: Future<Output = Result<T, E>>>(
     }
 }
 
-/// An error and its source, unless the error already includes that.
+/// An error and its source, unless the error already includes that. Names a limit of NATS.
 pub(crate) fn reason(error: &dyn Error) -> String {
     let text = error.to_string();
-    match error.source().map(ToString::to_string) {
+    with_cure(match error.source().map(ToString::to_string) {
         Some(source) if !text.contains(&source) => format!("{text}: {source}"),
         _ => text,
-    }
+    })
 }

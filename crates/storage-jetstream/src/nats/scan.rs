@@ -17,6 +17,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::nats::answer::ANSWER;
+use crate::nats::settings::with_cure;
 use crate::task;
 
 /// Maximum time without a message from a server.
@@ -185,7 +186,7 @@ impl Replica {
         };
         let jetstream = ContextBuilder::new().timeout(SILENCE).build(client.clone());
         let consumer = jetstream.create_consumer_on_stream(config, stream).await;
-        let consumer: PullConsumer = consumer.map_err(|error| error.to_string())?;
+        let consumer: PullConsumer = consumer.map_err(|error| with_cure(error.to_string()))?;
         let cluster = consumer.cached_info().cluster.as_ref();
         // NATS sets this to the `max_request_batch` of its limits, or to 0.
         let allowed = usize::try_from(consumer.cached_info().config.max_batch).unwrap_or(0);

@@ -141,12 +141,15 @@ async fn a_server_may_take_smaller_batches() {
     writers[0].append(&storage, &"b".repeat(3 * MB)).await.expect("it fits");
 }
 
-fn with_account_payload(limit: &str) -> NatsServers {
+fn with_account(servers: usize, settings: &str) -> NatsServers {
     let account = format!(
-        "accounts {{ A {{ jetstream: enabled, limits {{ max_payload: {limit} }}, \
-         users: [ {{ user: a, password: a }} ] }} }}\nno_auth_user: a"
+        "accounts {{ A {{ {settings}, users: [ {{ user: a, password: a }} ] }} }}\nno_auth_user: a"
     );
-    NatsServers::start_with(1, &account).expect("it starts")
+    NatsServers::start_with(servers, &account).expect("it starts")
+}
+
+fn with_account_payload(limit: &str) -> NatsServers {
+    with_account(1, &format!("jetstream: enabled, limits {{ max_payload: {limit} }}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -183,4 +186,36 @@ async fn a_server_may_deliver_few_messages_for_each_request() {
     }
     let second = owner(&options, "b").await;
     assert_eq!(second.list("s/", None, 100).await.expect("they are listed").len(), 20);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limit_that_prevents_the_start_is_named() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    for (setting, replicas, account) in [
+        ("`max_connections`", 1, "jetstream: enabled, limits { max_connections: 1 }"),
+        ("`max_streams`", 1, "jetstream { max_streams: 1 }"),
+        ("`max_bytes_required`", 1, "jetstream { max_bytes_required: true }"),
+        ("`max_file`", 1, "jetstream { max_file: 0, max_mem: 1MB }"),
+        ("`max_consumers`", 3, "jetstream { max_consumers: 1 }"),
+    ] {
+        let servers = with_account(replicas as usize, account);
+        let Err(error) = JetStreamStorage::connect(options(&servers, replicas)).await else {
+            panic!("it connects with {account}")
+        };
+        assert!(error.to_string().contains(setting), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_for_each_shard_and_two_consumers_suffice() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let servers = with_account(3, "jetstream { max_streams: 3, max_consumers: 2 }");
+    let options = options(&servers, 3);
+    Writer::created(&owner(&options, "a").await, "x").await;
+    let second = owner(&options, "b").await;
+    assert_eq!(second.list("", None, 10).await.expect("they are listed").len(), 1);
 }
