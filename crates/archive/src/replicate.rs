@@ -163,10 +163,6 @@ impl Archiver {
             // The loop of the steps begins with another attempt.
             Err(_) => {}
         }
-        if writer.progress.borrow().takes_over {
-            // Clients are served before it is known what the take-over gives up.
-            writer.note_restore().await?;
-        }
         let writer = Arc::new(writer);
         let (stop, stopping) = watch::channel(false);
         let task = tokio::spawn(supervise(writer.clone(), stopping));

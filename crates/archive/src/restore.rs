@@ -8,7 +8,6 @@ mod journal;
 
 use std::future::ready;
 use std::path::Path;
-use std::time::SystemTime;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use streamkeeper_protocol::Timestamp;
@@ -19,7 +18,7 @@ use self::files::{Files, PARALLEL};
 use self::journal::Journal;
 use crate::ArchiveError;
 use crate::bucket::{Bucket, PART_BYTES};
-use crate::format::{FiledObject, Identity, Keys, Manifest, Name, Step};
+use crate::format::{FiledObject, Identity, Keys, Manifest, Name};
 use crate::head::{read_id, read_manifest, read_step};
 use crate::survey::End;
 use crate::tier::transfer::write_stub;
@@ -39,8 +38,6 @@ pub struct Restore {
     pub time: Timestamp,
     /// Number of the oldest compacted segments that get only a stub.
     stubs: usize,
-    /// The server has sent everything and stopped, and no other has started since.
-    pub(crate) is_stopped: bool,
 }
 
 /// The step after those of a state.
@@ -106,8 +103,7 @@ impl Restore {
             NextStep::Unrelated
         };
         steps.retain(|(number, _)| *number < gap);
-        let mut found =
-            Self { time: manifest.time, cut: manifest, steps, stubs: 0, is_stopped: false };
+        let mut found = Self { time: manifest.time, cut: manifest, steps, stubs: 0 };
         let damage = match found.drop_other_steps(bucket, at, next).await? {
             NextStep::Later => None,
             NextStep::Unreadable(damage) => Some(damage),
@@ -116,10 +112,6 @@ impl Restore {
         if let Some(damage) = damage.filter(|_| at.is_none_or(|at| at > found.time)) {
             return Err(ArchiveError::Blocked { source: Box::new(damage), last: found.time });
         }
-        found.is_stopped = found.steps.last() == last.as_ref()
-            && last.is_some_and(|(number, size)| {
-                number >= found.cut.next_step && size <= Step::MAX_CLAIM_BYTES
-            });
         Ok(found)
     }
 
@@ -160,23 +152,17 @@ impl Restore {
         self.steps.last().map_or(self.cut.next_step, |(number, _)| number + 1)
     }
 
-    /// The history of the restored log. Manifests of version 1 do not show whether data is lost.
+    /// The history of the restored log.
     async fn history(&self, bucket: &Bucket) -> Result<History, ArchiveError> {
         let End { run, position, .. } = self.end(bucket).await?;
         let first = || Identity {
             log: rand::random(),
-            restore: None,
+            erased_in: None,
             earlier_erasures: self.cut.erasures(),
         };
         let identity = self.cut.identity.unwrap_or_else(first);
-        let mut history = History::new(identity.log, identity.restore, run, Some(position));
+        let mut history = History::new(identity.log, identity.erased_in, run, Some(position));
         history.earlier_erasures = identity.earlier_erasures;
-        if self.cut.identity.is_some() && !self.is_stopped {
-            // After the creation of every restored stream, whatever the clock of this machine says.
-            #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
-            let now = Timestamp::from(SystemTime::now()).max(self.time);
-            history.note_restore(now.as_millis().unsigned_abs() + 1, rand::random());
-        }
         Ok(history)
     }
 
@@ -247,7 +233,7 @@ impl Restore {
         }
         let history = self.history(bucket).await?;
         history.write(&RealEnv, dir).map_err(ArchiveError::disk(dir))?;
-        files.finish(history.format(self.cut.log_format))?;
+        files.finish(self.cut.log_format)?;
         Ok(restored)
     }
 

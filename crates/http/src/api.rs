@@ -44,6 +44,7 @@ impl Api {
             late_authorizer: Arc::default(),
             names: NamePrefixes::default(),
             trusted: None,
+            started_at: keeper.now(),
             keeper,
         };
         Self {

@@ -87,6 +87,7 @@ pub use serving::serve_until;
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) keeper: Streamkeeper,
+    pub(crate) started_at: streamkeeper::Timestamp,
     /// The configuration, with the consequences of the kind of access.
     pub(crate) options: HttpConfig,
     pub(crate) kind: AccessKind,

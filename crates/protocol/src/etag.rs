@@ -13,8 +13,8 @@ impl ETag {
     ///
     /// `stream_id` must be unique among all streams that ever have the same name. It must not
     /// contain quotes, spaces or control characters. The tag changes when the stream is closed, so
-    /// that a 304 response cannot hide the end of the stream. It also changes when a restore has
-    /// replaced the data before `end`.
+    /// that a 304 response cannot hide the end of the stream. It also changes when the data
+    /// before `end` was lost, and written again.
     pub fn new(stream_id: impl fmt::Display, start: Offset, end: Offset, closed: bool) -> Self {
         let mut tag = String::with_capacity(ROOM);
         tag.push('"');
@@ -28,7 +28,7 @@ impl ETag {
             tag.push_str(":c");
         }
         tag.push('"');
-        match end.restore_tag() {
+        match end.run_tag() {
             Some(part) => Self(tag).with_part(&part),
             None => Self(tag),
         }

@@ -21,19 +21,43 @@ pub(crate) const MAX_POSITION: u64 = 9_999_999_999_999_999;
 /// language.
 pub(crate) const MAX_EPOCH: u64 = (1 << 53) - 1;
 
-/// The bit of an epoch that marks it as that of a restore. Tokens do not contain it.
-const RESTORED: u64 = 1 << 63;
+/// The first half of an offset, with its origin, which tokens do not contain.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Epoch(u64);
 
-/// A position in a stream, in bytes from its start, with the epoch of the stream's incarnation.
+impl Epoch {
+    /// The bit of an epoch that a run has begun.
+    const OF_RUN: u64 = 1 << 63;
+    /// Stands for any epoch. No token parses to it.
+    const ANY: Self = Self(1 << 62);
+
+    pub(crate) const fn of_stream(number: u64) -> Self {
+        Self(number)
+    }
+
+    pub(crate) const fn of_run(number: u64) -> Self {
+        Self(number | Self::OF_RUN)
+    }
+
+    pub(crate) const fn number(self) -> u64 {
+        self.0 & !(Self::OF_RUN | Self::ANY.0)
+    }
+
+    pub(crate) const fn is_of_run(self) -> bool {
+        self.0 & Self::OF_RUN != 0
+    }
+}
+
+/// A position in a stream, in bytes from its start, with the epoch of the data before it.
 ///
-/// The token has the form `\d{16}_\d{16}`: the epoch, which distinguishes incarnations, and the
+/// The token has the form `\d{16}_\d{16}`: the [epoch](crate::stream::Epochs) and the
 /// position. Both are zero-padded decimal numbers, so that the tokens of a stream sort like its
 /// positions. A fork shares the offsets of its source.
 ///
 /// Comparison only considers positions. Use [`names`](Self::names) to check the incarnation.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Offset {
-    epoch: u64,
+    epoch: Epoch,
     position: u64,
 }
 
@@ -48,25 +72,26 @@ impl Offset {
     /// The start of a stream.
     pub const ZERO: Self = Self::new(0);
 
-    /// The offset of a position in bytes, in any incarnation.
+    /// The offset of a position in bytes, in any incarnation. Its token has no epoch, so a server
+    /// accepts that only for position zero.
     pub const fn new(position: u64) -> Self {
-        Self { epoch: 0, position }
+        Self { epoch: Epoch::ANY, position }
     }
 
-    /// The offset of a position in the incarnation with this epoch.
-    pub(crate) const fn in_epoch(epoch: u64, position: u64) -> Self {
+    pub(crate) const fn in_epoch(epoch: Epoch, position: u64) -> Self {
         Self { epoch, position }
     }
 
-    /// Marks the epoch as that of a restore.
-    pub(crate) const fn restored(self) -> Self {
-        Self { epoch: self.epoch | RESTORED, ..self }
+    /// The number of the epoch; `None` if the offset is valid in any. The token of only zeros is.
+    pub(crate) const fn epoch(self) -> Option<u64> {
+        let is_any = self.epoch.0 == Epoch::ANY.0 || (self.epoch.0 == 0 && self.position == 0);
+        if is_any { None } else { Some(self.epoch.number()) }
     }
 
-    /// The part of an entity tag that distinguishes data after a restore from the lost data.
+    /// The part of an entity tag that tells the data of a later run from data that was lost.
     #[doc(hidden)]
-    pub fn restore_tag(self) -> Option<String> {
-        (self.epoch & RESTORED != 0).then(|| format!("e{}", self.epoch & !RESTORED))
+    pub fn run_tag(self) -> Option<String> {
+        self.epoch.is_of_run().then(|| format!("e{}", self.epoch.number()))
     }
 
     /// The offset some bytes earlier in the same epoch; `None` before the start of the stream.
@@ -81,17 +106,17 @@ impl Offset {
     }
 
     /// Whether this offset refers to `place`, an offset computed from the stream itself. The
-    /// position must be equal. The epoch must be equal or zero, which stands for any incarnation.
+    /// position must be equal, and so must the epoch, if this offset has one.
     pub const fn names(self, place: Self) -> bool {
         self.position == place.position
-            && (self.epoch == 0 || (self.epoch ^ place.epoch) & !RESTORED == 0)
+            && !matches!(self.epoch(), Some(epoch) if epoch != place.epoch.number())
     }
 
     /// The token in ASCII. Every response contains one, so this avoids the overhead of `fmt`.
     pub fn token(self) -> [u8; TOKEN_BYTES] {
         let mut token = [b'0'; TOKEN_BYTES];
         token[HALF] = b'_';
-        write_half(&mut token[..HALF], self.epoch & !RESTORED);
+        write_half(&mut token[..HALF], self.epoch.number());
         write_half(&mut token[HALF + 1..], self.position);
         token
     }
@@ -165,10 +190,7 @@ impl FromStr for Offset {
         let number = |digits: &[u8]| {
             digits.iter().fold(0, |number: u64, digit| number * 10 + u64::from(*digit - b'0'))
         };
-        let epoch = number(&bytes[..HALF]);
-        let position = number(&bytes[HALF + 1..]);
-        // No server generates such an epoch, so treat the offset as past the end of any stream.
-        Ok(if epoch <= MAX_EPOCH { Self { epoch, position } } else { Self::new(MAX_POSITION) })
+        Ok(Self::in_epoch(Epoch(number(&bytes[..HALF])), number(&bytes[HALF + 1..])))
     }
 }
 
@@ -274,8 +296,8 @@ mod tests {
     #[test]
     fn a_number_of_messages_leads_back_from_a_place() {
         assert_eq!("now-50".parse(), Ok(ReadFrom::Last(50)));
-        let token = Offset::in_epoch(7, 42).to_string();
-        let before = ReadFrom::Before(Offset::in_epoch(7, 42), 3);
+        let token = Offset::in_epoch(Epoch(7), 42).to_string();
+        let before = ReadFrom::Before(Offset::in_epoch(Epoch(7), 42), 3);
         assert_eq!(format!("{token}-3").parse(), Ok(before));
         assert_eq!("now-99999999999999999999".parse(), Ok(ReadFrom::Last(u32::MAX)));
         for bad in ["now-", "now--1", "now-+1", "now-1.5", "-1-3", "-3", "-", "now-3-3"] {
@@ -305,20 +327,15 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_names_its_incarnation_or_any() {
-        let place = Offset::in_epoch(7, 42);
+    fn a_token_names_only_its_own_epoch() {
+        let place = Offset::in_epoch(Epoch(7), 42);
         assert_eq!(place.to_string(), "0000000000000007_0000000000000042");
         let named = |token: &str| token.parse::<Offset>().unwrap().names(place);
         assert!(named("0000000000000007_0000000000000042"));
-        assert!(named("0000000000000000_0000000000000042"));
+        assert!(!named("0000000000000000_0000000000000042"));
+        assert!(Offset::new(42).names(place));
         assert!(!named("0000000000000008_0000000000000042"));
         assert!(!named("0000000000000007_0000000000000041"));
-    }
-
-    #[test]
-    fn unminted_offsets_are_past_every_tail() {
-        let offset: Offset = "9999999999999999_0000000000000000".parse().unwrap();
-        assert!(offset > Offset::new(1 << 50));
     }
 
     proptest! {

@@ -9,7 +9,6 @@ use async_nats::jetstream::context::{
 };
 use async_nats::jetstream::{self, Context, kv};
 use bytes::Bytes;
-use streamkeeper_protocol::stream::RestoreId;
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
@@ -47,7 +46,8 @@ pub(crate) struct Connected {
     pub(crate) shards: u32,
     /// The identity of the cluster.
     pub(crate) id: u64,
-    pub(crate) restore: Option<RestoreId>,
+    /// The random number of the last import.
+    pub(crate) restore: Option<u64>,
     /// The version of the format.
     pub(crate) format: u32,
     /// The check that the servers have passed, if the purpose is to serve.
@@ -89,7 +89,6 @@ pub(crate) async fn open(
     // Not random, so that a cluster has the same identity before the key is written.
     let created = bucket.stream.cached_info().created.unix_timestamp_nanos();
     let id = stored_id.unwrap_or(created as u64);
-    let restore = restore.map(RestoreId::new);
     if may_create {
         // Another node may be first. If JetStream is full, the next start writes it.
         drop(bucket.create(ID_KEY, id.to_string().into()).await);
@@ -217,7 +216,7 @@ async fn agree_on_shards(
 }
 
 /// Reads a number from the bucket.
-async fn number(
+pub(crate) async fn number(
     link: &NatsLink,
     bucket: &kv::Store,
     key: &str,

@@ -5,6 +5,7 @@ mod damage;
 mod erase;
 mod listen;
 mod renewal;
+mod runs;
 mod shard;
 mod term;
 
@@ -12,10 +13,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use async_nats::jetstream::kv;
 use async_trait::async_trait;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
-use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Record, Run, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::codec::decode_state;
 use streamkeeper_storage::{
@@ -58,7 +60,9 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub struct JetStreamStorage {
     node: Arc<Node>,
     nats: NatsOptions,
-    restore: Option<RestoreId>,
+    bucket: kv::Store,
+    /// The random number of the last import.
+    restore: Option<u64>,
     /// The check of the NATS servers, and the task that repeats it. An import has none.
     servers: Option<(Arc<ServerCheck>, Background)>,
     /// The tasks that free space, and those that watch for other owners, lost shards and an
@@ -85,7 +89,7 @@ impl JetStreamStorage {
     }
 
     pub(crate) fn start(connected: Connected, options: JetStreamOptions) -> Self {
-        let Connected { source, shards, restore, format, servers, .. } = connected;
+        let Connected { source, bucket, shards, restore, format, servers, .. } = connected;
         let stored = ShardStreams::of(&source.link.client, source.names.clone(), shards);
         let watcher = Background::start("looking for lost shards", move || stored.clone().watch());
         let streams = Arc::new(Streams::new(source, &options));
@@ -121,7 +125,7 @@ impl JetStreamStorage {
             let watched = check.clone();
             (check, Background::start("checking the NATS servers", move || watched.clone().watch()))
         });
-        Self { node, nats: options.nats, restore, servers, _background: background }
+        Self { node, nats: options.nats, bucket, restore, servers, _background: background }
     }
 
     /// The number of shards, which was fixed when the cluster was created.
@@ -163,7 +167,10 @@ impl JetStreamStorage {
                         let reason = "another node has taken it over meanwhile".to_owned();
                         return Err(AcquireError::Unavailable { shard, reason });
                     }
-                    Ok(content) => return Ok(self.begin(shard, term, token, content)),
+                    Ok(content) => match self.find_run(shard, term, &content.1).await {
+                        Ok(()) => return Ok(self.begin(shard, term, token, content)),
+                        Err(error) => format!("its last loss is unknown: {error}"),
+                    },
                     Err(error) => format!("its streams cannot be listed: {error}"),
                 },
                 Err(reason) => reason,
@@ -432,8 +439,8 @@ impl Storage for JetStreamStorage {
         self.node.streams.index.by_id(id).map(|incarnation| incarnation.name.clone())
     }
 
-    fn last_restore(&self) -> Option<RestoreId> {
-        self.restore
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.run_of(crate::shard_of(name, self.shard_count()))
     }
 
     fn refuses_producer_notes(&self) -> bool {

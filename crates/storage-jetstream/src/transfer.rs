@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{TryFutureExt, TryStreamExt};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
@@ -19,9 +19,7 @@ use crate::connect::{self, Connected, Purpose};
 use crate::format::label::{Kind, Label};
 use crate::format::limits::SMALL_BYTES;
 use crate::format::names::parse_subject;
-use crate::format::{
-    FORMAT_KEY, IMPORTING, LATEST, RESTORE_KEY, SHARDS, WITH_NOTES, shards_value, version,
-};
+use crate::format::{FORMAT_KEY, IMPORTING, LATEST, RESTORE_KEY, SHARDS, shards_value};
 use crate::nats::answer::sequence;
 use crate::nats::options::{AcquireError, JetStreamOptions};
 use crate::nats::retry::patiently;
@@ -212,8 +210,6 @@ pub struct JetStreamImport {
     bucket: kv::Store,
     /// The revision of the format in the bucket. A later import changes it, and this one fails.
     revision: u64,
-    /// The version of the format after the import. A cluster keeps its own if it can.
-    format: u32,
 }
 
 impl JetStreamImport {
@@ -227,7 +223,7 @@ impl JetStreamImport {
         let source = connected.source.clone();
         let bucket = connected.bucket.clone();
         let storage = JetStreamStorage::start(connected, options);
-        Ok(Self { storage, source, bucket, revision: 0, format: LATEST })
+        Ok(Self { storage, source, bucket, revision: 0 })
     }
 
     /// Removes the data of an interrupted import, and takes over all shards.
@@ -242,7 +238,6 @@ impl JetStreamImport {
         self.revision = format.as_ref().map_or(0, |format| format.revision);
         let format = format.map(|format| format.value);
         let is_repeated = format.as_ref().is_some_and(|format| format == IMPORTING);
-        self.format = if is_repeated { LATEST } else { version(format.as_deref()) };
         if is_repeated {
             self.set_format(IMPORTING).await?;
         }
@@ -275,32 +270,16 @@ impl JetStreamImport {
         Ok(self.bucket.put(key, value.into()).await.map(drop)?)
     }
 
-    /// Records the last restore of the imported streams, see [`Storage::last_restore`].
-    ///
-    /// # Errors
-    ///
-    /// JetStream does not answer.
-    pub async fn set_restore(&self, restore: Option<RestoreId>) -> Result<(), Failure> {
-        match restore {
-            Some(it) => self.set_value(RESTORE_KEY, it.number().to_string().into()).await,
-            // An earlier import may have set it.
-            None => Ok(self.bucket.delete(RESTORE_KEY).await?),
-        }
-    }
-
-    /// Declares that imported producers have notes, which older releases cannot read.
-    pub fn expect_notes(&mut self) {
-        self.format = self.format.max(WITH_NOTES);
-    }
-
-    /// Lets nodes serve the streams. Their states may have restore points.
+    /// Lets nodes serve the streams, in a new [run](Storage::run).
     ///
     /// # Errors
     ///
     /// Another import has begun, or JetStream does not answer.
-    pub async fn finish(mut self, has_restore_points: bool) -> Result<(), Failure> {
-        let needed = if has_restore_points { 2 } else { 1 };
-        self.set_format(&self.format.max(needed).to_string()).await
+    pub async fn finish(mut self) -> Result<(), Failure> {
+        let (_, random) = uuid::Uuid::now_v7().as_u64_pair();
+        self.set_value(RESTORE_KEY, random.to_string().into()).await?;
+        // Nodes that need an earlier format would report wrong offsets to workers.
+        self.set_format(&LATEST.to_string()).await
     }
 
     async fn set_format(&mut self, format: &str) -> Result<(), Failure> {

@@ -23,19 +23,19 @@ mod stall;
 mod workers;
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Run, StreamId, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, DataSizes, Entry, Eraser, FilePart, LoadGate, Range, Revision, SharedRevision,
     Storage, StorageError, StorageHealth, StorageProblemKind, StorageStats, StreamSize,
 };
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OnceCell, Semaphore, oneshot};
 
 use self::committer::Committer;
 use self::compaction::{CompactionProblem, Compactor, Job};
@@ -77,8 +77,11 @@ pub struct LogStorage {
     revision: Arc<SharedRevision>,
     /// A copy from the history, because every read asks for the revision.
     earlier_erasures: u64,
-    /// Likewise the last restore; 0 if there is none.
-    restore: AtomicU64,
+    /// The id of this run.
+    run: u64,
+    /// As in the history, for readers that must not wait for its lock.
+    erased_in: AtomicU64,
+    has_erased: OnceCell<()>,
     history: Mutex<History>,
     unstored_use: Mutex<Option<Timestamp>>,
 }
@@ -169,7 +172,9 @@ impl LogStorage {
             loads: Loads::default(),
             revision,
             earlier_erasures: history.earlier_erasures,
-            restore: AtomicU64::new(history.restore.unwrap_or(0)),
+            run: history.run(),
+            erased_in: AtomicU64::new(history.erased_in.unwrap_or(0)),
+            has_erased: OnceCell::new(),
             history: Mutex::new(history),
             unstored_use: Mutex::new(unstored_use),
         })
@@ -351,8 +356,8 @@ impl Storage for LogStorage {
         self.blocking(move |engine| Ok(engine.scheduled(after.as_ref(), limit))).await
     }
 
-    fn last_restore(&self) -> Option<RestoreId> {
-        Some(self.restore.load(Ordering::Relaxed)).filter(|last| *last != 0).map(RestoreId::new)
+    fn run(&self, _: &StreamName) -> Option<Run> {
+        Some(Run::new(self.run))
     }
 
     fn unstored_use(&self) -> Option<Timestamp> {

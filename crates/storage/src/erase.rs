@@ -104,12 +104,12 @@ impl Revision {
         Self { is_inherited: erasures > 0 && self.number == 2 * erasures, ..self }
     }
 
-    /// Adds the number of a restore, which may have undone erasures. Later ones would otherwise
-    /// get their revisions. Without any erasure, the messages are the original ones.
+    /// Adds the run of the last erasure. A start may have undone erasures, whose revisions later
+    /// ones would otherwise get. Without any erasure, the messages are the original ones.
     #[doc(hidden)]
     #[must_use]
-    pub const fn after_restore(self, restore: u64) -> Self {
-        let added = if self.number == 0 { 0 } else { restore << 1 };
+    pub const fn erased_in(self, run: u64) -> Self {
+        let added = if self.number == 0 { 0 } else { run << 1 };
         Self { number: self.number.wrapping_add(added), ..self }
     }
 

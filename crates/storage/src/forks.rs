@@ -197,7 +197,7 @@ mod tests {
                 source: StreamName::new("source").unwrap(),
                 source_id: state.id,
                 content_type: None,
-                anchor: Some(state.incarnation().offset(point * KIB)),
+                anchor: Some(state.epochs.offset(point * KIB)),
                 sub_offset: 0,
                 sub_bytes: 0,
             };

@@ -1,7 +1,7 @@
 //! The contract between streams and storage backends.
 
 use async_trait::async_trait;
-use streamkeeper_protocol::stream::{Numbered, Record, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Record, Run, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 
 use crate::{
@@ -300,10 +300,11 @@ pub trait Storage: Send + Sync + 'static {
         self.wrapped()?.eraser()
     }
 
-    /// The last restore of the backend that may have lost acknowledged data. Offsets beyond the
-    /// restored end of a stream are then refused. Does not block.
-    fn last_restore(&self) -> Option<RestoreId> {
-        self.wrapped()?.last_restore()
+    /// The run of the backend that has a stream: a number that changes whenever the backend may
+    /// have lost acknowledged data, as at each start from a disk. Offsets beyond the end that the
+    /// run has found are then refused. Does not block.
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.wrapped()?.run(name)
     }
 
     /// The time that [`set_unstored_use`](Self::set_unstored_use) has set last, also before a

@@ -27,7 +27,7 @@ pub use self::admin::retention::RetentionScheduler;
 pub use self::answers::{AnswerError, AnswerEvents, Answers};
 pub use self::builder::{Builder, NoStorage};
 pub use self::read::follower::Follower;
-pub use self::read::group::{GROUP_PAGE_BYTES, GroupFollower, GroupUpdate};
+pub use self::read::group::{GROUP_PAGE_BYTES, GroupFollower, GroupPlace, GroupUpdate, Resumed};
 pub use self::read::list::Listing;
 pub use self::read::listener::{
     ActorSubscription, LISTENER_PAGE_BYTES, Listener, ListenerStatus, PendingUpdate, Update,

@@ -398,6 +398,12 @@ pub struct Metadata {
     pub next_offset: Offset,
     /// Whether it is closed.
     pub closed: bool,
+    /// The epochs of its offsets.
+    #[serde(skip)]
+    pub epochs: streamkeeper_protocol::stream::Epochs,
+    /// Time of its last message, or of its creation.
+    #[serde(skip)]
+    pub appended_at: Timestamp,
     /// Number of its forks, which keep its name in use after a deletion.
     #[serde(skip)]
     pub fork_count: u64,

@@ -4,9 +4,9 @@
 
 pub use crate::fork_sources::{ForkPoint, ForkReference, ForkSources, Relative};
 pub use crate::keeper::{
-    Follower, GROUP_PAGE_BYTES, GroupFollower, GroupUpdate, NumberedOffset, PageReader,
-    PendingAppend, ReadAccount, ReadMemory, RunningServer, SMALL_PAGE_BYTES, ServerExt, Stamp,
-    UsagePage,
+    Follower, GROUP_PAGE_BYTES, GroupFollower, GroupPlace, GroupUpdate, NumberedOffset, PageReader,
+    PendingAppend, ReadAccount, ReadMemory, Resumed, RunningServer, SMALL_PAGE_BYTES, ServerExt,
+    Stamp, UsagePage,
 };
 pub use crate::reservation::Reservation;
 pub use crate::runtime::{

@@ -59,6 +59,13 @@ impl Client {
         Ok(connection.chunk().await.ok_or(io::ErrorKind::UnexpectedEof)?)
     }
 
+    /// Returns an offset that a stream accepts for a position. It has no epoch if there is no stream.
+    pub async fn offset(&mut self, stream: &str, position: u64) -> io::Result<String> {
+        let head = self.send(&Request::stream("HEAD", stream)).await?;
+        let none = crate::stream::offset(0);
+        Ok(crate::token::moved(head.header("stream-next-offset").unwrap_or(&none), position))
+    }
+
     async fn exchange(&mut self, request: &Request) -> io::Result<Response> {
         let mut connection = self.take_connection().await?;
         let response = connection.try_response_to(request).await;

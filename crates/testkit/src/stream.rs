@@ -17,7 +17,7 @@ pub fn fresh_name() -> String {
     format!("test/{}", NAMES.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Returns the offset token of a position.
+/// Returns a token that equals each offset of a position. To send one, use [`Stream::offset`].
 pub fn offset(position: impl TryInto<u64>) -> OffsetToken {
     let position: u64 = position.try_into().ok().expect("a position is not negative");
     OffsetToken::from(format!("{:016}_{position:016}", 0).as_str())
@@ -124,6 +124,16 @@ impl Stream {
     /// Returns the tail offset.
     pub async fn tail(&self) -> OffsetToken {
         self.head().await.expect(200).next_offset()
+    }
+
+    /// Returns an offset that the stream accepts for a position.
+    pub async fn offset(&self, position: impl TryInto<u64>) -> OffsetToken {
+        OffsetToken::from(&*self.with_epoch(&offset(position)).await)
+    }
+
+    /// Gives each [`offset`] in a text the epoch of the tail, which is valid for all positions.
+    pub async fn with_epoch(&self, text: &str) -> String {
+        text.replace(&offset(0)[..17], &self.tail().await[..17])
     }
 
     /// Sends a GET with a query.

@@ -14,6 +14,11 @@ pub fn position(token: &str) -> Option<u64> {
     token.split_once('_')?.1.parse().ok()
 }
 
+/// Returns the token of another position in the epoch of a token.
+pub fn moved(token: &str, position: u64) -> String {
+    format!("{}{position:016}", &token[..17])
+}
+
 impl From<&str> for OffsetToken {
     fn from(token: &str) -> Self {
         Self(token.to_owned())

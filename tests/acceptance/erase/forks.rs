@@ -4,7 +4,7 @@ use super::*;
 
 pub(super) async fn fork_at(source: &Stream, position: usize) -> Stream {
     let fork = Stream::fresh(source.address, "text/plain");
-    let request = fork.put_fork(source).header("Stream-Fork-Offset", &*offset(position));
+    let request = fork.put_fork(source).header("Stream-Fork-Offset", source.offset(position).await);
     fork.send(&request).await.expect(201);
     fork
 }

@@ -55,7 +55,7 @@ async fn the_named_messages_become_blanks() {
         let stream = letters(&server).await;
         stream.close().await;
         for _ in ["first", "repeated"] {
-            let erased = erase(&stream, messages, "").await.expect(200);
+            let erased = erase(&stream, &stream.with_epoch(messages).await, "").await.expect(200);
             assert_eq!(erased.text(), format!(r#"{{"messages":{count},"bytes":{}}}"#, 2 * count));
             assert_eq!(stream.text().await, left, "{messages}");
         }
@@ -94,7 +94,9 @@ async fn a_refused_request_erases_nothing() {
         ("-1..now", "were=a=1", 400, "unknown_parameter"),
         ("-1..now", "where=", 400, "invalid_where"),
     ] {
-        erase(&stream, messages, query).await.expect_problem(status, code);
+        erase(&stream, &stream.with_epoch(messages).await, query)
+            .await
+            .expect_problem(status, code);
     }
     stream.send(&trim.header("Stream-Erase", "now-1")).await.expect_problem(400, "erase_and_trim");
     assert_eq!(stream.text().await, "b;c;d;e;f;");

@@ -10,6 +10,7 @@ use streamkeeper_testkit_http::{OTHER_MOUNT, Setup};
 async fn fork(source: &Stream, at: &str, sub: &str) -> Stream {
     let fork = Stream::fresh(source.address, &source.content_type);
     let mut put = fork.put_fork(source);
+    let at = &*source.with_epoch(at).await;
     for (name, value) in [("Stream-Fork-Offset", at), ("Stream-Fork-Sub-Offset", sub)] {
         if !value.is_empty() {
             put = put.header(name, value);
@@ -35,7 +36,7 @@ async fn a_fork_reads_its_source_up_to_the_point_and_then_itself() {
         let next = fork.append("own ").await;
         assert_eq!(next, offset(inherited.len() + 4));
         assert_eq!(fork.text().await, format!("{inherited}own "));
-        let own = fork.read(&format!("offset={}", offset(inherited.len()))).await;
+        let own = fork.read(&format!("offset={}", fork.offset(inherited.len()).await)).await;
         assert_eq!(own.text(), "own ");
     }
     source.append("four").await;
@@ -67,8 +68,12 @@ async fn a_chain_of_four_with_points_inside_messages_reads_whole_at_small_pages(
     }
     // Reads from many offsets, and in every mode.
     for from in (0..expected.len()).step_by(97) {
-        let read: Vec<u8> =
-            stream.walk(&offset(from)).await.into_iter().flat_map(|page| page.body).collect();
+        let read: Vec<u8> = stream
+            .walk(&stream.offset(from).await)
+            .await
+            .into_iter()
+            .flat_map(|page| page.body)
+            .collect();
         assert!(expected.ends_with(&read) && read.len() >= expected.len() - from, "from {from}");
         assert!(read.len() < expected.len() - from + 1050, "one message too many, from {from}");
     }
@@ -142,7 +147,7 @@ async fn json_forks_count_messages() {
         (offset(3), "1", misaligned),
     ] {
         let fork = Stream::fresh(server.address(), "application/json");
-        let put = fork.put_fork(&source).header("Stream-Fork-Offset", at);
+        let put = fork.put_fork(&source).header("Stream-Fork-Offset", source.with_epoch(&at).await);
         let put = put.header("Stream-Fork-Sub-Offset", sub);
         fork.send(&put).await.expect_problem(400, code);
     }
@@ -202,15 +207,18 @@ async fn creating_a_fork_again_confirms_it() {
     let other = Stream::create(server.address(), "text/plain").await;
     other.append("one").await;
     let fork = Stream::fresh(server.address(), "text/plain");
-    let put = |source: &Stream, at: usize, sub: &str| {
-        let put = fork.put_fork(source).header("Stream-Fork-Offset", offset(at));
+    let (start, end) = (offset(0), source.tail().await);
+    let put = |source: &Stream, at: &str, sub: &str| {
+        let put = fork.put_fork(source).header("Stream-Fork-Offset", at);
         put.header("Stream-Fork-Sub-Offset", sub)
     };
-    fork.send(&put(&source, 0, "2")).await.expect(201);
+    fork.send(&put(&source, &start, "2")).await.expect(201);
     source.append("two").await;
     fork.append("own").await;
-    fork.send(&put(&source, 0, "2")).await.expect(200);
-    for different in [put(&source, 0, "3"), put(&source, 3, "0"), put(&other, 0, "2"), fork.put()] {
+    fork.send(&put(&source, &start, "2")).await.expect(200);
+    for different in
+        [put(&source, &start, "3"), put(&source, &end, "0"), put(&other, &start, "2"), fork.put()]
+    {
         fork.send(&different).await.expect_problem(409, "stream_exists");
     }
     assert_eq!(fork.text().await, "onown");

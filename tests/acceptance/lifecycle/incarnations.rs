@@ -26,8 +26,37 @@ async fn no_read_goes_on_in_the_successor() {
     let browser = stream.get("offset=-1&live=sse").header("Last-Event-ID", &stale);
     stream.send(&browser).await.expect_problem(410, "offset_stale");
     assert_eq!(stream.read("offset=-1").await.expect(200).text(), "new data");
-    let any = stream.read(&format!("offset={}", offset(3))).await.expect(200);
-    assert_eq!(any.text(), "new data", "without an epoch it fits any");
+}
+
+#[tokio::test]
+async fn the_offset_of_another_server_or_stream_is_refused_everywhere() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let stream = Stream::create(server.address(), "text/plain").await;
+    let other = Stream::create(server.address(), "text/plain").await;
+    stream.append("one").await;
+    let foreign =
+        [other.append("one").await, offset(3), "9999999999999999_0000000000000003".into()];
+    for at in &foreign {
+        let post = stream.post("x").header("If-Match", at);
+        stream.send(&post).await.expect_problem(412, "tail_mismatch");
+    }
+    stream.append("two").await;
+    for at in &foreign {
+        let patch = |name, value: &str| Request::new("PATCH", &stream.path).header(name, value);
+        let fork = Stream::fresh(server.address(), "text/plain").put_fork(&stream);
+        for request in [
+            stream.get(&format!("offset={at}")),
+            stream.get(&format!("offset={at}-1")),
+            stream.get(&format!("offset={at}&live=sse")),
+            stream.get(&format!("offset={at}&live=raw")),
+            patch("Stream-Earliest-Offset", at),
+            patch("Stream-Erase", &format!("{at}+1")),
+            fork.header("Stream-Fork-Offset", at),
+        ] {
+            stream.send(&request).await.expect_problem(410, "offset_stale");
+        }
+    }
+    assert_eq!(stream.read(&format!("offset={}", offset(0))).await.text(), "onetwo");
 }
 
 #[tokio::test]

@@ -92,23 +92,23 @@ async fn dropped_data_is_gone(server: &Server, policy: &[(&str, &str)]) {
     until_earliest(&stream, 70).await;
     for dropped in [0, 1, 10, 69] {
         for live in ["", "&live=long-poll", "&live=sse"] {
-            let read = stream.read(&format!("offset={}{live}", offset(dropped))).await;
+            let read = stream.read(&format!("offset={}{live}", stream.offset(dropped).await)).await;
             let gone = read.expect_problem(410, "offset_trimmed");
             assert_eq!(earliest(&gone), Some(offset(70)), "{dropped}{live}");
         }
     }
     let rest = "message-7;message-8;message-9;";
-    for from in ["-1", &offset(70), "now-9", &format!("{}-9", offset(100))] {
+    for from in ["-1", &stream.offset(70).await, "now-9", &format!("{}-9", stream.tail().await)] {
         let read = stream.read(&format!("offset={from}")).await.expect(200);
         assert_eq!((read.text().as_str(), read.next_offset()), (rest, offset(100)));
     }
-    let older = stream.read(&format!("offset={}-9", offset(70))).await.expect(200);
+    let older = stream.read(&format!("offset={}-9", stream.offset(70).await)).await.expect(200);
     assert_eq!((older.text().as_str(), older.next_offset()), ("", offset(70)));
     assert_eq!(stream.read("").await.expect(200).text(), rest);
     let (data, _) = stream.sse("-1").await.step().await.unwrap();
     assert_eq!(data.as_deref(), Some(rest));
 
-    let poll = stream.long_poll(&offset(100)).await;
+    let poll = stream.long_poll(&stream.tail().await).await;
     assert_eq!(stream.append("next").await, offset(104));
     assert_eq!(answer(poll).await.expect(200).text(), "next");
     assert_eq!(following.step().await.unwrap().0.as_deref(), Some("next"));

@@ -42,7 +42,7 @@ async fn messages_before_an_offset_are_deleted() {
         let stream = ten(&server).await;
         let whole = stream.text().await;
         for expected in [messages, 0] {
-            let response = trim(&stream, before).await.expect(200);
+            let response = trim(&stream, &stream.with_epoch(before).await).await.expect(200);
             let removed = format!("{{\"messages\":{expected},\"bytes\":{}}}", 4 * expected);
             assert_eq!(response.text(), removed, "{before}");
             assert_eq!(response.header("content-type"), Some("application/json"));
@@ -66,7 +66,7 @@ async fn readers_of_deleted_messages_learn_where_the_stream_begins() {
     stream.close().await;
     trim(&stream, "now-2").await.expect(200);
     for live in ["", "&live=long-poll", "&live=sse"] {
-        let refused = stream.read(&format!("offset={}{live}", offset(4))).await;
+        let refused = stream.read(&format!("offset={}{live}", stream.offset(4).await)).await;
         let refused = refused.expect_problem(410, "offset_trimmed");
         assert_eq!(earliest(&refused), offset(32));
     }
@@ -131,7 +131,7 @@ async fn a_position_after_the_end_deletes_nothing() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = ten(&server).await;
     for before in ["message:11", &*offset(41), "@2999-01-01T00:00:00Z"] {
-        trim(&stream, before).await.expect_problem(400, "no_message");
+        trim(&stream, &stream.with_epoch(before).await).await.expect_problem(400, "no_message");
     }
     assert_eq!(stream.text().await.len(), 40);
     trim(&stream, "message:10").await.expect(200);

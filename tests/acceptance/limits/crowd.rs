@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use streamkeeper_testkit::stream::{MOUNT, offset};
+use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, Request, Response, Server, Stream, binary, rig, spawn};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -121,7 +121,7 @@ async fn send(address: SocketAddr, request: &Request, pace: Pace) -> Option<Resp
 /// Reads a stream to its end, and checks that each message has arrived once.
 async fn read(history: Arc<History>, query: &str, pace: Pace) -> Option<()> {
     let History { stream, content_type, sizes } = &*history;
-    let mut query = query.replace('Q', &offset(sizes[0] / 2).to_string());
+    let mut query = query.replace('Q', &stream.offset(sizes[0] / 2).await);
     if *content_type != JSON {
         query = query.replace("&where=type=photo", "");
     }

@@ -51,7 +51,7 @@ async fn a_long_poll_behind_the_tail_answers_at_once() {
     let stream = Stream::create(server.address(), "text/plain").await;
     stream.append("one").await;
     stream.append("two").await;
-    for (at, text) in [(OffsetToken::from("-1"), "onetwo"), (offset(3), "two")] {
+    for (at, text) in [(OffsetToken::from("-1"), "onetwo"), (stream.offset(3).await, "two")] {
         let response = stream.read(&format!("offset={at}&live=long-poll")).await.expect(200);
         assert_eq!((response.text().as_str(), response.up_to_date()), (text, true));
         assert_eq!(response.next_offset(), offset(6));
@@ -63,7 +63,7 @@ async fn a_long_poll_from_past_the_tail_waits_at_the_tail() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = Stream::create(server.address(), "text/plain").await;
     stream.append("hello").await;
-    let waiting = stream.long_poll(&offset(999)).await;
+    let waiting = stream.long_poll(&stream.offset(999).await).await;
     // The server may resolve the tail after the first append.
     while !waiting.is_finished() {
         stream.append("news").await;

@@ -158,10 +158,10 @@ async fn a_reader_begins_where_it_asks_to() {
         (offset(3), "alphabeta"),
         (offset(0), "alphabeta"),
     ] {
-        let (data, control) = stream.sse(&at).await.catch_up().await;
+        let (data, control) = stream.sse(&stream.with_epoch(&at).await).await.catch_up().await;
         assert_eq!((data.concat().as_str(), &control.next_offset), (expected, &tail), "{at}");
     }
-    for at in ["now", &*offset(9), &offset(9999), "9999999999999999_9999999999999999"] {
+    for at in ["now", &tail, &stream.offset(9999).await] {
         let mut reader = stream.sse(at).await;
         let (data, control) = reader.step().await.unwrap();
         assert_eq!((data, control.up_to_date), (None, true), "{at}");

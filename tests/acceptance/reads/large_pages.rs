@@ -32,7 +32,7 @@ async fn a_page_of_many_pieces_is_whole() {
     assert_eq!(read.next_offset(), offset(all.len()));
     // An offset in the middle of a message returns the whole message.
     let line = all.len() / 50;
-    let from = offset(line * 7 + 5);
+    let from = stream.offset(line * 7 + 5).await;
     let read = stream.read(&format!("offset={from}")).await.expect(200);
     assert!(read.text() == all[line * 7..]);
 }
@@ -244,7 +244,7 @@ async fn a_message_that_is_larger_than_a_page_is_a_page() {
     stream.append(large.clone()).await;
     stream.append("small").await;
     assert_eq!(stream.read("").await.text(), "small");
-    let page = stream.read(&format!("offset={}", offset(5))).await;
+    let page = stream.read(&format!("offset={}", stream.offset(5).await)).await;
     assert!(page.text() == large && !page.up_to_date());
     let page = stream.read(&format!("offset={}", page.next_offset())).await;
     assert!(page.text() == "small" && page.up_to_date());

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, SMALL_PAGES, Shared};
-use streamkeeper_testkit::stream::{answer, offset};
+use streamkeeper_testkit::stream::answer;
 use streamkeeper_testkit::{Request, Response, Server, Stream, binary, eventually};
 use streamkeeper_testkit_http::Setup;
 
@@ -151,7 +151,10 @@ async fn other_forms_are_refused() {
     }
     let missing = Stream::fresh(server.address(), "text/plain");
     from(&missing, 0, "").await.expect_problem(404, "stream_not_found");
-    assert_eq!(stream.read(&format!("offset={}", offset(2))).await.expect(200).header(NEXT), None);
+    assert_eq!(
+        stream.read(&format!("offset={}", stream.offset(2).await)).await.expect(200).header(NEXT),
+        None
+    );
 }
 
 #[tokio::test]

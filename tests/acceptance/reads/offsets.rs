@@ -22,7 +22,8 @@ async fn an_offset_inside_a_message_reads_the_whole_message() {
         (13, "gamma"),
         (14, ""),
     ] {
-        let response = stream.read(&format!("offset={}", offset(position))).await.expect(200);
+        let response =
+            stream.read(&format!("offset={}", stream.offset(position).await)).await.expect(200);
         assert_eq!((response.text().as_str(), response.next_offset()), (rest, offset(14)));
         assert!(response.up_to_date());
     }
@@ -44,7 +45,8 @@ async fn an_offset_inside_a_json_message_reads_the_whole_message() {
         begin +=
             messages[index.saturating_sub(7)..index].iter().map(|m| m.len() + 1).sum::<usize>();
         for position in [begin, begin + 1, begin + message.len()] {
-            let page = stream.read(&format!("offset={}", offset(position))).await.expect(200);
+            let page =
+                stream.read(&format!("offset={}", stream.offset(position).await)).await.expect(200);
             let read: Vec<Value> = serde_json::from_slice(&page.body).unwrap();
             assert_eq!(read[0]["n"], index, "position {position} of {end}");
         }
@@ -103,8 +105,8 @@ async fn past_the_tail_is_the_tail() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = Stream::create(server.address(), "text/plain").await;
     stream.append("hello").await;
-    let farthest = "9999999999999999_9999999999999999";
-    for at in [&*offset(6), &offset(9_999_999_999_u64), farthest] {
+    let farthest = stream.offset(9_999_999_999_999_999_u64).await;
+    for at in [&stream.offset(6).await, &farthest] {
         let response = stream.read(&format!("offset={at}")).await.expect(200);
         assert_eq!((response.text().as_str(), response.next_offset()), ("", offset(5)), "{at}");
         assert!(response.up_to_date());
@@ -208,8 +210,12 @@ async fn pages_end_with_a_message_and_the_walk_is_the_whole() {
         assert!(page.body.len() <= 1024 || first == last, "only one message may be larger");
     }
     for end in ends {
-        let read: Vec<u8> =
-            stream.walk(&offset(end)).await.into_iter().flat_map(|page| page.body).collect();
+        let read: Vec<u8> = stream
+            .walk(&stream.offset(end).await)
+            .await
+            .into_iter()
+            .flat_map(|page| page.body)
+            .collect();
         assert_eq!(read, whole[end..]);
     }
 }

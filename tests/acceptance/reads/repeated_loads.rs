@@ -1,7 +1,6 @@
 //! Pages that are loaded again and again come from a cache. Clients cannot see a difference.
 
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
-use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Connection, Request, Response, Stream};
 
 /// Enough loads for a page to be kept and served from the cache.
@@ -79,8 +78,8 @@ async fn load_with_queries(size: usize) {
     for _ in 0..2 {
         for (query, expected) in [
             (String::new(), "abcd"),
-            (format!("offset={}", offset(size)), "bcd"),
-            (format!("offset={}", offset(size + 7)), "bcd"),
+            (format!("offset={}", stream.offset(size).await), "bcd"),
+            (format!("offset={}", stream.offset(size + 7).await), "bcd"),
             ("offset=now-2".to_owned(), "cd"),
             (format!("page-size={}", 3 * size), "abc"),
         ] {

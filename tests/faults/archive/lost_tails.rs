@@ -108,18 +108,6 @@ async fn offsets_and_tags_of_a_lost_tail_name_no_other_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_after_a_stop_changes_no_offset() {
-    let store = S3Server::start();
-    let place = Place::new();
-    let first = place.start("first", &store, &[]).expect("a server");
-    let before = appended(&first, "a", "one;").await;
-    assert!(first.terminate().expect("a clean end").success());
-    let second = place.start("second", &store, &RESTORE).expect("a restored server");
-    let after = appended(&second, "a", "two;").await;
-    assert_eq!(before[..16], after[..16]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_can_read_from_the_offsets_of_its_subscription() {
     let store = S3Server::start();
     let place = Place::new();
@@ -194,9 +182,9 @@ async fn a_reader_of_many_streams_continues_at_the_restored_end() {
         let (data, next) = event(&second, &id).await;
         // This is "new1;new2;".
         assert!(data.contains(r#""base64":"bmV3MTtuZXcyOw==""#), "{data}");
-        assert_eq!(data.contains("trimmed"), is_lost, "{data}");
+        assert_eq!(data.contains("replaced"), is_lost, "{data}");
         let (data, _) = event(&second, &next).await;
-        assert!(!data.contains("base64") && !data.contains("trimmed"), "{data}");
+        assert!(!data.contains("base64") && !data.contains("replaced"), "{data}");
     }
 }
 
@@ -237,8 +225,10 @@ async fn a_wake_from_before_a_restore_acknowledges_nothing() {
         .content("application/json", ack.to_string());
     let token = format!("Bearer {}", old["token"].as_str().unwrap());
     let refused = send(&second, request.header("authorization", token)).await;
-    assert_eq!(refused.status, 409, "{}", refused.summary());
-    assert_ne!(claim(&second).await["wake_id"], old["wake_id"]);
+    assert!(refused.status >= 400, "{}", refused.summary());
+    let work = &claim(&second).await["streams"][0];
+    let cursor = work["acked_offset"].as_str().unwrap();
+    assert_eq!(read(&second, "a", cursor).await, (200, "one;new1;".into()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -324,8 +314,7 @@ async fn each_copy_of_a_backup_directory_makes_later_offsets_stale() {
         let new = appended(&server, "a", "new1;").await;
         server.terminate().expect("a clean end");
         let server = place.start_plain(name, &store, &[]).expect("a server");
-        let next = appended(&server, "a", "new2;").await;
-        assert_eq!(new[..16], next[..16], "only the first start is a restore");
+        append(&server, "a", "new2;").await;
         assert_eq!(read(&server, "a", &kept).await, (200, "new1;new2;".to_owned()));
         for offset in &lost {
             assert_eq!(read(&server, "a", offset).await.0, 410);

@@ -24,3 +24,4 @@ mod starts;
 mod stores;
 mod streams;
 mod tiering;
+mod timelines;

@@ -6,7 +6,6 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use streamkeeper_archive::testing::S3Server;
-use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Client, Request, Response, binary};
 use tempfile::TempDir;
 use tokio::process::Child;
@@ -149,8 +148,9 @@ pub(crate) async fn append(
 /// Reads all pages of a stream.
 pub(crate) async fn read_all(client: &mut Client, stream: &str) -> Vec<u8> {
     let mut served = Vec::new();
+    let mut offset = "-1".to_owned();
     loop {
-        let target = format!("{stream}?offset={}", offset(served.len() as u64));
+        let target = format!("{stream}?offset={offset}");
         let page = client.send(&Request::stream("GET", &target)).await.expect("a page");
         assert_eq!(page.status, 200, "{}", page.summary());
         served.extend_from_slice(&page.body);
@@ -158,6 +158,7 @@ pub(crate) async fn read_all(client: &mut Client, stream: &str) -> Vec<u8> {
         if page.up_to_date() {
             return served;
         }
+        offset = page.next_offset().to_string();
     }
 }
 

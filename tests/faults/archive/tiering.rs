@@ -1,7 +1,6 @@
 //! A server whose history is larger than `--local-bytes`.
 
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
-use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Client, Request, spawn};
 
 use crate::archive::place::{Place, URL, append, bytes_in, fails, read_all, send, succeeds, until};
@@ -45,7 +44,7 @@ async fn a_new_server_serves_more_history_than_it_restores() {
 async fn reads_of_the_history_get_503_and_delay_nothing_else() {
     let store = S3Server::start();
     let place = Place::new();
-    let tail = offset(write_history(&store, &place).await.len() as u64);
+    write_history(&store, &place).await;
     let flags = [TIERED, "--archive-restore", "--archive-reads=1"];
     let server = place.start("restored", &store, &flags).expect("a server");
     let is_refused = async || {
@@ -67,6 +66,7 @@ async fn reads_of_the_history_get_503_and_delay_nothing_else() {
     is_refused().await;
     let busy = "streamkeeper_archive_read_failures_total{cause=\"busy\"}";
     assert_eq!(place.metric("restored", busy).await, 1.0);
+    let tail = send(&server, Request::stream("HEAD", "long")).await.next_offset();
     assert_eq!(append(&server, "long", "new").await.status, 204);
     assert_eq!(
         send(&server, Request::stream("GET", &format!("long?offset={tail}"))).await.body,

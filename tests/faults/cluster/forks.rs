@@ -75,7 +75,7 @@ async fn a_source_elsewhere_decides_as_one_on_the_same_node() {
     };
     let begin = &offset(0);
     fork.send(&at(begin, "9")).await.expect_problem(400, "invalid_fork_sub_offset");
-    fork.send(&at(&offset(9999), "0")).await.expect(400);
+    fork.send(&at(&source.offset(9999).await, "0")).await.expect(400);
     let other = fork.put_fork(&source).header("Content-Type", "text/plain");
     fork.send(&other).await.expect(409);
     let absent = nodes[2].fresh("absent", json).await;

@@ -165,7 +165,7 @@ async fn no_node_serves_an_interrupted_import_and_it_can_be_repeated() {
     assert!(!doctor.status.success() && said.contains("import into the cluster is incomplete"));
 
     run("log import data/ordered.jsonl NATS").unwrap();
-    assert!(import.finish(false).await.is_err(), "the later import has replaced it");
+    assert!(import.finish().await.is_err(), "the later import has replaced it");
     run("log import data/ordered.jsonl log").unwrap();
     assert!(run("log export NATS").unwrap() == run("log export log").unwrap());
     cluster.node("n1").until_shards(&[("n1", SHARDS)]).await;

@@ -55,9 +55,11 @@ pub(crate) async fn fetch(
 ) -> io::Result<Fetched> {
     let mut fetched = Fetched::default();
     let mut at = from;
+    let mut offset =
+        if from == 0 { offset(0).to_string() } else { client.offset(name, from).await? };
     loop {
         let answer =
-            client.send(&Request::stream("GET", &format!("{name}?offset={}", offset(at)))).await?;
+            client.send(&Request::stream("GET", &format!("{name}?offset={offset}"))).await?;
         fetched.status = answer.status;
         if answer.status != 200 {
             let unexpected = !matches!(answer.status, 404 | 410 | 503);
@@ -76,6 +78,7 @@ pub(crate) async fn fetch(
         if answer.up_to_date() {
             return Ok(fetched);
         }
+        offset = answer.next_offset().to_string();
     }
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rand::Rng;
 use rand::seq::IndexedRandom;
-use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Client, Request};
 use tokio::time::Instant;
 
@@ -193,7 +192,8 @@ impl Family {
             let anchors: Vec<u64> = within.chain([0]).collect();
             let anchor = anchors.choose(&mut context.rng).copied().unwrap_or_default();
             let (sub, end) = sub_offset(context, &content.bytes[..inherited as usize], anchor);
-            request = request.header("Stream-Fork-Offset", offset(anchor));
+            let anchor = client.offset(source, anchor).await.map_err(|_| Stop)?;
+            request = request.header("Stream-Fork-Offset", anchor);
             request = request.header("Stream-Fork-Sub-Offset", sub.to_string());
             point = end;
         }

@@ -35,7 +35,10 @@ pub(crate) struct Reader {
     mode: Mode,
     stream: usize,
     incarnation: u64,
+    /// The position after the data that it has received.
     offset: u64,
+    /// The last offset that the server has reported.
+    saved: String,
     rng: SmallRng,
 }
 
@@ -44,7 +47,14 @@ impl Reader {
         let modes = [Mode::CatchUp, Mode::LongPoll, Mode::Sse, Mode::Solo];
         let mut rng = SmallRng::seed_from_u64(seed ^ 0xbeef ^ (index as u64) << 40);
         let stream = rng.random_range(0..SHARED);
-        Self { mode: modes[index % modes.len()], stream, incarnation: 0, offset: 0, rng }
+        Self {
+            mode: modes[index % modes.len()],
+            stream,
+            incarnation: 0,
+            offset: 0,
+            saved: offset(0).to_string(),
+            rng,
+        }
     }
 
     /// Reads until the server ends.
@@ -63,15 +73,16 @@ impl Reader {
         }
         if self.mode == Mode::CatchUp && self.rng.random_bool(0.2) {
             self.stream = self.rng.random_range(0..SHARED);
-            self.offset = 0;
+            self.saved = offset(0).to_string();
         }
         let (name, json, incarnation) = {
             let shared = ledger.shared[self.stream].lock();
             (shared.name.clone(), shared.json, shared.incarnation)
         };
         if self.incarnation != incarnation {
-            (self.incarnation, self.offset) = (incarnation, 0);
+            (self.incarnation, self.saved) = (incarnation, offset(0).to_string());
         }
+        self.offset = position(&self.saved).expect("an offset");
         let read = match self.mode {
             Mode::Sse => self.events(ledger, client, &name, json).await,
             _ => self.page(ledger, client, &name, json).await,
@@ -93,7 +104,7 @@ impl Reader {
         json: bool,
     ) -> io::Result<()> {
         let live = if self.mode == Mode::LongPoll { "&live=long-poll" } else { "" };
-        let target = format!("{name}?offset={}{live}", offset(self.offset));
+        let target = format!("{name}?offset={}{live}", self.saved);
         let answer = client.send(&Request::stream("GET", &target)).await?;
         match answer.status {
             200 => {}
@@ -102,7 +113,7 @@ impl Reader {
         }
         let how = if self.mode == Mode::LongPoll { "long-poll" } else { "catch-up" };
         self.record(ledger, how, stored(json, &answer.body));
-        self.stands_at(answer.position())
+        self.stands_at(&answer.next_offset())
     }
 
     /// Reads one connection of server-sent events to its end.
@@ -113,7 +124,7 @@ impl Reader {
         name: &str,
         json: bool,
     ) -> io::Result<()> {
-        let target = format!("{name}?offset={}&live=sse", offset(self.offset));
+        let target = format!("{name}?offset={}&live=sse", self.saved);
         let answer = client.begin(&Request::stream("GET", &target)).await?;
         if answer.status != 200 {
             return Err(io::Error::other(answer.summary()));
@@ -138,7 +149,7 @@ impl Reader {
         let data: String = event.lines().filter_map(|line| line.strip_prefix("data:")).collect();
         if event.starts_with("event: control\n") {
             let control: Value = serde_json::from_str(&data)?;
-            return self.stands_at(control["streamNextOffset"].as_str().and_then(position));
+            return self.stands_at(control["streamNextOffset"].as_str().unwrap_or_default());
         }
         let bytes = if json {
             stored(true, data.as_bytes())
@@ -157,8 +168,9 @@ impl Reader {
     }
 
     /// Checks that the reported offset matches the data received so far.
-    fn stands_at(&self, said: Option<u64>) -> io::Result<()> {
-        if said == Some(self.offset) {
+    fn stands_at(&mut self, said: &str) -> io::Result<()> {
+        if position(said) == Some(self.offset) {
+            said.clone_into(&mut self.saved);
             Ok(())
         } else {
             let what = format!("the reader is at {}, the server reported {said:?}", self.offset);

@@ -7,6 +7,10 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use streamkeeper_testkit::stream::offset;
+use streamkeeper_testkit::token::moved;
+pub(super) use streamkeeper_testkit::token::position;
+
 use super::state::{Millis, SECOND};
 
 /// The time after its deadline within which a stream must be gone, beyond a second TTL.
@@ -118,6 +122,8 @@ pub(super) struct StreamModel {
     /// The number of the next message, and its position.
     pub(super) count: u64,
     pub(super) tail: u64,
+    /// The furthest offset that the server has returned.
+    pub(super) furthest: Option<String>,
     /// The position at which a fork's own messages begin; `None` for other streams.
     pub(super) forked_at: Option<u64>,
     /// The next sequence number of the regular producer.
@@ -298,14 +304,16 @@ impl StreamModel {
     pub(super) fn gone(&self) -> Self {
         Self { exists: false, doubt: None, ..self.clone() }
     }
-}
 
-/// Formats a position as an offset that the server accepts for every stream.
-pub(super) fn offset(position: u64) -> String {
-    format!("{:016}_{position:016}", 0)
-}
+    /// Notes an offset that the server has returned for this stream.
+    pub(super) fn note_offset(&mut self, offset: Option<&str>) {
+        if offset.and_then(position) >= self.furthest.as_deref().and_then(position) {
+            self.furthest = offset.map(str::to_owned);
+        }
+    }
 
-/// Returns the position in an offset.
-pub(super) fn position(offset: &str) -> Option<u64> {
-    offset.split_once('_')?.1.parse().ok()
+    /// An offset that the stream accepts for a position.
+    pub(super) fn offset(&self, position: u64) -> String {
+        moved(self.furthest.as_deref().unwrap_or(&offset(0)), position)
+    }
 }

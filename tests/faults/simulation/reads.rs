@@ -5,7 +5,7 @@ use streamkeeper::Timestamp;
 use streamkeeper_testkit::{Request, Response};
 
 use super::client::Client;
-use super::model::{Message, StreamModel, offset, position};
+use super::model::{Message, StreamModel, position};
 use super::state::{Access, Millis, SECOND, time};
 use super::writes::is_missing;
 
@@ -84,7 +84,8 @@ impl Client {
     /// Sends a read, and leaves the model alone.
     pub(super) async fn fetch(&mut self, name: &str, start: Start, mode: Mode) -> Read {
         let sent = self.sim.now();
-        let response = self.send(name, request(name, start, mode)).await;
+        let stream = self.sim.stream(name).unwrap_or_default();
+        let response = self.send(name, request(name, &stream, start, mode)).await;
         Read { start, mode, sent, response }
     }
 
@@ -115,16 +116,21 @@ impl Client {
             with.map_err(|with| format!("{without}; and after {:?}: {with}", doubt.change))
         });
         match checked {
-            Ok(stream) => sim.store(stream),
+            Ok(mut stream) => {
+                let text = response.text();
+                let in_event = text.rsplit_once(r#""streamNextOffset":""#).map(|(_, at)| &at[..33]);
+                stream.note_offset(response.header("stream-next-offset").or(in_event));
+                sim.store(stream);
+            }
             Err(reason) => sim.fail(name, format!("{:?} {:?}: {reason}", read.mode, read.start)),
         }
     }
 }
 
-fn request(name: &str, start: Start, mode: Mode) -> Request {
+fn request(name: &str, stream: &StreamModel, start: Start, mode: Mode) -> Request {
     let start = match start {
         Start::Beginning => "-1".to_owned(),
-        Start::Offset(position) => offset(position),
+        Start::Offset(position) => stream.offset(position),
         Start::Number(number) => format!("message:{number}"),
         Start::Last(count) => format!("now-{count}"),
         Start::Time(at) => format!("@{}", Timestamp::from_millis(at).to_rfc3339()),

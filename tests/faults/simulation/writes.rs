@@ -5,7 +5,7 @@ use streamkeeper::Timestamp;
 use streamkeeper_testkit::{Request, Response};
 
 use super::client::Client;
-use super::model::{Change, Doubt, Expiry, Form, StreamModel, offset, position};
+use super::model::{Change, Doubt, Expiry, Form, StreamModel, position};
 use super::state::{Access, SECOND, time};
 
 /// The codes for which the manual says that the write may have happened.
@@ -27,7 +27,7 @@ pub(super) enum Outcome {
 struct Answer {
     status: u16,
     code: String,
-    tail: Option<u64>,
+    offset: Option<String>,
 }
 
 impl Answer {
@@ -36,12 +36,16 @@ impl Answer {
         let result = &result["results"][0];
         let Some(status) = result["status"].as_u64() else {
             let code = if response.status < 400 { String::new() } else { response.code() };
-            return Self { status: response.status, code, tail: response.position() };
+            return Self {
+                status: response.status,
+                code,
+                offset: response.header("stream-next-offset").map(str::to_owned),
+            };
         };
         Self {
             status: u16::try_from(status).expect("a status"),
             code: result["code"].as_str().unwrap_or_default().to_owned(),
-            tail: result["offset"].as_str().and_then(position),
+            offset: result["offset"].as_str().map(str::to_owned),
         }
     }
 }
@@ -107,12 +111,16 @@ impl Client {
             sim.store(stream);
             return if is_unknown { Outcome::Unknown } else { Outcome::Refused(answer.code) };
         }
-        let settled = stream.settled(now);
+        let mut settled = stream.settled(now);
         if is_success(&change, &answer, &settled, is_repeat) {
+            if matches!(change, Change::Create { .. } | Change::Append { .. }) {
+                settled.furthest = answer.offset;
+            }
             if let Change::Fork(mut fork) = change {
                 // Retention may have dropped messages of the source before the fork began.
                 fork.released = fork.released.max(settled.droppable(now));
                 fork.requested = now;
+                fork.furthest.clone_from(&settled.furthest);
                 sim.store(*fork);
             }
             sim.store(settled);
@@ -141,7 +149,7 @@ pub(super) fn is_missing(status: u16, code: &str) -> bool {
 
 /// Whether the answer shows that the change has happened exactly once, in this attempt or before.
 fn is_success(change: &Change, answer: &Answer, after: &StreamModel, is_repeat: bool) -> bool {
-    let has_tail = answer.tail == Some(after.tail);
+    let has_tail = answer.offset.as_deref().and_then(position) == Some(after.tail);
     match change {
         Change::Create { .. } => {
             has_tail && (answer.status == 201 || (is_repeat && answer.status == 200))
@@ -171,11 +179,13 @@ fn request(stream: &StreamModel, change: &Change, is_repeat: bool) -> Request {
             let form = if is_repeat && !is_producer { &Form::IfMatch } else { form };
             append(stream, text, *closes, form)
         }
-        Change::Trim { before } => to("PATCH").header("stream-earliest-offset", offset(*before)),
+        Change::Trim { before } => {
+            to("PATCH").header("stream-earliest-offset", stream.offset(*before))
+        }
         Change::Erase { number } => to("PATCH").header("stream-erase", format!("message:{number}")),
         Change::Fork(fork) => Request::stream("PUT", &fork.name)
             .header("stream-forked-from", format!("/v1/stream/{}", stream.name))
-            .header("stream-fork-offset", offset(fork.tail)),
+            .header("stream-fork-offset", stream.offset(fork.tail)),
         Change::Delete => to("DELETE"),
     }
 }
@@ -212,10 +222,10 @@ fn append(stream: &StreamModel, text: &str, closes: bool, form: &Form) -> Reques
     }
     match form {
         Form::Plain => request,
-        Form::IfMatch => request.header("if-match", offset(stream.tail)),
+        Form::IfMatch => request.header("if-match", stream.offset(stream.tail)),
         Form::StreamSeq => request.header("stream-seq", format!("{:012}", stream.count)),
         Form::Live => {
-            request.header("stream-append", "live").header("if-match", offset(stream.tail))
+            request.header("stream-append", "live").header("if-match", stream.offset(stream.tail))
         }
         Form::Producer => request.producer(&stream.name, 0, stream.producer_seq),
         Form::Once { id, epoch } => request.producer(id, *epoch, 0),

@@ -45,7 +45,7 @@ pub struct Manifest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) log: u64,
-    pub(crate) restore: Option<u64>,
+    pub(crate) erased_in: Option<u64>,
     pub(crate) earlier_erasures: u64,
 }
 
@@ -53,7 +53,7 @@ impl From<&History> for Identity {
     fn from(history: &History) -> Self {
         Self {
             log: history.log,
-            restore: history.restore,
+            erased_in: history.erased_in,
             earlier_erasures: history.earlier_erasures,
         }
     }
@@ -130,11 +130,11 @@ impl Manifest {
             w.varint((hash >> 64) as u64);
             w.varint(hash as u64);
         });
-        let Some(Identity { log, restore, earlier_erasures }) = self.identity else {
+        let Some(Identity { log, erased_in, earlier_erasures }) = self.identity else {
             return envelope::seal(KIND, &body);
         };
         w.varint(log);
-        w.option(restore, |w, restore| w.varint(restore));
+        w.option(erased_in, |w, erased_in| w.varint(erased_in));
         if earlier_erasures > 0 {
             w.varint(earlier_erasures);
         }
@@ -164,8 +164,8 @@ impl Manifest {
 
 fn identity(r: &mut Reader<'_>) -> Result<Identity, Malformed> {
     let log = r.varint()?;
-    let restore = r.option(Reader::varint)?;
-    Ok(Identity { log, restore, earlier_erasures: if r.0.is_empty() { 0 } else { r.varint()? } })
+    let erased_in = r.option(Reader::varint)?;
+    Ok(Identity { log, erased_in, earlier_erasures: if r.0.is_empty() { 0 } else { r.varint()? } })
 }
 
 fn journal_end(r: &mut Reader<'_>) -> Result<JournalEnd, Malformed> {
@@ -205,9 +205,9 @@ mod tests {
         let numbers = any::<(u64, u64, i64, u64, u64, u64, Option<u128>)>();
         let identity = any::<Option<(u64, Option<u64>, u64)>>();
         (numbers, lists, identity).prop_map(|(numbers, (journal, compacted), identity)| {
-            let identity = identity.map(|(log, restore, earlier_erasures)| Identity {
+            let identity = identity.map(|(log, erased_in, earlier_erasures)| Identity {
                 log,
-                restore,
+                erased_in,
                 earlier_erasures,
             });
             let (term, nonce, time, log_format, first_step, next_step, keys) = numbers;

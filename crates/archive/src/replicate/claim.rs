@@ -45,10 +45,6 @@ impl Writer {
             return Ok(Event::Lost);
         };
         self.choose_names(&survey).await?;
-        // A log that takes over may be a snapshot, and lack what the last server had not sent.
-        let is_stopped = state.as_ref().is_some_and(|state| state.is_stopped);
-        let may_lose =
-            start == Start::GiveUp || (permits.takes_over && survey.has_data && !is_stopped);
         // The state that the log can continue, because it has the journal after it.
         let is_held =
             |end: &End| self.log.ranges_after(end.position).is_ok_and(|held| held.is_some());
@@ -56,8 +52,6 @@ impl Writer {
         let base = base.filter(|_| local == Local::Complete && !self.progress.borrow().needs_copy);
         if let Some((state, end)) = &base
             && remote == Remote::Own
-            && !may_lose
-            && state.cut.identity.and_then(|known| known.restore) == self.storage.history().restore
             && state.cut.term == last_term
         {
             self.go_on(
@@ -87,9 +81,6 @@ impl Writer {
         self.expect_kept(&survey, is_current).await?;
         if is_loss {
             report_loss(local, end);
-        }
-        if may_lose {
-            self.note_restore().await?;
         }
         self.first_manifest(&survey, term, base).await
     }
@@ -174,13 +165,6 @@ impl Writer {
     /// Whether a manifest was written since a survey.
     async fn is_outdated(&self, survey: &Survey) -> Result<bool, ArchiverError> {
         Ok(!self.bucket.numbers(Name::Cut(survey.next_manifest)).await?.is_empty())
-    }
-
-    /// Makes the offsets of data that this log lacks stale.
-    pub(super) async fn note_restore(&self) -> Result<(), ArchiverError> {
-        let storage = self.storage.clone();
-        let now = (self.clock)().as_millis().unsigned_abs();
-        blocking("HISTORY", move || storage.note_restore(now + 1)).await
     }
 
     /// Writes the first manifest of a term at once, if the archive has all objects for it.

@@ -255,7 +255,7 @@ impl Outline {
             name,
             version: state.version,
             span: (state.kept().max(origin.map_or(0, |origin| origin.point())), state.tail),
-            is_newer: state.config.folded || state.restore_points().next().is_some(),
+            is_newer: state.config.folded || state.epochs.points().next().is_some(),
             origin: origin.map(|it| (it.source_id, it.lineage.last().map(|ancestor| ancestor.id))),
             forks: state.forks.keys().copied().collect(),
         }

@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{self, BufRead};
 use std::path::Path;
 
-use streamkeeper_protocol::stream::{Marks, Producers, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Marks, Producers, StreamId, StreamState};
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage::{Commit, Storage};
 use streamkeeper_storage_log::lines::{ExportReader, Exported};
@@ -27,11 +27,8 @@ const STATE_BYTES: (u64, u64) = (4096, 128);
 #[derive(Default)]
 struct Checked {
     report: ImportReport,
-    /// Whether a producer has a note.
-    has_notes: bool,
     /// The number of messages of each stream that has several lines of them.
     counts: HashMap<StreamId, u64>,
-    restore: Option<RestoreId>,
 }
 
 /// Checks the whole export, and then reads it again to import it. `keys` has webhook keys.
@@ -46,15 +43,11 @@ pub(crate) async fn import<R: BufRead>(
     let keys = keys.map(|file| fs::read(file).map_err(|error| named(file, &error))).transpose()?;
     let checked = check(input()?).map_err(|error| named(name, &error))?;
     let begun = streamkeeper_server::cluster::begin_import(nats, keys).await;
-    let mut import = begun.map_err(|error| failed(nats, &error))?;
+    let import = begun.map_err(|error| failed(nats, &error))?;
     let incomplete =
         |error| failed(nats, &error).then("No node starts until the import is repeated");
     write(&import.storage, input()?, &checked.counts).await.map_err(incomplete)?;
-    import.set_restore(checked.restore).await.map_err(incomplete)?;
-    if checked.has_notes {
-        import.expect_notes();
-    }
-    import.finish(checked.restore.is_some()).await.map_err(incomplete)?;
+    import.finish().await.map_err(incomplete)?;
     Ok(checked.report)
 }
 
@@ -80,9 +73,7 @@ fn check(input: impl BufRead) -> Result<Checked, ImportError> {
         if lines > 1 {
             checked.counts.insert(state.id, count);
         }
-        checked.has_notes |= state.producers.has_notes();
         totals.add(name.as_str(), bytes);
-        checked.restore = checked.restore.max(state.last_restore());
     }
     bar.finish_and_clear();
     checked.report = ImportReport { streams: totals.streams, bytes: totals.bytes, replaced: None };

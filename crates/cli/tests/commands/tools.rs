@@ -79,7 +79,8 @@ fn write_streams(server: &Server) {
     server.expect(201, "PUT", "closed", &[text, ("Stream-Closed", "true")], "the end");
     let fork = [
         ("Stream-Forked-From", "/v1/stream/a"),
-        ("Stream-Fork-Offset", "0000000000000000_0000000000000006"),
+        ("Stream-Fork-Offset", "0000000000000000_0000000000000000"),
+        ("Stream-Fork-Sub-Offset", "6"),
     ];
     server.expect(201, "PUT", "forks/f", &fork, "");
     server.expect(204, "POST", "forks/f", &[text], "other");

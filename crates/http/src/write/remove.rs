@@ -96,14 +96,16 @@ async fn is_beyond_end(
     name: &StreamName,
     position: Position,
 ) -> Result<bool, Problem> {
-    let end = keeper.metadata(name).await?.next_offset;
+    let stream = keeper.metadata(name).await?;
+    let end = stream.next_offset;
     Ok(match position {
         Position::Message(number) => number > keeper.message_number(name, end).await?,
         Position::From(ReadFrom::Since(time)) => {
             time.since(keeper.now().max(keeper.machine_time())) > MAX_CLOCK_SKEW
         }
         Position::From(ReadFrom::At(offset) | ReadFrom::Before(offset, _)) => {
-            offset.position() > end.position()
+            // The trim has a better error for a stale offset.
+            offset > end && stream.epochs.has(offset)
         }
         Position::From(_) => false,
     })

@@ -5,12 +5,9 @@ mod invented;
 #[cfg(test)]
 mod invented_tests;
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use self::invented::{Kind, MAX_EPOCH_LEAD, UseOrder};
-use super::Ancestor;
 use super::shared_map::SharedMap;
 use crate::header::MAX_PRODUCER_NUMBER;
 use crate::{Producer, ProducerId, ProducerNote, Timestamp};
@@ -44,9 +41,6 @@ pub struct ProducerState {
 pub struct Producers {
     /// `None` until the first producer appends: most streams have none.
     known: Option<Box<Known>>,
-    /// The [epochs](super::StreamState::epochs) of a stream that was restored. They are here
-    /// because callers write all fields of a state, so it cannot get another one.
-    pub(super) epochs: Option<Arc<[Ancestor]>>,
 }
 
 /// At least one producer.
@@ -242,7 +236,6 @@ impl Producers {
     /// Replaces the states of the producers in `newer`, and adds the unknown ones. Call
     /// [`forget_idle`](Self::forget_idle) afterwards: `newer` does not say whom it has forgotten.
     pub fn update(&mut self, newer: &Self) {
-        self.epochs = newer.epochs.clone().or(self.epochs.take());
         for (id, entry) in newer.entries() {
             self.record(id, entry.clone());
         }
@@ -253,7 +246,7 @@ impl Producers {
         let (Some(known), Some(before)) = (&self.known, &earlier.known) else {
             return self.clone();
         };
-        let mut changed = Self { known: None, epochs: self.epochs.clone() };
+        let mut changed = Self::default();
         for (id, entry) in known.by_id.changed_since(&before.by_id) {
             changed.known.get_or_insert_default().insert(id, entry.clone());
         }

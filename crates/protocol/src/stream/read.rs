@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Incarnation;
+use super::Epochs;
 use crate::{Offset, ReadFrom};
 
 /// The offset lies before the earliest available data.
@@ -13,9 +13,11 @@ pub struct Trimmed {
     pub earliest: Offset,
 }
 
-/// The offset belongs to an earlier stream with the same name, or to another stream.
+/// The offset belongs to an earlier stream with the same name, to another stream, or to lost data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("the offset is of another stream, a deleted one, or messages that a restore has lost")]
+#[error(
+    "the offset is of another stream, a deleted one, or messages that were lost, as in a restore"
+)]
 pub struct Stale;
 
 /// Reason why a read cannot start at an offset.
@@ -33,7 +35,7 @@ pub enum Misplaced {
 /// are reduced to the tail.
 pub fn resolve_start(
     from: ReadFrom,
-    stream: Incarnation<'_>,
+    epochs: &Epochs,
     earliest: u64,
     tail: u64,
 ) -> Result<u64, Misplaced> {
@@ -42,11 +44,10 @@ pub fn resolve_start(
         // and message counts by reading the messages.
         ReadFrom::Start | ReadFrom::Since(_) => Ok(earliest),
         ReadFrom::Now | ReadFrom::Last(_) | ReadFrom::Before(..) => Ok(tail),
-        ReadFrom::At(offset) if !stream.has(offset) => Err(Stale.into()),
-        ReadFrom::At(offset) if offset.position() < earliest => {
-            Err(Trimmed { earliest: stream.offset(earliest) }.into())
-        }
-        ReadFrom::At(offset) => Ok(offset.position().min(tail)),
+        ReadFrom::At(offset) => match epochs.start_of_read(offset).ok_or(Stale)? {
+            start if start < earliest => Err(Trimmed { earliest: epochs.offset(earliest) }.into()),
+            start => Ok(start.min(tail)),
+        },
     }
 }
 
@@ -58,8 +59,8 @@ mod tests {
     fn reads_begin_within_what_is_kept() {
         let at = |position| ReadFrom::At(Offset::new(position));
         let id = "0190000000007000800000000000002a".parse().unwrap();
-        let stream = Incarnation { id, lineage: &[] };
-        let start = |from| resolve_start(from, stream, 10, 20);
+        let stream = Epochs::of(id);
+        let start = |from| resolve_start(from, &stream, 10, 20);
         assert_eq!(start(ReadFrom::Start), Ok(10));
         assert_eq!(start(ReadFrom::Now), Ok(20));
         assert_eq!(start(at(15)), Ok(15));

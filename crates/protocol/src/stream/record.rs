@@ -62,7 +62,7 @@ pub enum Record {
         keeps: u64,
     },
     /// A fork released its reference. The last release ends a soft-deleted stream. Also the
-    /// [record of a restore](super::StreamState::restore_record).
+    /// [record of a run](super::StreamState::run_record).
     ForkReleased {
         /// The incarnation of the fork.
         fork: StreamId,

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::retention::is_step_back;
-use super::{Marks, Origin, Producers, Record, StreamConfig, StreamId};
+use super::run::inherit_points;
+use super::{Epochs, Marks, Origin, Producers, Record, StreamConfig, StreamId};
 use crate::stream::Expiry;
 use crate::{Batch, Offset, StreamSeq, Timestamp};
 
@@ -18,6 +19,8 @@ pub struct StreamState {
     pub config: StreamConfig,
     /// The origin, if the stream is a fork.
     pub origin: Option<Box<Origin>>,
+    /// The epochs of its offsets.
+    pub epochs: Epochs,
     /// The creation time.
     pub created_at: Timestamp,
     /// The time of the last recorded read or write.
@@ -74,7 +77,7 @@ impl StreamState {
 
     /// The offset after the last message.
     pub fn next_offset(&self) -> Offset {
-        self.incarnation().offset(self.tail)
+        self.epochs.offset(self.tail)
     }
 
     /// The position before which neither readers nor forks need the messages. Storage may remove
@@ -117,11 +120,13 @@ impl StreamState {
             return None;
         };
         let start = origin.as_ref().map_or(0, |origin| origin.point());
+        let mut origin = origin.clone();
+        let inherited = origin.as_mut().and_then(|origin| inherit_points(*id, origin));
         let mut state = Self {
             id: *id,
             version: 1,
             config: config.clone(),
-            origin: origin.clone(),
+            epochs: inherited.unwrap_or_else(|| Epochs::of(*id)),
             created_at: *at,
             touched_at: *at,
             earliest: origin.as_ref().map_or(0, |origin| origin.earliest),
@@ -135,8 +140,8 @@ impl StreamState {
             last_seq: None,
             forks: BTreeMap::new(),
             soft_deleted: false,
+            origin,
         };
-        state.inherit_restore_points();
         state.add(batch.as_ref(), *at);
         Some(state)
     }
@@ -169,7 +174,7 @@ impl StreamState {
             }
             Record::ForkReleased { fork } => {
                 if self.forks.remove(fork).is_none() {
-                    self.add_restore_point(*fork);
+                    self.epochs.add_point(*fork);
                 }
             }
             Record::SoftDeleted => self.soft_deleted = true,

@@ -1,8 +1,7 @@
 //! Acknowledgements, by which workers advance cursors (PROTOCOL.md sections 7.1 to 7.3).
 
-use super::description::offset;
 use super::{Ack, AckRequest, Phase, RandomBits, Release, SubscriptionEvent, Tracker};
-use crate::{Offset, StreamName, Timestamp};
+use crate::{StreamName, Timestamp};
 
 /// Reason why an ack, a callback or a release is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,6 +32,9 @@ pub enum InvalidAck {
     /// The stream ends before this offset.
     #[error("the offset lies beyond the stream's tail")]
     BeyondTail,
+    /// The offset is of another stream, or of data that this one has lost.
+    #[error("{}", crate::stream::Stale)]
+    Stale,
 }
 
 impl Tracker {
@@ -49,8 +51,9 @@ impl Tracker {
         self.settle(now, random);
         self.fence(token, request.generation, &request.wake_id)?;
         for ack in &request.acks {
-            self.check(&ack.stream, ack.offset.position()).map_err(|reason| {
-                AckRejection::InvalidOffset { stream: ack.stream.clone(), reason }
+            self.check(ack).map_err(|reason| AckRejection::InvalidOffset {
+                stream: ack.stream.clone(),
+                reason,
             })?;
         }
         for ack in &request.acks {
@@ -68,13 +71,16 @@ impl Tracker {
         Ok(request.done && self.state.phase != Phase::Idle)
     }
 
-    fn check(&self, stream: &StreamName, position: u64) -> Result<(), InvalidAck> {
+    fn check(&self, Ack { stream, offset }: &Ack) -> Result<(), InvalidAck> {
         if self.is_foreign(stream) {
             return Ok(());
         }
         let link = self.state.links.get(stream).ok_or(InvalidAck::NotLinked)?;
-        let tail = self.tails.get(stream).filter(|tail| link.life == Some(tail.life));
-        if position < link.acked {
+        let tail = self.linked_tail(stream);
+        let position = offset.position();
+        if tail.and_then(|tail| tail.epochs.as_ref()).is_some_and(|epochs| !epochs.has(*offset)) {
+            Err(InvalidAck::Stale)
+        } else if position < link.acked {
             Err(InvalidAck::BehindCursor)
         } else if position > tail.map_or(0, |tail| tail.position) {
             Err(InvalidAck::BeyondTail)
@@ -104,11 +110,10 @@ impl Tracker {
     /// Whether an offset has the epoch of the linked incarnation, and lies within it. A repeated
     /// call of a webhook names the incarnations that have started since the first call.
     fn names_current_incarnation(&self, ack: &Ack) -> bool {
-        let Some(tail) = self.tails.get(&ack.stream) else { return false };
+        let Some(tail) = self.linked_tail(&ack.stream) else { return false };
         let position = ack.offset.position();
-        let has_epoch = !ack.offset.names(Offset::new(position));
-        let current = offset(self.reported(Some(tail.life)), position);
-        has_epoch && ack.offset.names(current) && position <= tail.position
+        let is_current = ack.offset.names(self.offset(&ack.stream, position));
+        ack.offset.epoch().is_some() && is_current && position <= tail.position
     }
 }
 

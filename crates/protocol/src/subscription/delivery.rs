@@ -100,9 +100,9 @@ impl Tracker {
             _ if !current => {}
             DeliveryOutcome::Done => {
                 for reported in &attempt.streams {
-                    let link = self.state.links.get(&reported.path);
-                    let incarnation = self.reported(link.and_then(|link| link.life));
-                    if incarnation.is_some() && incarnation == reported.life {
+                    let life = self.state.links.get(&reported.path).and_then(|link| link.life);
+                    let tail = self.offset(&reported.path, reported.tail);
+                    if life.is_some() && life == reported.life && reported.tail_offset.names(tail) {
                         self.advance(&reported.path, reported.tail);
                     }
                 }

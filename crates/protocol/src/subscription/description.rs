@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::config::millis;
 use super::{LinkType, Phase, SubscriptionConfig, SubscriptionId, Tracker};
-use crate::stream::{Incarnation, StreamId};
+use crate::stream::StreamId;
 use crate::{Offset, StreamName, Timestamp};
 
 /// A subscription as described in responses.
@@ -98,13 +98,16 @@ pub struct StreamInfo {
     pub path: StreamName,
     /// The type of the link.
     pub link_type: LinkType,
-    /// The incarnation of the stream; `None` if it does not exist. After a restore that may have
-    /// lost data of the stream, an id with the epoch of that restore.
+    /// The incarnation of the stream; `None` if it does not exist.
     pub life: Option<StreamId>,
     /// The position up to which the stream is processed.
     pub acked: u64,
     /// The position of the tail.
     pub tail: u64,
+    /// The offset of `acked`, from which to read.
+    pub acked_offset: Offset,
+    /// The offset of `tail`, to acknowledge.
+    pub tail_offset: Offset,
     /// Whether the stream has pending work.
     pub has_pending: bool,
 }
@@ -140,7 +143,7 @@ impl Tracker {
         let links_page = links.by_ref().take(limit).map(|(path, link)| LinkInfo {
             path: path.clone(),
             link_type: link.link_type(),
-            acked_offset: offset(self.reported(link.life), link.acked),
+            acked_offset: self.offset(path, link.acked),
         });
         let links_page: Vec<LinkInfo> = links_page.collect();
         let more = links.next().is_some();
@@ -185,21 +188,18 @@ impl Tracker {
 
     fn info(&self, path: &StreamName) -> Option<StreamInfo> {
         let link = self.state.links.get(path)?;
-        let tail = self.tails.get(path).filter(|tail| link.life == Some(tail.life));
+        let tail = self.linked_tail(path).map_or(link.acked, |tail| tail.position);
         Some(StreamInfo {
             path: path.clone(),
             link_type: link.link_type(),
-            life: self.reported(link.life),
+            life: link.life,
             acked: link.acked,
-            tail: tail.map_or(link.acked, |tail| tail.position),
+            tail,
+            acked_offset: self.offset(path, link.acked),
+            tail_offset: self.offset(path, tail),
             has_pending: self.ahead.contains(path),
         })
     }
-}
-
-pub(super) fn offset(incarnation: Option<StreamId>, position: u64) -> Offset {
-    incarnation
-        .map_or(Offset::new(position), |id| Incarnation { id, lineage: &[] }.offset(position))
 }
 
 impl LinkType {
@@ -256,8 +256,8 @@ impl StreamInfo {
         json!({
             "path": self.path.as_str(),
             "link_type": self.link_type.as_str(),
-            "acked_offset": offset(self.life, self.acked).to_string(),
-            "tail_offset": offset(self.life, self.tail).to_string(),
+            "acked_offset": self.acked_offset.to_string(),
+            "tail_offset": self.tail_offset.to_string(),
             "has_pending": self.has_pending,
         })
     }

@@ -13,7 +13,7 @@ use crate::stream::StreamId;
 const ROOM_TO_CATCH_UP: usize = MAX_LINKED_STREAMS / 10;
 
 /// An observation of a stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Seen {
     /// The stream exists and has this tail.
     At(Tail),
@@ -21,6 +21,14 @@ pub enum Seen {
     Gone(StreamId),
     /// The stream does not exist.
     Absent,
+}
+
+impl Tail {
+    /// Whether the stream no longer has all the data of an earlier observation.
+    fn has_lost(&self, earlier: &Self) -> bool {
+        let both = self.epochs.as_ref().zip(earlier.epochs.as_ref());
+        both.is_some_and(|(now, then)| !now.has(then.offset(earlier.position)))
+    }
 }
 
 /// The streams that wait for room in a full subscription.
@@ -97,21 +105,43 @@ impl Tracker {
             self.waiting.add(stream);
             return;
         }
-        let known = self.tails.entry(stream.clone()).or_insert(tail);
-        *known = if known.life == tail.life {
-            Tail { life: tail.life, position: known.position.max(tail.position) }
+        let life = tail.life;
+        let known = self.tails.get(stream).filter(|known| known.life == life);
+        let is_lost = known.is_some_and(|known| tail.has_lost(known));
+        if !is_lost && known.is_some_and(|known| known.position > tail.position) {
+            // An observation has overtaken this one.
+            self.follow(stream, life);
         } else {
-            tail
+            self.tails.insert(stream.clone(), tail);
+            self.follow(stream, life);
+            self.undo_lost_acks(stream, is_lost);
+        }
+    }
+
+    /// Moves a cursor back to the end of what a loss has left. A cluster can lose the data of a
+    /// stream without that of its subscriptions.
+    fn undo_lost_acks(&mut self, stream: &StreamName, is_lost: bool) {
+        let Some((link, tail)) = self.state.links.get(stream).zip(self.linked_tail(stream)) else {
+            return;
         };
+        let left = tail.epochs.as_ref().and_then(|epochs| epochs.run_starts().next_back());
+        if let Some(position) = left.filter(|left| *left < link.acked)
+            && (is_lost || link.acked > tail.position)
+        {
+            self.emit(SubscriptionEvent::Began { stream: stream.clone(), life: tail.life });
+            self.emit(SubscriptionEvent::Acked { stream: stream.clone(), position });
+        }
+    }
+
+    /// Links an incarnation in place of the previous one, or by the pattern.
+    fn follow(&mut self, stream: &StreamName, life: StreamId) {
         match self.state.links.get(stream) {
-            Some(link) if link.life == Some(tail.life) => {}
-            Some(_) => {
-                self.emit(SubscriptionEvent::Began { stream: stream.clone(), life: tail.life })
-            }
+            Some(link) if link.life == Some(life) => {}
+            Some(_) => self.emit(SubscriptionEvent::Began { stream: stream.clone(), life }),
             None if self.state.config.matches(stream) => self.emit(SubscriptionEvent::Linked {
                 stream: stream.clone(),
                 link_type: LinkType::Glob,
-                life: Some(tail.life),
+                life: Some(life),
                 acked: 0,
             }),
             // The stream is just being linked, and this observation arrived first.

@@ -10,8 +10,8 @@ use super::{
     LinkType, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent, SubscriptionState,
     WakeId, backoff,
 };
-use crate::stream::{RestoreId, StreamId};
-use crate::{StreamName, Timestamp};
+use crate::stream::{Epochs, StreamId};
+use crate::{Offset, StreamName, Timestamp};
 
 /// The live state of a subscription.
 ///
@@ -33,19 +33,18 @@ pub struct Tracker {
     /// The streams that were not linked since all streams were last looked up.
     pub(super) waiting: Waiting,
     events: Vec<SubscriptionEvent>,
-    /// The last restore of the storage that may have lost data.
-    restore: Option<RestoreId>,
-    /// The generation that this restore has found. Its worker may have offsets of lost messages.
-    restored_generation: Option<u64>,
 }
 
 /// The tail of a stream.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tail {
     /// The incarnation of the stream.
     pub life: StreamId,
     /// The position after its last message.
     pub position: u64,
+    /// The epochs of its offsets. `None` if its node does not report them, during an upgrade.
+    #[serde(default)]
+    pub epochs: Option<Epochs>,
 }
 
 /// Random bits for one decision.
@@ -89,7 +88,7 @@ impl Tracker {
         });
         let seen: BTreeMap<StreamName, Tail> = seen.into_iter().collect();
         for stream in &config.streams {
-            tracker.link(stream, LinkType::Explicit, seen.get(stream).copied());
+            tracker.link(stream, LinkType::Explicit, seen.get(stream).cloned());
         }
         for (stream, tail) in seen.into_iter().filter(|(stream, _)| config.matches(stream)) {
             tracker.link(&stream, LinkType::Glob, Some(tail));
@@ -110,27 +109,20 @@ impl Tracker {
             unlinked: 0,
             waiting: Waiting::default(),
             events: Vec::new(),
-            restore: None,
-            restored_generation: None,
         }
     }
 
-    /// Makes the reported offsets of streams that are older than a restore have its epoch. The wake
-    /// of `restored_generation`, which began before the restore, is replaced by a new one.
-    #[must_use]
-    pub fn after_restore(
-        self,
-        restore: Option<RestoreId>,
-        restored_generation: Option<u64>,
-    ) -> Self {
-        Self { restore, restored_generation, ..self }
+    /// The known tail of the incarnation that is linked.
+    pub(super) fn linked_tail(&self, stream: &StreamName) -> Option<&Tail> {
+        let life = self.state.links.get(stream)?.life?;
+        self.tails.get(stream).filter(|tail| tail.life == life)
     }
 
-    /// The id from which the reported offsets of a stream are made.
-    pub(super) fn reported(&self, incarnation: Option<StreamId>) -> Option<StreamId> {
-        incarnation.map(|incarnation| {
-            self.restore.map_or(incarnation, |restore| restore.newest_incarnation(incarnation))
-        })
+    /// The offset that reads return for a position in a linked stream.
+    pub(super) fn offset(&self, stream: &StreamName, position: u64) -> Offset {
+        let epochs = self.linked_tail(stream).and_then(|tail| tail.epochs.clone());
+        let epochs = epochs.or_else(|| self.state.links.get(stream)?.life.map(Epochs::of));
+        epochs.map_or(Offset::new(position), |epochs| epochs.offset(position))
     }
 
     /// The state of the subscription, valid once all events are durable.
@@ -163,11 +155,7 @@ impl Tracker {
     /// is pending and no worker holds it. Must be called after every decision, and at the
     /// [deadline](Self::deadline).
     pub fn settle(&mut self, now: Timestamp, random: RandomBits) {
-        let is_restored = self.restored_generation == Some(self.state.generation);
         match &self.state.phase {
-            Phase::Waking { .. } | Phase::Leased { .. } if is_restored => {
-                self.emit(SubscriptionEvent::Released { reason: Release::Expired });
-            }
             Phase::Leased { expires_at, .. } if *expires_at <= now => {
                 self.emit(SubscriptionEvent::Released { reason: Release::Expired });
                 // Increase the backoff for webhooks that accept work and never call back.
@@ -254,11 +242,8 @@ impl Tracker {
 
     /// Updates `ahead` for a stream whose cursor or tail has changed.
     pub(super) fn compare(&mut self, stream: &StreamName) {
-        let link = self.state.links.get(stream);
-        let tail = self.tails.get(stream);
-        let ahead = link
-            .zip(tail)
-            .is_some_and(|(link, tail)| link.life == Some(tail.life) && tail.position > link.acked);
+        let link = self.state.links.get(stream).zip(self.linked_tail(stream));
+        let ahead = link.is_some_and(|(link, tail)| tail.position > link.acked);
         if ahead {
             self.ahead.insert(stream.clone());
         } else {
@@ -267,7 +252,7 @@ impl Tracker {
     }
 
     pub(super) fn link(&mut self, stream: &StreamName, link_type: LinkType, tail: Option<Tail>) {
-        let (incarnation, acked) = tail.map(|tail| (tail.life, tail.position)).unzip();
+        let (incarnation, acked) = tail.as_ref().map(|tail| (tail.life, tail.position)).unzip();
         let acked = acked.unwrap_or(0);
         self.emit(SubscriptionEvent::Linked {
             stream: stream.clone(),
@@ -275,7 +260,8 @@ impl Tracker {
             life: incarnation,
             acked,
         });
-        if let Some(seen) = self.tails.get(stream).copied().or(tail) {
+        let is_newer = |known: &&Tail| Some(known.life) != incarnation || known.position > acked;
+        if let Some(seen) = self.tails.get(stream).filter(is_newer).cloned().or(tail) {
             self.see(stream, Seen::At(seen));
         }
     }

@@ -18,6 +18,8 @@ pub(super) struct Shard {
     pub(super) owned: Mutex<Option<Arc<Owned>>>,
     /// The last announcement that has arrived since this node last began to take the shard over.
     pub(super) heard: Mutex<Announcement>,
+    /// The last term that has found the journal purged.
+    pub(super) purged: Mutex<Option<u64>>,
 }
 
 /// A shard that this node owns.

@@ -27,9 +27,6 @@ const TEMPORARY: &str = "FORMAT.tmp";
 const PREFIX: &str = "streamkeeper-log ";
 const OLDEST: u64 = 1;
 pub(crate) const CURRENT: u64 = 5;
-/// The version of a log after a restore that may have lost data. Release 0.1.1 would drop its
-/// restore points, and so give old offsets another meaning.
-pub(crate) const RESTORED: u64 = 4;
 /// No version writes a longer file.
 const MAX_BYTES: usize = 64;
 /// Offset of the two copies of a compacted segment's salt. Each has 16 bytes with its checksum.

@@ -5,12 +5,9 @@
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
-use streamkeeper_protocol::Timestamp;
 
-use super::format::RESTORED;
 use super::journal::{self, JournalPosition};
 use crate::env::Env;
 
@@ -29,13 +26,13 @@ const MAX_BYTES: usize = 128 * MAX_RUNS;
 pub struct History {
     /// A random number, which all copies of the log share.
     pub log: u64,
-    /// The last restore that may have lost acknowledged data: its time in milliseconds, followed
-    /// by 12 random bits.
-    pub restore: Option<u64>,
+    /// The run of the last erasure, which is part of all entity tags.
+    #[serde(rename = "restore")]
+    pub erased_in: Option<u64>,
     /// Number of erasures by versions that wrote no history.
     #[serde(default)]
     pub earlier_erasures: u64,
-    /// Whether this is a backup that was never opened. Its log may have more data.
+    /// Whether this is a backup that was never opened.
     #[serde(default)]
     pub(crate) is_backup: bool,
     runs: Vec<Run>,
@@ -55,11 +52,11 @@ impl History {
     /// The history of a copy that ends in a run: at a position, or where its journal ends. Opening
     /// removes a record that the position cuts off.
     #[must_use]
-    pub fn new(log: u64, restore: Option<u64>, run: u64, end: Option<JournalPosition>) -> Self {
+    pub fn new(log: u64, erased_in: Option<u64>, run: u64, end: Option<JournalPosition>) -> Self {
         let end = end.map(|end| (end.segment, end.offset));
         Self {
             log,
-            restore,
+            erased_in,
             earlier_erasures: 0,
             is_backup: false,
             runs: vec![Run { id: run, end }],
@@ -78,16 +75,10 @@ impl History {
         Self { is_backup: true, ..Self::new(log, None, env.draw(), None) }
     }
 
-    /// Reads the history for a use of the streams: a start, or an export. Any such use of a backup
-    /// is a restore, which the result includes.
-    pub(crate) fn for_use(env: &dyn Env, dir: &Path) -> io::Result<Self> {
-        let mut history = Self::read(env, dir)?.unwrap_or_else(|| Self::first(env));
-        if std::mem::take(&mut history.is_backup) {
-            #[expect(clippy::disallowed_methods, reason = "it only distinguishes two restores")]
-            let now = Timestamp::from(SystemTime::now());
-            history.note_restore(now.as_millis().unsigned_abs() + 1, env.draw());
-        }
-        Ok(history)
+    /// Reads the history for a start, after which the log is no longer a backup.
+    pub(crate) fn for_start(env: &dyn Env, dir: &Path) -> io::Result<Self> {
+        let history = Self::read(env, dir)?.unwrap_or_else(|| Self::first(env));
+        Ok(Self { is_backup: false, ..history })
     }
 
     /// The id of the last run.
@@ -102,18 +93,6 @@ impl History {
     pub fn contains(&self, run: u64, position: JournalPosition) -> bool {
         let reaches = |end| (position.segment, position.offset) <= end;
         self.runs.iter().any(|known| known.id == run && known.end.is_none_or(reaches))
-    }
-
-    /// Records a restore that may have lost data, at a time in milliseconds.
-    pub fn note_restore(&mut self, millis: u64, random: u64) {
-        let after_last = self.restore.map_or(0, |last| (last >> 12) + 1);
-        self.restore = Some(millis.max(after_last) << 12 | random & 0xfff);
-    }
-
-    /// The version for the file `FORMAT` of a log with this history, whose files have `version`.
-    #[must_use]
-    pub fn format(&self, version: u64) -> u64 {
-        if self.restore.is_some() { version.max(RESTORED) } else { version }
     }
 
     /// Ends the last run where the journal ends, and begins the next one.
@@ -178,14 +157,5 @@ mod tests {
         assert_eq!(History::read(&RealEnv, dir.path()).unwrap(), Some(history));
         std::fs::write(dir.path().join(HISTORY), "{").unwrap();
         assert_eq!(History::read(&RealEnv, dir.path()).unwrap(), None);
-    }
-
-    #[test]
-    fn restores_ascend_even_if_the_clock_does_not() {
-        let mut history = History::new(7, None, 1, None);
-        history.note_restore(1000, u64::MAX);
-        let first = history.restore;
-        history.note_restore(5, 0);
-        assert!(history.restore > first);
     }
 }

@@ -83,7 +83,7 @@ impl Eraser for LogStorage {
 
     fn revision(&self) -> Revision {
         let revision = self.revision.get().inheriting(self.earlier_erasures);
-        revision.after_restore(self.restore.load(Ordering::Relaxed))
+        revision.erased_in(self.erased_in.load(Ordering::Relaxed))
     }
 }
 
@@ -92,6 +92,7 @@ impl LogStorage {
         if self.fence.get().is_some() {
             return Err(StorageError::Fenced);
         }
+        self.note_erasure().await?;
         let ended = || StorageError::Unavailable("the compaction thread has ended".into());
         let _permit = self.erase_permits.clone().acquire_owned().await.map_err(|_| ended())?;
         let (reply, outcome) = oneshot::channel();

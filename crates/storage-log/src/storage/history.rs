@@ -3,9 +3,10 @@
 use std::io;
 use std::sync::atomic::Ordering;
 
+use streamkeeper_storage::StorageError;
+
 use super::LogStorage;
 use crate::engine::Engine;
-use crate::files::format::{Format, RESTORED};
 use crate::files::history::History;
 use crate::files::inventory;
 use crate::files::journal::JournalPosition;
@@ -18,20 +19,21 @@ pub(super) fn begin_run(engine: &Engine) -> io::Result<History> {
         Some((number, segment)) => JournalPosition::new(*number, segment.file.len()?),
         None => JournalPosition::new(first, 0),
     };
-    let mut history = History::for_use(env, &engine.dir)?;
+    let mut history = History::for_start(env, &engine.dir)?;
     if history.run() == History::EARLIER_RUNS {
         history.earlier_erasures = engine.erasures();
     }
-    if history.restore.is_some() {
-        Format::Known(RESTORED).mark(env, &engine.dir)?;
-        inventory::remove(env, &engine.dir)?;
-    }
+    inventory::remove(env, &engine.dir)?;
     history.begin_run(env.draw(), end);
-    if let Err(error) = history.write(env, &engine.dir) {
-        // A full disk must not keep the log from opening.
+    write(engine, &history);
+    Ok(history)
+}
+
+/// A full disk must not keep the log from opening, or from erasing.
+fn write(engine: &Engine, history: &History) {
+    if let Err(error) = history.write(&*engine.env, &engine.dir) {
         tracing::warn!(%error, "cannot write HISTORY; an archive may not recognize this log later");
     }
-    Ok(history)
 }
 
 impl LogStorage {
@@ -41,19 +43,19 @@ impl LogStorage {
         self.history.lock().clone()
     }
 
-    /// Records that this log replaces one that had more data, at a time in milliseconds. Blocks on
-    /// the disk.
-    ///
-    /// # Errors
-    ///
-    /// The history cannot be written.
-    pub fn note_restore(&self, millis: u64) -> io::Result<()> {
-        let mut history = self.history();
-        history.note_restore(millis, self.engine.env.draw());
-        Format::Known(RESTORED).mark(&*self.engine.env, &self.engine.dir)?;
-        history.write(&*self.engine.env, &self.engine.dir)?;
-        self.restore.store(history.restore.unwrap_or(0), Ordering::Relaxed);
-        *self.history.lock() = history;
-        Ok(())
+    /// Records that this run erases, before its first erasure.
+    pub(super) async fn note_erasure(&self) -> Result<(), StorageError> {
+        let note = async || {
+            let mut history = self.history();
+            history.erased_in = Some(self.run);
+            let written = self.blocking(move |engine| {
+                write(engine, &history);
+                Ok(history)
+            });
+            *self.history.lock() = written.await?;
+            self.erased_in.store(self.run, Ordering::Relaxed);
+            Ok(())
+        };
+        self.has_erased.get_or_try_init(note).await.copied()
     }
 }

@@ -168,20 +168,6 @@ fn read_only_tools_do_not_upgrade_a_directory() {
     }
 }
 
-#[test]
-fn a_restored_log_keeps_a_format_that_older_releases_refuse() {
-    let log = log();
-    let (storage, _) = LogStorage::open(&log.path(), options()).unwrap();
-    storage.note_restore(1).unwrap();
-    drop(storage);
-    assert_eq!(check_format(&log.path()).unwrap(), Some(4));
-    // The journal may have restore points, whatever the history says.
-    fs::remove_file(log.path().join("HISTORY")).unwrap();
-    contents(&log.path());
-    backup(&log.path(), &log.sibling("backup")).unwrap();
-    assert_eq!(check_format(&log.sibling("backup")).unwrap(), Some(4));
-}
-
 /// The power goes at every call of the first opening. Nothing that an older build cannot read is
 /// there before the mark is.
 #[test]

@@ -39,7 +39,7 @@
 //! | `last_seq` | the last `Stream-Seq`, in base64, if there was one |
 //! | `origin` | for a fork: its source, see below |
 //! | `forks` | list of `id`, `keeps`: its forks, and the position from which each may read |
-//! | `restore_points` | ids of the restores that gave its later offsets another epoch, if any |
+//! | `restore_points` | the run points, which give its later offsets other epochs, if any |
 //! | `damaged` | the reason why it is not served, if a repair has marked it |
 //! | `gaps` | list of `from`, `until`: missing messages, only in a stream that is not served |
 //! | `omitted` | list of `from`, `until`, `messages`: messages that no fork reads; version 3 |
@@ -63,12 +63,11 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use streamkeeper_protocol::stream::{Record, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 use streamkeeper_storage::{CLOCK_NOTE, NOTES_PREFIX, StorageError, Totals};
 
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
-use crate::files::history::History;
 use crate::tools::check::{Catalog, Depth, Stream, check_loaded, holes, intact, start};
 use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_NOTES, WITH_OMITTED};
 
@@ -149,13 +148,9 @@ pub fn export_in(
         has_notes |= state.producers.has_notes();
         has_omitted |= !omitted(stream, state).is_empty();
         bytes += size(&catalog, stream, state);
-        needs_version_2 |= state.config.folded || state.restore_points().next().is_some();
+        needs_version_2 |= state.config.folded || state.epochs.points().next().is_some();
     }
-    // An import has no history, so streams without an append since the last restore note it here.
-    let history = History::for_use(&*catalog.env, &catalog.dir).map_err(OpenError::from)?;
-    let restore = history.restore.map(RestoreId::new);
-    let is_newer = restore.is_some() || needs_version_2;
-    let version = if is_newer { 2 } else { 1 };
+    let version = if needs_version_2 { 2 } else { 1 };
     let version = if has_omitted { WITH_OMITTED } else { version };
     let version = if has_notes { WITH_NOTES } else { version };
     let mut writer = ExportWriter::new(output, version, chosen.len() as u64, bytes)?;
@@ -167,9 +162,6 @@ pub fn export_in(
         let gaps = gaps(&catalog, stream, stored);
         if !omitted(stream, stored).is_empty() {
             trim_if_deleted(&mut state);
-        }
-        if let Some(restore) = restore {
-            state.note_restore(restore);
         }
         let damaged = stream.marked().map(str::to_owned);
         let omitted = omitted(stream, stored);

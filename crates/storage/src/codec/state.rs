@@ -3,7 +3,9 @@
 
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::header::ProducerId;
-use streamkeeper_protocol::stream::{Mark, Marks, ProducerState, Producers, StreamId, StreamState};
+use streamkeeper_protocol::stream::{
+    Epochs, Mark, Marks, ProducerState, Producers, StreamId, StreamState,
+};
 
 use super::record::{FOLDED, config, origin, read_config, read_note, read_origin, read_seq};
 use super::{Malformed, Reader, Writer};
@@ -12,7 +14,7 @@ use super::{Malformed, Reader, Writer};
 const FORMAT_1: u8 = 1;
 /// The format that is written.
 const FORMAT: u8 = 2;
-/// [`FORMAT`], followed by restore points. Only streams that have any are written in it.
+/// [`FORMAT`], followed by run points. Only streams that have any are written in it.
 const RESTORED: u8 = 3;
 /// Flag in the byte of the format: each producer ends with an optional note. Only streams that
 /// have a note are written with it.
@@ -28,7 +30,7 @@ fn is_known(format: u8) -> bool {
 pub fn encode_state(state: &StreamState) -> Vec<u8> {
     let mut buffer = Vec::with_capacity(96);
     let mut w = Writer(&mut buffer);
-    let points = state.restore_points().count();
+    let points = state.epochs.points().count();
     let has_notes = state.producers.has_notes();
     let flags = if has_notes { WITH_NOTES } else { 0 };
     w.u8(flags | if points == 0 { FORMAT } else { RESTORED });
@@ -66,7 +68,7 @@ pub fn encode_state(state: &StreamState) -> Vec<u8> {
     w.bool(state.soft_deleted);
     if points > 0 {
         w.varint(points as u64);
-        state.restore_points().for_each(|point| w.id(point));
+        state.epochs.points().for_each(|point| w.id(point));
     }
     buffer
 }
@@ -148,6 +150,7 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
         version,
         config,
         origin: origin.map(Box::new),
+        epochs: Epochs::of(id),
         created_at,
         touched_at,
         earliest: r.varint()?,
@@ -165,11 +168,9 @@ pub fn decode_state(bytes: &[u8]) -> Result<StreamState, Malformed> {
         },
         soft_deleted: r.bool()?,
     };
-    for _ in 0..if format & !WITH_NOTES == RESTORED { r.count()? } else { 0 } {
-        if !state.add_restore_point(r.id()?) {
-            return Err(Malformed("not a restore point"));
-        }
-    }
+    let points = if format & !WITH_NOTES == RESTORED { r.count()? } else { 0 };
+    let points: Vec<StreamId> = (0..points).map(|_| r.id()).collect::<Result<_, _>>()?;
+    state.restore_epochs(&points).ok_or(Malformed("not a run point"))?;
     r.finish()?;
     Ok(state)
 }

@@ -98,7 +98,7 @@ async fn fork<'a>(source: &mut Writer<'a>, name: &str, number: u64) -> Writer<'a
         source: source.name.clone(),
         source_id: source.id,
         content_type: None,
-        anchor: Some(state(source).incarnation().offset(number * MESSAGE_BYTES)),
+        anchor: Some(state(source).epochs.offset(number * MESSAGE_BYTES)),
         sub_offset: 0,
         sub_bytes: 0,
     };

@@ -356,7 +356,7 @@ fn page_of(live: &Live, start: u64, chunks: Vec<Arc<SharedChunk>>) -> Page {
     let up_to_date = end == live.tail;
     Page {
         id: live.id,
-        lineage: live.epochs.clone(),
+        epochs: live.epochs.clone(),
         content_type: live.config.content_type.clone(),
         start: live.offset(first),
         next_offset: live.offset(end),
@@ -390,6 +390,8 @@ impl Metadata {
             earliest_offset: live.offset(live.earliest),
             next_offset: live.offset(live.tail),
             closed: live.closed,
+            epochs: live.epochs.clone(),
+            appended_at: live.appended_at,
             fork_count: live.fork_count.into(),
         }
     }

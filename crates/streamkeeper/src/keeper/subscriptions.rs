@@ -1,7 +1,6 @@
 //! Subscriptions: durable cursors that wake workers (PROTOCOL.md sections 6 and 7).
 
 mod errors;
-mod restored;
 mod subscribed_streams;
 
 use std::collections::BTreeSet;
@@ -72,7 +71,7 @@ impl Streamkeeper {
 ///     generation: claimed.generation,
 ///     acks: claimed.streams.iter().map(|stream| Ack {
 ///         stream: stream.path.clone(),
-///         offset: streamkeeper::Offset::new(stream.tail),
+///         offset: stream.tail_offset,
 ///     }).collect(),
 ///     done: true,
 /// };
@@ -118,11 +117,7 @@ impl Subscriptions {
             reply,
         };
         match self.ask(id, true, request).await {
-            Ok(created) => {
-                let fresh = created.fresh;
-                let description = self.with_own_epochs(created.description).await;
-                Ok(CreatedSubscription { fresh, description })
-            }
+            Ok(it) => Ok(CreatedSubscription { fresh: it.fresh, description: it.description }),
             Err(Refusal::Rejected(Conflict::Exists)) => Err(CreateSubscriptionError::Conflict),
             Err(Refusal::Rejected(Conflict::TooManyStreams)) => {
                 Err(CreateSubscriptionError::TooManyStreams)
@@ -167,7 +162,7 @@ impl Subscriptions {
         page: LinkPage,
     ) -> Result<Description, SubscriptionError> {
         let describe = |reply| Request::Describe { page: page.clone(), reply };
-        Ok(self.with_own_epochs(self.ask(id, false, describe).await?).await)
+        Ok(self.ask(id, false, describe).await?)
     }
 
     /// Returns the work that a subscription has not processed yet.

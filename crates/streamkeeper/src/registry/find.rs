@@ -81,9 +81,7 @@ impl Registry {
         let Some(mut state) = storage.load_without_producers(name).await? else {
             return Ok(View::of(None, None));
         };
-        if let Some(restore) = storage.last_restore() {
-            state.note_restore(restore);
-        }
+        storage.run(name).inspect(|run| state.enter(*run));
         let claim = suspension.claim.upgrade();
         let access = claim.map_or_else(Arc::default, |it| it.last_access.of_incarnation(state.id));
         access.recover(&state, &self.runtime);

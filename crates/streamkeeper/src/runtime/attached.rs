@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::FutureExt;
-use parking_lot::{Mutex, RwLock};
-use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
+use parking_lot::RwLock;
+use streamkeeper_protocol::stream::{Numbered, Run, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, EraseProgress, Eraser, FilePart, Range, Revision, Storage, StorageError,
@@ -48,8 +48,6 @@ pub(crate) struct AttachedStorage {
     /// The time limit of a call, if there is one.
     time_limit: Option<Duration>,
     commits: Option<CommitDeadlines>,
-    /// The last answer of `last_restore`, which is repeated after a panic.
-    last_restore: Mutex<Option<RestoreId>>,
     /// Applied to all times that are loaded.
     pub(crate) corrections: Corrections,
 }
@@ -64,7 +62,6 @@ impl AttachedStorage {
                 .map(|time_limit| CommitDeadlines::new(executor.clone(), time_limit)),
             executor,
             time_limit,
-            last_restore: Mutex::default(),
             corrections: Corrections::default(),
         }
     }
@@ -323,11 +320,10 @@ impl Storage for AttachedStorage {
         let _ = self.ask("set_idle", |storage| storage.set_idle(id));
     }
 
-    fn last_restore(&self) -> Option<RestoreId> {
-        let answer = self.ask("last_restore", |storage| storage.last_restore());
-        let mut last = self.last_restore.lock();
-        *last = answer.unwrap_or(*last);
-        *last
+    /// After a panic, a new run is the safe answer: it makes no valid offset stale.
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.ask("run", |storage| storage.run(name))
+            .unwrap_or_else(|_| Some(Run::new(rand::random())))
     }
 
     fn unstored_use(&self) -> Option<Timestamp> {

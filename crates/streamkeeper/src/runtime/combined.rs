@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::{join_all, try_join_all};
-use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Run, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
     Chunk, Commit, DataSizes, Entry, Eraser, FilePart, NamePages, Range, Storage, StorageError,
@@ -254,9 +254,8 @@ impl Storage for CombinedStorage {
         self.all().any(|storage| storage.eraser().is_some()).then_some(self)
     }
 
-    /// The streams of the other storages also begin a new epoch, which makes no offset stale.
-    fn last_restore(&self) -> Option<RestoreId> {
-        self.all().filter_map(Storage::last_restore).max()
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.of(name).run(name)
     }
 
     fn unstored_use(&self) -> Option<Timestamp> {

@@ -44,11 +44,9 @@ impl PendingState {
         let producers = self.chosen_producers();
         self.state = stored;
         self.note_producers(producers, environment);
-        if let Some((state, restore)) =
-            self.state.as_mut().zip(environment.runtime.storage.last_restore())
-        {
-            // Makes the offsets of a lost tail stale.
-            state.note_restore(restore);
+        let run = environment.runtime.storage.run(&environment.name);
+        if let Some((state, run)) = self.state.as_mut().zip(run) {
+            state.enter(run);
         }
         self.incarnation = self.state.as_ref().map(|state| {
             let published = published.filter(|incarnation| incarnation.id == state.id);

@@ -4,7 +4,9 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use streamkeeper_protocol::stream::{self, Ancestor, Expiry, StreamConfig, StreamId, StreamState};
+use streamkeeper_protocol::stream::{
+    self, Ancestor, Epochs, Expiry, StreamConfig, StreamId, StreamState,
+};
 use streamkeeper_protocol::{Offset, ReadFrom, Timestamp};
 use streamkeeper_storage::Chunk;
 
@@ -39,6 +41,8 @@ pub(crate) struct Live {
     pub(crate) dropped: u64,
     pub(crate) closed: bool,
     pub(crate) fork_count: u32,
+    /// Time of the last append with messages.
+    pub(crate) appended_at: Timestamp,
     /// Time of the last use according to the stream's records.
     touched_at: Timestamp,
 }
@@ -51,8 +55,7 @@ pub(crate) struct Incarnation {
     pub(crate) config: StreamConfig,
     /// The ancestors whose data precedes the stream's own; `None` unless the stream is a fork.
     pub(crate) lineage: Option<Arc<[Ancestor]>>,
-    /// The parts of the stream whose offsets have an epoch of their own.
-    pub(crate) epochs: Option<Arc<[Ancestor]>>,
+    pub(crate) epochs: Epochs,
     pub(crate) recent: TailCache,
     pub(crate) as_stored: AsStored,
     /// Number of messages before the end of each ancestor's data, once a reader has asked.
@@ -71,7 +74,7 @@ impl Incarnation {
             created_at: state.created_at,
             config: state.config.clone(),
             lineage: state.origin.as_ref().map(|origin| origin.lineage.clone()),
-            epochs: state.epochs().cloned(),
+            epochs: state.epochs.clone(),
             recent,
             as_stored: AsStored::default(),
             inherited: OnceLock::new(),
@@ -126,6 +129,7 @@ impl View {
                 dropped: state.dropped,
                 closed: state.closed,
                 fork_count: u32::try_from(state.forks.len()).unwrap_or(u32::MAX),
+                appended_at: state.appended_at,
                 touched_at: state.touched_at,
             }),
         })
@@ -166,12 +170,17 @@ impl View {
 impl Incarnation {
     /// Converts a position to an offset.
     pub(crate) fn offset(&self, position: u64) -> Offset {
-        self.named().offset(position)
+        self.epochs.offset(position)
     }
 
-    fn named(&self) -> stream::Incarnation<'_> {
-        let lineage = self.epochs.as_deref().unwrap_or_default();
-        stream::Incarnation { id: self.id, lineage }
+    /// Refuses a stale offset at which data is to be removed. A read is more lenient.
+    pub(crate) fn check(&self, from: ReadFrom) -> Result<(), stream::Misplaced> {
+        match from {
+            ReadFrom::At(offset) | ReadFrom::Before(offset, _) if !self.epochs.has(offset) => {
+                Err(stream::Stale.into())
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -197,7 +206,7 @@ impl Live {
 
     /// Returns the position at which a read starts.
     pub(crate) fn start(&self, from: ReadFrom) -> Result<u64, stream::Misplaced> {
-        stream::resolve_start(from, self.named(), self.earliest, self.tail)
+        stream::resolve_start(from, &self.epochs, self.earliest, self.tail)
     }
 
     /// Whether the stream has a TTL or an expiry time. Most streams have neither, so their readers

@@ -124,10 +124,7 @@ impl Actor for Subscription {
         let interest = Interest::new(who, TailUpdates::new(myself.clone()));
         let interest = interest.remote(system.remote_streams.clone(), follower);
         let (log, tracker) = match loaded {
-            Some((log, state)) => {
-                let tracker = log.restored(Tracker::load(state), &*system.runtime.storage);
-                (log, Some(tracker))
-            }
+            Some((log, state)) => (log, Some(Tracker::load(state))),
             None => (EventLog::new(&id, system.runtime.next_id()), None),
         };
         let mut state = State {

@@ -94,7 +94,7 @@ impl State {
     pub(super) fn reloaded(&mut self, loaded: Loaded) -> Result<(), ActorProcessingErr> {
         match loaded {
             Ok(Some((log, state))) => {
-                let tracker = log.restored(Tracker::load(state), &*self.system.runtime.storage);
+                let tracker = Tracker::load(state);
                 (self.log, self.tracker) = (log, Some(tracker));
                 for (page, reply) in std::mem::take(&mut self.degradation.describing) {
                     self.send_description(&page, reply);

@@ -5,10 +5,10 @@
 
 use streamkeeper_protocol::stream::{Expiry, Record, Retention, StreamConfig, StreamId};
 use streamkeeper_protocol::subscription::{
-    Replay, SubscriptionEvent, SubscriptionId, SubscriptionState, Tracker, encode_events,
+    Replay, SubscriptionEvent, SubscriptionId, SubscriptionState, encode_events,
 };
 use streamkeeper_protocol::{Batch, ContentType, StreamName, Timestamp};
-use streamkeeper_storage::{Entry, Range, Storage, StorageError};
+use streamkeeper_storage::{Entry, Range, StorageError};
 
 use crate::runtime::Runtime;
 
@@ -36,8 +36,6 @@ pub(crate) struct EventLog {
     snapshot: u64,
     /// Number of links in that snapshot.
     snapshot_links: u64,
-    /// The generation, if nothing was written since a restore that may have lost data.
-    restored_generation: Option<u64>,
 }
 
 /// A position between two records of the log.
@@ -60,7 +58,6 @@ impl EventLog {
             messages: 0,
             snapshot: 0,
             snapshot_links: 0,
-            restored_generation: None,
         }
     }
 
@@ -105,15 +102,7 @@ impl EventLog {
         }
         let state = replay.state.ok_or_else(|| corrupt(id, &"the first event is missing"))?;
         log.snapshot_links = state.links.len() as u64;
-        let is_restored =
-            storage.last_restore().is_some_and(|last| last.is_after(stored.appended_at));
-        log.restored_generation = is_restored.then_some(state.generation);
         Ok(Some((log, state)))
-    }
-
-    /// Informs the tracker of this log of the last restore.
-    pub(crate) fn restored(&self, tracker: Tracker, storage: &dyn Storage) -> Tracker {
-        tracker.after_restore(storage.last_restore(), self.restored_generation)
     }
 
     pub(crate) fn incarnation(&self) -> StreamId {

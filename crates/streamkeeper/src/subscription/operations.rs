@@ -198,7 +198,6 @@ impl State {
                 let now = self.system.runtime.clock.now();
                 let seen = tails.into_iter().filter_map(|(stream, tail)| Some((stream, tail?)));
                 let tracker = Tracker::create(config, callback_url, seen, now);
-                let tracker = self.log.restored(tracker, &*self.system.runtime.storage);
                 let description = tracker.describe(&self.id, &LinkPage::default());
                 self.tracker = Some(tracker);
                 self.apply_tail_updates();
@@ -209,7 +208,7 @@ impl State {
                 let Some(tracker) = &mut self.tracker else { return Ok(()) };
                 let tails: BTreeMap<_, _> = tails.into_iter().collect();
                 for stream in streams {
-                    tracker.add_stream(&stream, tails.get(&stream).copied().flatten());
+                    tracker.add_stream(&stream, tails.get(&stream).cloned().flatten());
                 }
                 PendingReply::new(reply, Ok(()))
             }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::{Pattern, PatternTrie, Seen, SubscriptionId};
 
 use super::tail_updates::{TailUpdate, TailUpdates};
@@ -100,7 +100,7 @@ impl PatternIndex {
         trace: Option<&Arc<TraceContext>>,
     ) {
         for updates in self.index.read().matches(stream.as_str()) {
-            updates.notify_remote(stream, seen, trace);
+            updates.notify_remote(stream, seen.clone(), trace);
         }
     }
 
@@ -153,7 +153,7 @@ pub(crate) struct MatchedSubscriptions {
     stream: StreamName,
     /// The version of the index at the last match.
     version: u64,
-    incarnation: Option<StreamId>,
+    incarnation: Option<(StreamId, Epochs)>,
     updates: Vec<(Arc<TailUpdates>, Arc<TailUpdate>)>,
 }
 
@@ -186,7 +186,7 @@ impl MatchedSubscriptions {
         // Notify another system once, even if several of its subscriptions match.
         matches.sort_unstable_by_key(|updates| updates.number());
         matches.dedup_by_key(|updates| updates.number());
-        let update = |updates| (updates, TailUpdate::new(&self.stream, self.incarnation));
+        let update = |updates| (updates, TailUpdate::new(&self.stream, self.incarnation.clone()));
         self.updates = matches.into_iter().map(update).collect();
         self.version = version;
     }
@@ -196,11 +196,8 @@ impl Hooks for MatchedSubscriptions {
     /// Notifies the subscriptions before readers can see the view. So a worker never reads a
     /// message that its subscription does not know of.
     fn published(&mut self, view: &View, trace: Option<&Arc<TraceContext>>) {
-        let (incarnation, tail) = match view.live() {
-            Some(live) => (Some(live.id), Some(live.tail)),
-            None => (None, None),
-        };
-        if incarnation.is_none() && self.incarnation.is_some() {
+        let live = view.live();
+        if live.is_none() && self.incarnation.is_some() {
             // The updates belong to the incarnation that has ended.
             self.match_again();
             self.notify_all(None, trace);
@@ -208,11 +205,12 @@ impl Hooks for MatchedSubscriptions {
             self.updates.clear();
             return;
         }
-        if self.incarnation != incarnation {
-            self.incarnation = incarnation;
+        // Within a run, the epochs of an incarnation do not change.
+        if self.incarnation.as_ref().map(|(id, _)| *id) != live.map(|live| live.id) {
+            self.incarnation = live.map(|live| (live.id, live.epochs.clone()));
             self.version = 0;
         }
         self.match_again();
-        self.notify_all(tail, trace);
+        self.notify_all(live.map(|live| live.tail), trace);
     }
 }

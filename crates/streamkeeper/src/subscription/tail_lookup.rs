@@ -83,7 +83,11 @@ async fn tails(
             state => state?,
         };
         let live = state.filter(|state| !state.soft_deleted);
-        Ok(Some((name, live.map(|state| Tail { life: state.id, position: state.tail }))))
+        let tail = live.map(|mut state| {
+            storage.run(&name).inspect(|run| state.enter(*run));
+            Tail { life: state.id, position: state.tail, epochs: Some(state.epochs) }
+        });
+        Ok(Some((name, tail)))
     };
     // Collect first: a lazy iterator borrows the storage in a way that is not `Send` enough for a
     // task.

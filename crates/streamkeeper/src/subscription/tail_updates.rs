@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use ractor::ActorRef;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::{Seen, Tail};
 use tokio::sync::Notify;
 
@@ -33,7 +33,7 @@ const UPDATES_BEFORE_MESSAGE: usize = 1024;
 pub(crate) struct TailUpdate {
     stream: StreamName,
     /// `None` if the stream does not exist.
-    incarnation: Option<StreamId>,
+    incarnation: Option<(StreamId, Epochs)>,
     position: AtomicU64,
     /// Whether the update is in the queue.
     queued: AtomicBool,
@@ -67,7 +67,7 @@ struct Pending {
 }
 
 impl TailUpdate {
-    pub(crate) fn new(stream: &StreamName, incarnation: Option<StreamId>) -> Arc<Self> {
+    pub(crate) fn new(stream: &StreamName, incarnation: Option<(StreamId, Epochs)>) -> Arc<Self> {
         let position = AtomicU64::new(if incarnation.is_some() { 0 } else { GONE });
         Arc::new(Self {
             stream: stream.clone(),
@@ -78,10 +78,12 @@ impl TailUpdate {
     }
 
     fn seen(&self) -> Seen {
-        match (self.incarnation, self.position.load(Ordering::Acquire)) {
+        match (self.incarnation.clone(), self.position.load(Ordering::Acquire)) {
             (None, _) => Seen::Absent,
-            (Some(incarnation), GONE) => Seen::Gone(incarnation),
-            (Some(incarnation), position) => Seen::At(Tail { life: incarnation, position }),
+            (Some((life, _)), GONE) => Seen::Gone(life),
+            (Some((life, epochs)), position) => {
+                Seen::At(Tail { life, position, epochs: Some(epochs) })
+            }
         }
     }
 }

@@ -55,7 +55,7 @@ impl State {
         let linked = state.links.keys().cloned().collect();
         let config = state.config.clone();
         // Updates that arrive from now on are newer than the lookup.
-        *tracker = self.log.restored(Tracker::load(state), &*self.system.runtime.storage);
+        *tracker = Tracker::load(state);
         self.look_up_tails(Some(config), linked, AwaitingTails::Load);
     }
 

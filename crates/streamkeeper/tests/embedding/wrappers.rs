@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use streamkeeper::protocol::stream::{Numbered, Record, RestoreId, StreamConfig, StreamState};
+use streamkeeper::protocol::stream::{Numbered, Record, Run, StreamConfig, StreamState};
 use streamkeeper::protocol::{Batch, Timestamp};
 use streamkeeper::storage::{
     Chunk, Commit, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
@@ -164,8 +164,8 @@ impl Storage for Spy {
         self.called("set_idle")
     }
 
-    fn last_restore(&self) -> Option<RestoreId> {
-        self.called("last_restore")
+    fn run(&self, _: &StreamName) -> Option<Run> {
+        self.called("run")
     }
 
     fn unstored_use(&self) -> Option<Timestamp> {
@@ -206,7 +206,7 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.stats();
     wrapper.set_cache_bytes(0);
     wrapper.set_idle(id);
-    wrapper.last_restore();
+    wrapper.run(&s);
     wrapper.name_of(id);
     wrapper.flush().await;
     wrapper.sizes("", None, 1).await.unwrap();
@@ -224,7 +224,7 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     StreamState::fold(&mut state, &created);
     wrapper.import(s, state.unwrap(), None).await.unwrap();
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
-                    eraser health stats set_cache_bytes set_idle last_restore name_of flush \
+                    eraser health stats set_cache_bytes set_idle run name_of flush \
                     sizes unstored_use set_unstored_use data_sizes unread_ranges \
                     refuses_producer_notes allow_producer_notes close import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Numbered, RestoreId, StreamId, StreamState};
+use streamkeeper_protocol::stream::{Numbered, Run, StreamId, StreamState};
 use streamkeeper_storage::{
     Chunk, Commit, Entry, EraseProgress, Eraser, FilePart, Range, Revision, Storage, StorageError,
     StorageHealth, StorageStats,
@@ -191,8 +191,8 @@ impl Storage for FaultyStorage {
         self.backend_now().eraser().map(|_| self as &dyn Eraser)
     }
 
-    fn last_restore(&self) -> Option<RestoreId> {
-        self.backend_now().last_restore()
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.backend_now().run(name)
     }
 
     fn health(&self) -> StorageHealth {

@@ -113,6 +113,7 @@ pub(super) struct Reader {
     client: Client,
     /// The content read so far.
     content: String,
+    offset: String,
     calls: Vec<Call>,
 }
 
@@ -121,7 +122,14 @@ impl Reader {
         let name = NAMES[id % NAMES.len()];
         let content = String::new();
         let calls = Vec::new();
-        Self { sim: sim.clone(), name, client: Client::new(sim), content, calls }
+        Self {
+            sim: sim.clone(),
+            name,
+            client: Client::new(sim),
+            content,
+            offset: "-1".to_owned(),
+            calls,
+        }
     }
 
     pub(super) async fn run(&mut self) {
@@ -137,8 +145,7 @@ impl Reader {
     async fn read(&mut self) -> bool {
         let begin = self.sim.server().storage.tick();
         let at = self.sim.now();
-        let offset = format!("{:016}_{:016}", 0, self.content.len());
-        let path = format!("{}?offset={offset}&live=long-poll", self.name);
+        let path = format!("{}?offset={}&live=long-poll", self.name, self.offset);
         let answer = self.client.ask("GET", &path, &[], "").await;
         let Some(answer) = answer else { return false };
         match (answer.status, answer.code().as_str()) {
@@ -156,6 +163,7 @@ impl Reader {
             }
         }
         self.content.push_str(&answer.text());
+        self.offset = answer.next_offset().to_string();
         assert_eq!(answer.position(), Some(self.content.len() as u64), "{answer:?}");
         if answer.up_to_date() {
             let seen = Seen::Content(self.content.clone(), answer.closed());

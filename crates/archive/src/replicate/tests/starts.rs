@@ -100,23 +100,6 @@ async fn a_restored_server_continues_the_steps_without_sending_them_again() {
 }
 
 #[tokio::test]
-async fn a_restore_records_a_loss_unless_the_server_has_stopped() {
-    let store = S3Server::start();
-    stopped(&store, 5).await;
-    let mut second = successor(&store).await;
-    assert_eq!(second.storage().history().restore, None);
-    // The mark of a stop ends with the next start.
-    second.stop().await;
-    second.restart(store.bucket("a"), quick()).await.unwrap();
-    second.abort();
-    let mut third = successor(&store).await;
-    let restore = third.storage().history().restore;
-    assert!(restore.is_some());
-    third.stop().await;
-    assert_eq!(successor(&store).await.storage().history().restore, restore);
-}
-
-#[tokio::test]
 async fn an_archive_without_its_oldest_object_is_not_empty() {
     let store = S3Server::start();
     let (_, contents) = stopped(&store, 5).await;
@@ -210,31 +193,4 @@ async fn an_unusable_store_is_refused_each_time() {
             }
         }
     }
-}
-
-#[tokio::test]
-async fn a_snapshot_that_takes_over_records_a_loss_although_it_has_all_archived_data() {
-    let store = S3Server::start();
-    let mut kit = Kit::start(store.bucket("a"), quick()).await.unwrap();
-    kit.append(2).await;
-    kit.caught_up().await;
-    kit.abort();
-    kit.restart(store.bucket("a"), ArchiveOptions { takes_over: true, ..quick() }).await.unwrap();
-    let restore = kit.storage().history().restore;
-    kit.stop().await;
-    assert!(restore.is_some());
-    assert_eq!(successor(&store).await.storage().history().restore, restore);
-}
-
-#[tokio::test]
-async fn a_take_over_records_a_loss_before_the_store_answers() {
-    let store = S3Server::start();
-    let (mut kit, _) = stopped(&store, 2).await;
-    store.inject(Fault::new("/bucket", u32::MAX, Effect::Cut));
-    kit.restart(store.bucket("a"), ArchiveOptions { takes_over: true, ..quick() }).await.unwrap();
-    let restore = kit.storage().history().restore;
-    assert!(restore.is_some());
-    store.heal();
-    kit.stop().await;
-    assert_eq!(successor(&store).await.storage().history().restore, restore);
 }

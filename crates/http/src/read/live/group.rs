@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use streamkeeper::protocol::stream::Incarnation;
 use streamkeeper::server::GroupUpdate;
 use streamkeeper::{Offset, Page, StreamName};
 use tokio::time::{Instant, timeout_at};
@@ -128,6 +127,7 @@ impl Updates {
             GroupUpdate::Page(page) => self.take_page(&name, page, to),
             GroupUpdate::Appeared => self.joining = Some(name),
             GroupUpdate::Trimmed(offset) => self.add(&name, Status::Trimmed, Some(offset)),
+            GroupUpdate::Replaced(offset) => self.add(&name, Status::Replaced, Some(offset)),
             // If the stream has moved to that node, the next request asks it.
             GroupUpdate::Unavailable(why) if is_elsewhere(Some(why.clone().into())) => {
                 self.is_last = !is_first;
@@ -148,13 +148,6 @@ impl Updates {
     }
 
     fn take_page(&mut self, name: &StreamName, page: Page, to: &mut Connection) {
-        let lineage = page.lineage.as_deref().unwrap_or_default();
-        let branch = Incarnation { id: page.id, lineage }.branch(page.next_offset.position());
-        let known = self.members.resumed.as_ref().and_then(|resumed| resumed.get(branch));
-        if page.chunks.is_empty() && known.is_some_and(|known| known.is_complete) {
-            // The reader knows that the stream is closed.
-            return;
-        }
         let LivePage { page, memory } = to.render(page);
         let shown = self.members.shown(name);
         let closed = page.closed.then_some(Status::Closed);

@@ -63,9 +63,9 @@ pub(in crate::read) async fn handle(
     }
     let start = follower.next_offset();
     let erased = if revision == 0 { String::new() } else { format!(":r{revision}") };
-    let restored =
-        stream.next_offset.restore_tag().map(|tag| format!(":{tag}")).unwrap_or_default();
-    let etag = format!("\"{}:raw:{}{erased}{restored}\"", stream.id, start.position());
+    let of_data = format!("\"{}:raw:{}{erased}", stream.id, start.position());
+    let run = stream.next_offset.run_tag().map(|tag| format!(":{tag}")).unwrap_or_default();
+    let etag = format!("{of_data}{run}\"");
     // Comments and lines change the length.
     let is_stored = !stream.content_type.is_json() && query.keep_alive.is_none();
     // A range needs the same beginning in each request.
@@ -73,9 +73,16 @@ pub(in crate::read) async fn handle(
         ReadFrom::Start => stream.earliest_offset.position() == 0,
         from => matches!(from, ReadFrom::At(_)),
     };
-    let is_same = target.headers().get(IF_RANGE).is_none_or(|known| *known == etag);
-    let range = target.headers().get(RANGE).filter(|_| is_stored && is_fixed && is_same);
-    let first = range.and_then(|range| range_start(range.as_bytes()));
+    // The tag of an earlier run is still that of the bytes which the stream had in that run.
+    let is_same = |first: &u64| {
+        let run = target.headers().get(IF_RANGE).map(|known| run_of(known, &of_data));
+        let end = start.position().saturating_add(*first);
+        run.is_none_or(|run| {
+            run.is_some_and(|run| stream.epochs.has_tag(run.strip_prefix(':'), end))
+        })
+    };
+    let range = target.headers().get(RANGE).filter(|_| is_stored && is_fixed);
+    let first = range.and_then(|range| range_start(range.as_bytes())).filter(is_same);
     let available = stream.next_offset.position().saturating_sub(start.position());
     let range = first.map(|first| content_range(first, available, stream.closed)).transpose()?;
     let position = start.position() + first.unwrap_or(0);
@@ -105,6 +112,13 @@ pub(in crate::read) async fn handle(
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
     Ok(response)
+}
+
+/// The part of an entity tag that names its run, which may be empty; `None` if the tag has another
+/// beginning.
+fn run_of<'a>(tag: &'a HeaderValue, beginning: &str) -> Option<&'a str> {
+    let run = tag.to_str().ok()?.strip_prefix(beginning)?.strip_suffix('"')?;
+    (run.is_empty() || run.starts_with(':')).then_some(run)
 }
 
 /// The last bytes before a position, because a read may begin within an event. `None` if they

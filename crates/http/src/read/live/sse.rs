@@ -276,7 +276,7 @@ mod tests {
         let chunks: Vec<_> = chunks.collect();
         Page {
             id: StreamId::new(uuid::Uuid::nil()),
-            lineage: None,
+            epochs: streamkeeper::protocol::stream::Epochs::of(StreamId::new(uuid::Uuid::nil())),
             content_type: ContentType::parse("text/plain").unwrap(),
             start: Offset::new(position),
             next_offset: Offset::new(end),

@@ -77,7 +77,7 @@ impl Real {
             let begin = anchor.map_or(state.tail, Offset::position);
             resolve_start(
                 ReadFrom::At(Offset::new(begin)),
-                state.incarnation(),
+                &state.epochs,
                 state.earliest,
                 state.tail,
             )

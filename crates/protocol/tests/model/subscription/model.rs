@@ -56,11 +56,11 @@ impl SubscriptionModel {
             drawn: 0,
         };
         for (stream, position) in existing {
-            let tail = Tail { life: model.draw_incarnation(), position: *position };
+            let tail = Tail { life: model.draw_incarnation(), position: *position, epochs: None };
             model.streams.insert(name(stream), tail);
         }
         let config = SubscriptionConfig::from_json(config.as_bytes()).expect("valid in this test");
-        let seen = model.streams.iter().map(|(stream, tail)| (stream.clone(), *tail));
+        let seen = model.streams.iter().map(|(stream, tail)| (stream.clone(), tail.clone()));
         model.tracker = Tracker::create(config, None, seen.collect::<Vec<_>>(), model.at());
         model.check();
         model
@@ -82,10 +82,13 @@ impl SubscriptionModel {
 
     pub(crate) fn append(&mut self, stream: &str, bytes: u64) {
         let incarnation = self.draw_incarnation();
-        let tail =
-            self.streams.entry(name(stream)).or_insert(Tail { life: incarnation, position: 0 });
+        let tail = self.streams.entry(name(stream)).or_insert(Tail {
+            life: incarnation,
+            position: 0,
+            epochs: None,
+        });
         tail.position += bytes;
-        let seen = Seen::At(*tail);
+        let seen = Seen::At(tail.clone());
         self.tracker.see(&name(stream), seen);
         self.settle();
     }
@@ -110,7 +113,7 @@ impl SubscriptionModel {
     }
 
     pub(crate) fn add(&mut self, stream: &str) {
-        self.tracker.add_stream(&name(stream), self.streams.get(&name(stream)).copied());
+        self.tracker.add_stream(&name(stream), self.streams.get(&name(stream)).cloned());
         self.settle();
     }
 

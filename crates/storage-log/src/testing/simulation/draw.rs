@@ -60,7 +60,7 @@ pub(super) fn forked(
         source: source.clone(),
         source_id: state.id,
         content_type: None,
-        anchor: Some(state.incarnation().offset(point)),
+        anchor: Some(state.epochs.offset(point)),
         sub_offset: 0,
         sub_bytes: 0,
     };

@@ -11,8 +11,7 @@ use crate::OpenError;
 use crate::codec;
 use crate::engine::{Engine, FileBounds, LOCK, LogOptions};
 use crate::env::Env;
-use crate::files::format::{Format, RESTORED};
-use crate::files::history::History;
+use crate::files::format::Format;
 use crate::tools::check::{Repair, check_in};
 use crate::tools::lines::{ExportReader, Piece};
 use crate::tools::series::SegmentSeries;
@@ -32,10 +31,8 @@ pub(super) fn stage(
     let mut series = SegmentSeries::new(&**env, dir, 0, None, FileBounds::of(&**env, dir));
     let mut export = ExportReader::new(input)?;
     let mut totals = Totals::default();
-    let mut restore = None;
     let mut all_bytes = 0;
     while let Some(stream) = export.next_stream()? {
-        restore = restore.max(stream.state.last_restore());
         let bytes_before = all_bytes;
         let mut state = codec::encode_state(&stream.state);
         if let Some(reason) = &stream.damaged {
@@ -61,16 +58,7 @@ pub(super) fn stage(
     // The reader holds the names of all streams, and the check needs that memory.
     drop(export);
     series.finish().map_err(ImportError::Write)?;
-    if let Some(restore) = restore {
-        // Subscriptions need it for the offsets that they report.
-        let mut history = History::first(&**env);
-        history.restore = Some(restore.number());
-        history.write(&**env, dir).map_err(ImportError::Write)?;
-    }
     Format::Missing.mark(&**env, dir).map_err(ImportError::Write)?;
-    if restore.is_some() {
-        Format::Known(RESTORED).mark(&**env, dir).map_err(ImportError::Write)?;
-    }
     env.sync_dir(dir).map_err(ImportError::Write)?;
     drop(lock);
     verify(env, dir, report.streams, &mut |done, total| {

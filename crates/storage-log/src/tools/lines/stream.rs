@@ -9,8 +9,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use streamkeeper_protocol::stream::{
-    Ancestor, Expiry, Mark, Marks, Origin, ProducerState, Producers, Retention, StreamConfig,
-    StreamId, StreamState,
+    Ancestor, Epochs, Expiry, Mark, Marks, Origin, ProducerState, Producers, Retention,
+    StreamConfig, StreamId, StreamState,
 };
 use streamkeeper_protocol::{
     ContentType, MaxAge, Offset, ProducerId, ProducerNote, StreamName, StreamSeq, Timestamp, Ttl,
@@ -213,7 +213,7 @@ impl From<&Exported> for StreamLine {
             last_seq: state.last_seq.as_ref().map(|seq| BASE64.encode(seq.as_bytes())),
             origin: state.origin.as_deref().map(OriginLine::from),
             forks: forks.collect(),
-            restore_points: state.restore_points().map(Id).collect(),
+            restore_points: state.epochs.points().map(Id).collect(),
             damaged: stream.damaged.clone(),
             gaps: gaps.collect(),
             omitted: stream.omitted.clone(),
@@ -283,6 +283,7 @@ impl TryFrom<StreamLine> for Exported {
                 folded: line.folded,
             },
             origin: line.origin.map(OriginLine::origin).transpose()?.map(Box::new),
+            epochs: Epochs::of(line.id.0),
             created_at: time(line.created_at),
             touched_at: time(line.touched_at),
             earliest: line.earliest,
@@ -297,9 +298,8 @@ impl TryFrom<StreamLine> for Exported {
             forks: forks.collect::<BTreeMap<_, _>>(),
             soft_deleted: line.soft_deleted,
         };
-        if !line.restore_points.into_iter().all(|Id(point)| state.add_restore_point(point)) {
-            return Err("`restore_points` has an id that is none".into());
-        }
+        let points: Vec<_> = line.restore_points.into_iter().map(|Id(point)| point).collect();
+        state.restore_epochs(&points).ok_or("`restore_points` has an id that is none")?;
         let gaps = line.gaps.into_iter().map(|GapLine { from, until }| (from, until));
         Ok(Self {
             name: wrong("stream", StreamName::stored(&line.stream))?,

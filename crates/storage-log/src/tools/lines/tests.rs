@@ -103,8 +103,9 @@ fn state() -> impl Strategy<Value = StreamState> {
                     known.restore(id, state, seen);
                 }
             }
-            StreamState {
+            let mut state = StreamState {
                 id,
+                epochs: streamkeeper_protocol::stream::Epochs::of(id),
                 version: numbers[0],
                 config,
                 origin: origin.map(Box::new),
@@ -121,7 +122,9 @@ fn state() -> impl Strategy<Value = StreamState> {
                 last_seq: seq.and_then(|seq| StreamSeq::parse(&seq).ok()),
                 forks,
                 soft_deleted,
-            }
+            };
+            state.restore_epochs(&[]).unwrap();
+            state
         },
     )
 }

@@ -96,7 +96,7 @@ impl Streamkeeper {
                 })
                 .collect(),
             forked_from: state.origin.as_ref().map(|origin| {
-                let point = Offset::new(origin.point());
+                let point = state.epochs.offset(origin.point());
                 (origin.source.clone(), point)
             }),
             fork_count: state.forks.len(),

@@ -104,6 +104,7 @@ impl Streamkeeper {
         from: ReadFrom,
         live: &Live,
     ) -> Result<(u64, u64), ReadError> {
+        live.check(from)?;
         match from {
             ReadFrom::Since(time) => {
                 let time = self.system.runtime.clock.earliest_reading(time);

@@ -12,14 +12,14 @@ use std::fmt;
 
 use futures::StreamExt;
 use futures::stream::{self, SelectAll};
-use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::Seen;
 use streamkeeper_protocol::{ReadFrom, StreamName};
 use streamkeeper_storage::StorageError;
 use tokio::sync::watch;
 
-pub use self::member::GroupUpdate;
 use self::member::{Found, Member};
+pub use self::member::{GroupPlace, GroupUpdate, Resumed};
 use self::reads::{Outcome, ReadResult, Reads, Work};
 use self::search::{PAGE_NAMES, Search, search};
 use self::turns::Turns;
@@ -149,8 +149,7 @@ impl GroupFollower {
     }
 
     /// Adds streams to the group, and renews their TTL. `start` returns the first position for the
-    /// incarnation of a stream. An offset with epoch 0, such as `Offset::new`, is valid in all of
-    /// them.
+    /// incarnation of a stream. An offset from `Offset::new` is valid in all of them.
     ///
     /// Returns when all positions are known: later messages are followed even from
     /// [`ReadFrom::Now`]. Failures are reported as updates. Streams that are in the group already
@@ -160,16 +159,15 @@ impl GroupFollower {
         names: impl IntoIterator<Item = StreamName>,
         start: impl Fn(StreamId) -> ReadFrom,
     ) {
-        self.resume(names, |_| None, start).await;
+        self.resume(names, |_, _| None, start).await;
     }
 
-    /// Like [`add`](Self::add), for a reader that has kept [`branches`](Self::branches). `known`
-    /// returns its position in a branch. If a restore has lost that position, the stream continues
-    /// at the restored end, after a [`GroupUpdate::Trimmed`].
+    /// Like [`add`](Self::add), for a reader that has kept its [`places`](Self::places). `known`
+    /// says what it has of a stream. The TTL of a closed stream that it has whole is not renewed.
     pub async fn resume(
         &mut self,
         names: impl IntoIterator<Item = StreamName>,
-        known: impl Fn(StreamId) -> Option<u64>,
+        known: impl Fn(StreamId, &Epochs) -> Option<Resumed>,
         start: impl Fn(StreamId) -> ReadFrom,
     ) {
         let new = names.into_iter().filter(|name| !self.members.contains_key(name));
@@ -206,9 +204,7 @@ impl GroupFollower {
             Ok(found) => found,
             Err(error) => return self.fail(name, error, GroupUpdate::Missing),
         };
-        if let Some(trimmed) = found.trimmed {
-            self.updates.push_back((name.clone(), GroupUpdate::Trimmed(trimmed.earliest)));
-        }
+        self.updates.extend(found.notices.into_iter().map(|notice| (name.clone(), notice)));
         if found.has_news {
             self.turns.add(&name);
         }
@@ -303,17 +299,23 @@ impl GroupFollower {
         self.members.values().map(|member| (member.id, member.position, member.is_complete))
     }
 
-    /// Like [`positions`](Self::positions), but data after a restore has another id than its
-    /// stream. So a position in lost data is never taken for one in the data that replaces it.
-    pub fn branches(&self) -> impl Iterator<Item = (StreamId, u64, bool)> {
-        self.members.values().map(|Member { id, epochs, position, is_complete, .. }| {
-            (member::named(*id, epochs.as_ref()).branch(*position), *position, *is_complete)
+    /// Like [`positions`](Self::positions), for a reader that must notice a loss of data.
+    pub fn places(&self) -> impl Iterator<Item = GroupPlace> {
+        self.members.values().map(|member| GroupPlace {
+            id: member.id,
+            branch: member.epochs.branch(member.id, member.position),
+            position: member.position,
+            is_complete: member.is_complete,
+            last_message_at: member.last_message_at,
         })
     }
 
     /// Returns the number of streams that are not known to be closed.
     pub fn open_streams(&self) -> usize {
-        self.members.values().filter(|member| !member.is_complete && !member.was_closed).count()
+        self.members
+            .values()
+            .filter(|member| !member.is_complete && member.last_message_at.is_none())
+            .count()
     }
 
     /// Returns the streams in which [`resume`](Self::resume) has found a position, and those that
@@ -388,7 +390,7 @@ impl GroupFollower {
             GroupUpdate::Appeared | GroupUpdate::Missing => self.is_added(name),
             // A caller of `add` needs these, and receives them before any page of the new stream.
             GroupUpdate::Deleted | GroupUpdate::Stale => self.joining.contains_key(name),
-            GroupUpdate::Page(_) | GroupUpdate::Trimmed(_) | GroupUpdate::Unavailable(_) => false,
+            _ => false,
         }
     }
 

@@ -62,7 +62,7 @@ impl Streamkeeper {
             match request.fork.clone() {
                 None => {
                     let content_type = request.content_type.clone().unwrap_or_default();
-                    let creation = self.creation(request, &content_type, None).await?;
+                    let creation = self.creation(name, request, &content_type, None).await?;
                     self.create_stream(name, creation, permit).await
                 }
                 Some(fork) => Box::pin(self.fork(name, request, fork, permit)).await,
@@ -72,12 +72,14 @@ impl Streamkeeper {
 
     pub(super) async fn creation(
         &self,
+        name: &StreamName,
         request: CreateRequest,
         content_type: &ContentType,
         fork: Option<ForkRequest>,
     ) -> Result<Create, CreateError> {
+        let id = self.system.runtime.next_id();
         Ok(Create {
-            id: self.system.runtime.next_id(),
+            id: self.system.runtime.storage.run(name).map_or(id, |run| run.mark(id)),
             content_type: request.content_type,
             expiry: request.expiry,
             retention: request.retention,

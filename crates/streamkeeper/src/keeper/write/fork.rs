@@ -43,7 +43,7 @@ impl Streamkeeper {
         }
         // Reading is cancelled with the caller; the steps after it are not.
         let point = self.fork_sources().point(&from).await?;
-        let creation = self.creation(request, &point.content_type, None).await?;
+        let creation = self.creation(name, request, &point.content_type, None).await?;
         let fork = Fork {
             id: creation.id,
             source: from.source.clone(),
@@ -124,7 +124,7 @@ impl Streamkeeper {
         // Initial messages are not compared, so they need not be parsed.
         let request = CreateRequest { body: Bytes::new(), ..request.clone() };
         let fork = Some(fork_request(from, None));
-        let creation = self.creation(request, &ContentType::default(), fork).await?;
+        let creation = self.creation(name, request, &ContentType::default(), fork).await?;
         match self.create_stream(name, creation, self.take_permit(0)?).await {
             Ok(created) => Ok(Some(created)),
             // The name has become free meanwhile.
@@ -161,6 +161,8 @@ impl Streamkeeper {
     /// Stored data never changes, so this needs no message to the source's actor.
     async fn sub_bytes(&self, from: &ForkFrom, source: &Live) -> Result<u64, CreateError> {
         let anchor = match from.offset {
+            // The source refuses it, which must not be hidden by an error about its sub-offset.
+            Some(offset) if !source.epochs.has(offset) => return Ok(0),
             Some(offset) if offset.position() < source.tail => offset,
             // The tail is always a message boundary, and the source itself refuses offsets past it.
             _ if from.sub_offset == 0 => return Ok(0),

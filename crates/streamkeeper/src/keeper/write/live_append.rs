@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use streamkeeper_protocol::stream::{Ancestor, Append, AppendRejection, Incarnation, StreamId};
+use streamkeeper_protocol::stream::{Append, AppendRejection, Epochs, StreamId};
 use streamkeeper_protocol::{
     Batch, ContentType, IfMatch, MessageSplitter, MessageTooLarge, Offset, StreamName,
 };
@@ -90,7 +90,7 @@ impl Streamkeeper {
             keeper: self.bound_to(live.id),
             name,
             id: live.id,
-            lineage: live.epochs.clone(),
+            epochs: live.epochs.clone(),
             splitter: MessageSplitter::new(&content_type, request.max_message_bytes),
             if_match: request.if_match,
             content_type,
@@ -114,7 +114,7 @@ pub struct LiveAppend {
     keeper: Streamkeeper,
     name: StreamName,
     id: StreamId,
-    lineage: Option<Arc<[Ancestor]>>,
+    epochs: Epochs,
     content_type: ContentType,
     splitter: MessageSplitter,
     /// The tail that the next message requires, if no other writer may append.
@@ -274,9 +274,7 @@ impl LiveAppend {
             && !std::mem::replace(&mut self.has_begun, true)
         {
             // Others may have appended since this append was started.
-            let incarnation =
-                Incarnation { id: self.id, lineage: self.lineage.as_deref().unwrap_or_default() };
-            self.start = incarnation.offset(self.tail.position().saturating_sub(batch.size()));
+            self.start = self.epochs.offset(self.tail.position().saturating_sub(batch.size()));
         }
         self.if_match = self.if_match.take().map(|_| IfMatch::tail(self.tail));
         Ok(())

@@ -154,7 +154,7 @@ impl StreamActor {
     }
 
     fn write_append(&mut self, record: Record, answer: PendingReply) -> Step {
-        match self.record_restore()? {
+        match self.record_run(&record)? {
             Ok(()) => self.submit(record, answer),
             Err(why) => {
                 self.note_failure(answer.kind());
@@ -170,10 +170,11 @@ impl StreamActor {
         self.touch()
     }
 
-    /// Submits the record of a restore, if the next append is the first one after it. The inner
-    /// error means that storage has refused it, so the append must not be written.
-    fn record_restore(&mut self) -> Result<Result<(), Unavailable>, ChildFailure> {
-        let Some(record) = self.pending.get().and_then(StreamState::restore_record) else {
+    /// Submits the record of the run, if an append has its first messages. Both share a sync. The
+    /// inner error means that storage has refused it, so the append must not be written.
+    fn record_run(&mut self, append: &Record) -> Result<Result<(), Unavailable>, ChildFailure> {
+        let state = self.pending.get().filter(|_| append.batch().is_some());
+        let Some(record) = state.and_then(StreamState::run_record) else {
             return Ok(Ok(()));
         };
         let version = |actor: &Self| actor.pending.get().map(|state| state.version);
@@ -246,8 +247,7 @@ impl StreamActor {
             _ => (false, None),
         };
         let added = record.batch().map(|batch| batch.size());
-        let next_offset =
-            state.map(|state| state.incarnation().offset(state.tail + added.unwrap_or(0)));
+        let next_offset = state.map(|state| state.epochs.offset(state.tail + added.unwrap_or(0)));
         Appended {
             id: self.pending_id(),
             outcome: if closes && added.is_none() {

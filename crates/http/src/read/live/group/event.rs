@@ -34,6 +34,8 @@ pub(super) enum Status {
     Forbidden,
     /// Retention has dropped messages that were not sent.
     Trimmed,
+    /// A loss of data has undone messages that were sent, or the close.
+    Replaced,
     /// The stream cannot be read at the moment.
     Unavailable,
     /// The stream is one too many to be followed.
@@ -220,7 +222,7 @@ mod tests {
         let chunk = Chunk { position: 0, batch };
         Page {
             id: StreamId::new(uuid::Uuid::nil()),
-            lineage: None,
+            epochs: streamkeeper::protocol::stream::Epochs::of(StreamId::new(uuid::Uuid::nil())),
             content_type: ContentType::parse(content_type).unwrap(),
             start: Offset::ZERO,
             next_offset: Offset::new(chunk.end()),

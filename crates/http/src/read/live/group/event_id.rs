@@ -1,20 +1,28 @@
 //! The event id of a reader of many streams: its position in each of them.
 //!
 //! ```text
-//! id        base64url of: version (1), then for each stream
-//! stream    5 last bytes of the incarnation's UUID, which are random; others after a restore
-//! position  varint (LEB128) of: position * 2, plus 1 if the end of the closed stream was sent
+//! id        base64url of: a version, then for each stream its key, its position and its branch
+//! version   2 if any stream has a branch, otherwise 1
+//! key       5 last bytes of the incarnation's UUID, which are random
+//! position  varint (LEB128) of: position * 2, plus 1 if the end of the closed stream was sent.
+//!           In version 2, that times 2, plus 1 if a branch follows
+//! branch    5 last bytes of the branch, if the position is in the data of a later run
 //! ```
+//!
+//! Saved ids of version 1 may have a branch in place of a key.
 //!
 //! An id may leave out finished streams. It then has a horizon, as the position of the stream
 //! `00000`: a closed stream that was created before this time, and is not in the id, is finished.
 //!
-//! 300 streams of up to 16 GiB each make 4 KiB. A proxy may refuse header lines above 8 KiB.
+//! 300 streams of up to 16 GiB each make 4 KiB, or 6 KiB with branches. A proxy may refuse header
+//! lines above 8 KiB.
 
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64URL_NOPAD;
 use streamkeeper::StreamId;
+use streamkeeper::protocol::stream::Epochs;
+use streamkeeper::server::Resumed;
 
 use crate::Problem;
 
@@ -28,7 +36,8 @@ pub(super) const MAX_POSITIONS: usize = 5000;
 /// The key of the horizon, whose position is in milliseconds since 1970.
 const HORIZON: Key = [0; KEY_BYTES];
 
-const VERSION: u8 = 1;
+const PLAIN: u8 = 1;
+const WITH_BRANCHES: u8 = 2;
 
 /// Length of a stream's key in bytes. Two of 300 streams have the same one in 1 of 24 million
 /// cases.
@@ -46,6 +55,13 @@ pub(super) struct Position {
     pub(super) position: u64,
     /// Whether the end of the closed stream was sent.
     pub(super) is_complete: bool,
+    branch: Key,
+}
+
+impl Position {
+    pub(super) fn new(branch: StreamId, position: u64, is_complete: bool) -> Self {
+        Self { position, is_complete, branch: key(branch) }
+    }
 }
 
 impl Positions {
@@ -53,8 +69,18 @@ impl Positions {
         self.0.insert(key(stream), position);
     }
 
-    pub(super) fn get(&self, stream: StreamId) -> Option<Position> {
-        self.0.get(&key(stream)).copied()
+    /// What the reader has of a stream; `None` if the id does not list it.
+    pub(super) fn resume(&self, stream: StreamId, epochs: &Epochs) -> Option<Resumed> {
+        let by_branch = || epochs.branches(stream).find_map(|(branch, _)| self.0.get(&key(branch)));
+        let Position { position, is_complete, branch } =
+            *self.0.get(&key(stream)).or_else(by_branch)?;
+        Some(match epochs.branches(stream).find(|(known, _)| key(*known) == branch) {
+            Some((_, end)) if position > end => Resumed::Lost(end),
+            Some(_) if is_complete => Resumed::Closed(position),
+            Some(_) => Resumed::At(position),
+            // The whole run is lost, and nothing says how much of the earlier ones.
+            None => Resumed::Lost(0),
+        })
     }
 
     pub(super) fn streams(&self) -> impl Iterator<Item = &Position> {
@@ -68,7 +94,7 @@ impl Positions {
     /// Sets the horizon, unless it has an earlier one.
     pub(super) fn add_horizon(&mut self, horizon: u64) {
         let position = self.horizon().map_or(horizon, |known| known.min(horizon));
-        self.0.insert(HORIZON, Position { position, is_complete: false });
+        self.0.insert(HORIZON, Position { position, is_complete: false, branch: HORIZON });
     }
 
     /// Adds the positions on another node. One that it has only kept may be outdated.
@@ -88,22 +114,33 @@ impl Positions {
     }
 
     pub(super) fn encode(&self) -> String {
-        let mut bytes = vec![VERSION];
-        for (key, Position { position, is_complete }) in &self.0 {
+        let has_branches = self.0.iter().any(|(key, position)| *key != position.branch);
+        let mut bytes = vec![if has_branches { WITH_BRANCHES } else { PLAIN }];
+        for (key, Position { position, is_complete, branch }) in &self.0 {
+            let value = 2 * position + u64::from(*is_complete);
             bytes.extend(key);
-            write_varint(&mut bytes, 2 * position + u64::from(*is_complete));
+            write_varint(&mut bytes, value << u8::from(has_branches) | u64::from(key != branch));
+            if key != branch {
+                bytes.extend(branch);
+            }
         }
         BASE64URL_NOPAD.encode(&bytes)
     }
 
     pub(super) fn decode(text: &str) -> Option<Self> {
         let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
-        let mut rest = bytes.strip_prefix(&[VERSION])?;
+        let [version @ (PLAIN | WITH_BRANCHES), ref entries @ ..] = bytes[..] else { return None };
+        let mut rest = entries;
         let mut positions = BTreeMap::new();
         while let Some((key, after)) = rest.split_first_chunk::<KEY_BYTES>() {
             let (value, after) = read_varint(after)?;
-            let position = Position { position: value / 2, is_complete: value % 2 == 1 };
-            positions.insert(*key, position);
+            let has_branch = version == WITH_BRANCHES && value % 2 == 1;
+            let (branch, after) =
+                if has_branch { after.split_first_chunk()? } else { (key, after) };
+            let value = value >> u8::from(version == WITH_BRANCHES);
+            let position =
+                Position { position: value / 2, is_complete: value % 2 == 1, branch: *branch };
+            positions.insert(*key, Some(position).filter(|it| it.position < 1 << 62)?);
             rest = after;
         }
         rest.is_empty().then_some(Self(positions))
@@ -159,7 +196,7 @@ mod tests {
         let mut positions = Positions::default();
         for number in 1..=count {
             let id = StreamId::new(Uuid::from_u128(number));
-            positions.insert(id, Position { position, is_complete: false });
+            positions.insert(id, Position::new(id, position, false));
         }
         positions
     }
@@ -184,12 +221,13 @@ mod tests {
     proptest! {
         #[test]
         fn an_id_is_read_as_it_was_written(
-            streams in prop::collection::btree_map(any::<u128>(), (0..u64::MAX / 2, any::<bool>()), 0..40),
+            streams in prop::collection::btree_map(any::<u128>(), (0..u64::MAX / 4, any::<(bool, Option<u128>)>()), 0..40),
         ) {
             let mut positions = Positions::default();
-            for (id, (position, is_complete)) in &streams {
+            for (id, (position, (is_complete, branch))) in &streams {
+                let branch = StreamId::new(Uuid::from_u128(branch.unwrap_or(*id)));
                 let id = StreamId::new(Uuid::from_u128(*id));
-                positions.insert(id, Position { position: *position, is_complete: *is_complete });
+                positions.insert(id, Position::new(branch, *position, *is_complete));
             }
             let id = positions.encode();
             prop_assert!(id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)));

@@ -1,12 +1,14 @@
 //! The streams of a reader of many streams: which of them it may follow, and where it is in each.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
-use streamkeeper::server::{GroupFollower, ServerExt};
+use streamkeeper::protocol::stream::Epochs;
+use streamkeeper::server::{GroupFollower, GroupPlace, Resumed, ServerExt};
 use streamkeeper::storage::StorageError;
-use streamkeeper::{ReadError, ReadFrom, StreamName, Unavailable};
+use streamkeeper::{ReadError, ReadFrom, StreamName, Timestamp, Unavailable};
 
 use super::event::{Deleted, Event, Status};
 use super::event_id::{MAX_POSITIONS, MAX_STREAMS, Position, Positions, check_count, created};
@@ -53,7 +55,7 @@ impl Members {
     ) -> Result<(Self, Event), Problem> {
         let offset = last_event_id(target.headers()).or(query.start.map(Into::into));
         let (resumed, from) = start(&offset.ok_or_else(offset_required)?)?;
-        let now = u64::try_from(api.keeper.now().as_millis()).unwrap_or(0);
+        let now = millis(api.keeper.now());
         let page_bytes = api.options.live_page_bytes().min(SMALL_BYTES);
         let keeper = api.budget.reader(&api.keeper, Form::GroupEvents, query.projection.offsets);
         let mut members = Self {
@@ -96,12 +98,13 @@ impl Members {
         for (name, is_finished) in listed.into_iter().zip(are_finished) {
             if is_finished { finished.push(name) } else { names.push(name) }
         }
+        let mut unlisted = 0;
         for names in names.chunks(MAX_STREAMS) {
-            members.add(names.to_vec(), from).await;
+            unlisted += members.add(names.to_vec(), from).await;
             check_count(members.group.open_streams(), MAX_STREAMS, "open streams")?;
             check_count(members.group.len(), MAX_POSITIONS, "unfinished streams")?;
         }
-        first.deleted = members.deleted(&finished);
+        first.deleted = members.deleted(&finished, unlisted);
         Ok((members, first))
     }
 
@@ -137,25 +140,41 @@ impl Members {
         async move {
             let Some(horizon) = horizon else { return false };
             keeper.metadata(name).await.is_ok_and(|stream| {
-                let is_listed = resumed.is_some_and(|resumed| resumed.get(stream.id).is_some());
-                let is_old =
-                    created(stream.id) < horizon && stream.next_offset.restore_tag().is_none();
+                let is_listed =
+                    resumed.is_some_and(|it| it.resume(stream.id, &stream.epochs).is_some());
+                // Only a later run can have replaced the end that the reader has.
+                let is_rewritten =
+                    stream.next_offset.run_tag().is_some() && millis(stream.appended_at) >= horizon;
+                let is_old = created(stream.id) < horizon && !is_rewritten;
                 stream.closed && is_old && !is_listed
             })
         }
     }
 
-    async fn add(&mut self, names: Vec<StreamName>, from: ReadFrom) {
-        let known = |branch| Some(self.resumed.as_ref()?.get(branch)?.position);
+    /// Adds streams. Returns how many of them the event id had left out as finished.
+    async fn add(&mut self, names: Vec<StreamName>, from: ReadFrom) -> usize {
+        let unlisted = AtomicUsize::new(0);
+        let known = |id, epochs: &Epochs| {
+            let resumed = self.resumed.as_ref()?;
+            resumed.resume(id, epochs).or_else(|| {
+                // A start since the event id has undone the close of a finished stream.
+                let is_restarted = |horizon: &u64| *horizon < millis(self.api.started_at);
+                resumed.horizon().filter(is_restarted).filter(|horizon| created(id) < *horizon)?;
+                let first_run_end = epochs.run_starts().next()?;
+                unlisted.fetch_add(1, Ordering::Relaxed);
+                Some(Resumed::Lost(first_run_end))
+            })
+        };
         self.group.resume(names, known, |_| from).await;
+        unlisted.into_inner()
     }
 
     /// The notice about streams of the event id that no longer exist. The id has no names, so it
     /// names the streams that do.
-    fn deleted(&self, finished: &[StreamName]) -> Option<Deleted> {
+    fn deleted(&self, finished: &[StreamName], unlisted: usize) -> Option<Deleted> {
         let of = self.resumed.as_ref()?.streams().count();
         let continued: Vec<_> = self.group.continued().collect();
-        let count = of.checked_sub(continued.len()).filter(|count| *count > 0)?;
+        let count = (of + unlisted).checked_sub(continued.len()).filter(|count| *count > 0)?;
         let except = continued.into_iter().chain(finished).map(|name| self.shown(name).to_owned());
         Some(Deleted { count, of, except: except.collect() })
     }
@@ -195,14 +214,12 @@ impl Members {
         let resumed = self.resumed.as_ref();
         // By the margin before the horizon, so that the horizon of any node covers them.
         let forgotten = self.horizon.map_or(0, |it| it.saturating_sub(MARGIN.as_millis() as u64));
-        for ((id, ..), (branch, position, is_complete)) in
-            self.group.positions().zip(self.group.branches())
-        {
-            let known = resumed.and_then(|resumed| resumed.get(branch));
-            let is_complete =
-                is_complete || known == Some(Position { position, is_complete: true });
-            if !is_complete || id != branch || created(id) >= forgotten {
-                positions.insert(branch, Position { position, is_complete });
+        for place in self.group.places() {
+            let GroupPlace { id, branch, position, is_complete, last_message_at, .. } = place;
+            let has_old_end =
+                id == branch || last_message_at.is_some_and(|at| millis(at) < forgotten);
+            if !(is_complete && has_old_end && created(id) < forgotten) {
+                positions.insert(id, Position::new(branch, position, is_complete));
             }
         }
         if let Some(resumed) = resumed.filter(|_| self.has_failed) {
@@ -211,6 +228,10 @@ impl Members {
         self.horizon.inspect(|horizon| positions.add_horizon(*horizon));
         positions
     }
+}
+
+fn millis(time: Timestamp) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(0)
 }
 
 /// Parses the offset of a request: the positions of an event, and that in all other streams.

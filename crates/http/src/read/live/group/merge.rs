@@ -184,8 +184,8 @@ mod tests {
     fn id(positions: &[(u128, u64)]) -> String {
         let mut all = Positions::default();
         for (stream, position) in positions {
-            let position = Position { position: *position, is_complete: false };
-            all.insert(StreamId::new(Uuid::from_u128(*stream)), position);
+            let id = StreamId::new(Uuid::from_u128(*stream));
+            all.insert(id, Position::new(id, *position, false));
         }
         all.encode()
     }

@@ -1,9 +1,7 @@
 //! One stream of a group: finding it, reading its next page, and the news that is reported of it.
 
-use std::sync::Arc;
-
-use streamkeeper_protocol::stream::{Ancestor, Incarnation, StreamId, Trimmed};
-use streamkeeper_protocol::{Offset, ReadFrom, StreamName};
+use streamkeeper_protocol::stream::{Epochs, StreamId};
+use streamkeeper_protocol::{Offset, ReadFrom, StreamName, Timestamp};
 
 use crate::keeper::read::follower::same_incarnation;
 use crate::keeper::read::page_request::MOST_BYTES_BACK;
@@ -24,6 +22,9 @@ pub enum GroupUpdate {
     Appeared,
     /// Retention has dropped messages that were not returned. The next page begins at this offset.
     Trimmed(Offset),
+    /// A loss of data has undone messages that a [resumed](crate::server::GroupFollower::resume)
+    /// reader had, or the close. The next page begins at this offset.
+    Replaced(Offset),
     /// The stream cannot be read at the moment. The group tries again with a
     /// [backoff](crate::LISTENER_BACKOFF), and does not report further failures of the same outage.
     /// A stream that was being added [appears](Self::Appeared) when you should add it again.
@@ -38,11 +39,39 @@ pub enum GroupUpdate {
     Stale,
 }
 
+/// What a reader that continues has of a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resumed {
+    /// The messages before a position.
+    At(u64),
+    /// The messages before a position, and the news that the stream was closed there.
+    Closed(u64),
+    /// Messages that the stream has lost. It continues at this position.
+    Lost(u64),
+}
+
+/// How far a group has returned one of its streams.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct GroupPlace {
+    /// The incarnation of the stream.
+    pub id: StreamId,
+    /// The [branch](Epochs::branch) of the position. So a position in lost data is never taken for
+    /// one in the data that replaces it.
+    pub branch: StreamId,
+    /// The position after the last returned message.
+    pub position: u64,
+    /// Whether the end of the closed stream was returned.
+    pub is_complete: bool,
+    /// The time of the last message, if the stream was closed when it joined.
+    pub last_message_at: Option<Timestamp>,
+}
+
 /// A stream in a group, and the position up to which its messages were returned.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: StreamId,
-    pub(super) epochs: Option<Arc<[Ancestor]>>,
+    pub(super) epochs: Epochs,
     pub(super) position: u64,
     /// Whether a read is in progress.
     pub(super) is_reading: bool,
@@ -50,8 +79,8 @@ pub(super) struct Member {
     pub(super) has_changed: bool,
     /// Whether the end of the closed stream was returned.
     pub(super) is_complete: bool,
-    /// Whether the stream was closed when it joined.
-    pub(super) was_closed: bool,
+    /// See [`GroupPlace::last_message_at`].
+    pub(super) last_message_at: Option<Timestamp>,
     /// Whether the reader had a position in the stream before.
     pub(super) is_resumed: bool,
 }
@@ -60,43 +89,46 @@ pub(super) struct Member {
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) member: Member,
-    /// Retention has dropped the requested start, or a restore has lost it. The reader begins at
-    /// the earliest message, or at the restored end.
-    pub(super) trimmed: Option<Trimmed>,
+    /// The reasons why the reader does not begin where it has asked.
+    pub(super) notices: Vec<GroupUpdate>,
     /// Whether there is something to read.
     pub(super) has_news: bool,
 }
 
-/// A stream with the parts that have an epoch of their own.
-pub(super) fn named(id: StreamId, epochs: Option<&Arc<[Ancestor]>>) -> Incarnation<'_> {
-    Incarnation { id, lineage: epochs.map_or(&[], |epochs| epochs) }
-}
-
 impl Streamkeeper {
-    /// Finds a stream that joins a group. `known` returns the reader's position in a branch, which
-    /// takes precedence over `start`.
+    /// Finds a stream that joins a group. `known` takes precedence over `start`.
     pub(super) async fn find_member(
         &self,
         name: &StreamName,
         intent: Intent,
-        known: impl Fn(StreamId) -> Option<u64>,
+        known: impl Fn(StreamId, &Epochs) -> Option<Resumed>,
         start: impl Fn(StreamId) -> ReadFrom,
     ) -> Result<Found, ReadError> {
         self.settle(name).await;
-        let (_lease, live) = self.find_live_for(name, intent).await?;
-        let branches = named(live.id, live.epochs.as_ref()).branches();
-        let resumed = branches.filter_map(|(branch, until)| Some((known(branch)?, until))).last();
-        let at = |(position, until): (u64, u64)| ReadFrom::At(Offset::new(position.min(until)));
-        let from = resumed.map_or_else(|| start(live.id), at);
-        let is_lost = resumed.is_some_and(|(position, until)| position > until);
-        let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await;
-        let begin = request.and_then(|request| Ok(live.start(request.from)?));
-        let (position, trimmed) = match begin {
-            Ok(position) => {
-                (position, is_lost.then(|| Trimmed { earliest: live.offset(position) }))
+        let (_lease, live) = self.find_live_for(name, Intent::Inspect).await?;
+        let resumed = known(live.id, &live.epochs);
+        let is_complete = live.closed && resumed == Some(Resumed::Closed(live.tail));
+        // Otherwise a reader that never ends would keep finished streams from expiring.
+        if intent == Intent::Use && !is_complete {
+            self.find_live_for(name, intent).await?;
+        }
+        let mut notices = Vec::new();
+        let from = match resumed {
+            None => start(live.id),
+            Some(Resumed::At(position)) => ReadFrom::At(live.offset(position)),
+            Some(Resumed::Closed(position) | Resumed::Lost(position)) => {
+                let offset = live.offset(position.min(live.tail));
+                notices.extend((!is_complete).then_some(GroupUpdate::Replaced(offset)));
+                ReadFrom::At(offset)
             }
-            Err(ReadError::Trimmed(trimmed)) => (trimmed.earliest.position(), Some(trimmed)),
-            Err(error) => return Err(error),
+        };
+        let request = self.resolve(name, from, &live, MOST_BYTES_BACK).await;
+        let position = match request.and_then(|request| Ok(live.start(request.from)?)) {
+            Err(ReadError::Trimmed(trimmed)) => {
+                notices.push(GroupUpdate::Trimmed(trimmed.earliest));
+                trimmed.earliest.position()
+            }
+            position => position?,
         };
         let member = Member {
             id: live.id,
@@ -104,11 +136,12 @@ impl Streamkeeper {
             position,
             is_reading: false,
             has_changed: false,
-            is_complete: false,
-            was_closed: live.closed,
+            is_complete,
+            last_message_at: live.closed.then_some(live.appended_at),
             is_resumed: resumed.is_some(),
         };
-        Ok(Found { member, trimmed, has_news: live.tail > position || live.closed })
+        let has_news = live.tail > position || (live.closed && !is_complete);
+        Ok(Found { member, notices, has_news })
     }
 
     /// Reads the next page of a stream. `None`: another stream has taken its name.

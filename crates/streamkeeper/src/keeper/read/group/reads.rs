@@ -60,7 +60,7 @@ impl Work {
                 Outcome::Read(keeper.read_member(&name, id, position, page_bytes).await)
             }
             Self::Join(from) => {
-                let lookup = keeper.find_member(&name, Intent::Inspect, |_| None, |_| from);
+                let lookup = keeper.find_member(&name, Intent::Inspect, |_, _| None, |_| from);
                 let mut found = Box::pin(lookup).await;
                 // A change may have been reported during the lookup.
                 found.iter_mut().for_each(|found| found.member.has_changed = true);

@@ -56,7 +56,7 @@ impl<P: Projection> Calls<'_, P> {
             GroupUpdate::Appeared => self.find().await,
             GroupUpdate::Page(page) => self.apply(page).await,
             GroupUpdate::Deleted | GroupUpdate::Missing => self.forget().await,
-            GroupUpdate::Stale => self.begin_again().await,
+            GroupUpdate::Stale | GroupUpdate::Replaced(_) => self.begin_again().await,
         };
         attempt.or_else(|problem| self.report(problem).map(|()| Effect::Failed))
     }

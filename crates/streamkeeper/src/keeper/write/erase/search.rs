@@ -47,6 +47,9 @@ impl<'a> Search<'a> {
         live: &'a Live,
         request: &'a EraseRequest,
     ) -> Result<Self, EraseError> {
+        for (from, until) in &request.parts {
+            live.check(*from).and(live.check(until.unwrap_or(*from))).map_err(ReadError::from)?;
+        }
         let counted = Self::count_back(keeper, live, request).await?;
         let position = async |from| match (from, distance(live, from)) {
             (ReadFrom::Since(_), _) => Err(EraseError::InexactPosition),
