@@ -1,5 +1,7 @@
 //! Many streams on one connection: joining, ending, and continuing after an event.
 
+mod finished;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;

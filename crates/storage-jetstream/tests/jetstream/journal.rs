@@ -225,6 +225,8 @@ async fn a_shard_is_not_served_without_a_message_of_its_journal() {
     shard.purge().filter(format!("{}.0._journal", options.prefix)).await.expect("it is purged");
     let third = owner(&options, "c").await;
     assert_eq!(third.load(&stream.writer.name).await, Ok(created));
+    let run = third.run(&stream.writer.name);
+    assert!(first.run(&stream.writer.name).is_none() && run.is_some(), "a purge begins a run");
 
     // The files of NATS still have the purged messages, so an erasure must overwrite their key.
     let keys = format!("{}.0._key", options.prefix);
@@ -233,6 +235,9 @@ async fn a_shard_is_not_served_without_a_message_of_its_journal() {
     large.append(&third, 5000).await.expect("it is written");
     large.erase_last(&third).await;
     assert!(shard.get_raw_message(key).await.is_err());
+
+    large.append(&third, 10).await.expect("it is written");
+    assert_eq!(owner(&options, "d").await.run(&large.writer.name), run, "a takeover begins none");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
