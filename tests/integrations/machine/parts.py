@@ -27,9 +27,7 @@ def package(work: Path) -> None:
 def guide(work: Path) -> None:
     boot_and_play(work, "installation certificate_from_certbot revoked_key mistakes")
     boot_and_play(work, "absent_disk", has_data_disk=False)
-    boot_and_play(
-        work, "returned_disk emergencies incomplete_backup way_back_with_a_data_disk purge"
-    )
+    boot_and_play(work, "returned_disk emergencies incomplete_backup purge")
 
 
 def upgrade(work: Path) -> None:

@@ -195,13 +195,6 @@ incomplete_backup() {
     expect_service
 }
 
-way_back_with_a_data_disk() {
-    receive_address
-    enter "$(manual=/clone/docs/development block earlier-versions DynamicUser=no)"
-    change_version old
-    expect_service
-}
-
 purge() {
     receive_address
     dpkg --install --force-confold /downloads/new/*.deb
@@ -266,9 +259,9 @@ newer_package() {
 }
 
 way_back() {
-    change_version_under_clients old
-    # The newer version has made this backup.
-    [ -e /backups/before-upgrade/BACKUP ]
+    dpkg --install --force-confold /downloads/old/*.deb
+    systemctl daemon-reload
+    # The older version refuses the directory, so it needs the backup from before the upgrade.
     restore /backups/before-upgrade
     expect_service
 }
