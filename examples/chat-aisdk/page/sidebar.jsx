@@ -11,6 +11,9 @@ async function readPages(count) {
   return list
 }
 
+/** Tells the other tabs that the list has changed. Other devices read it at their next focus. */
+const otherTabs = new BroadcastChannel("chat-list")
+
 export function useChatList() {
   const [list, setList] = useState({ chats: [], next: null })
   const pageCount = useRef(1)
@@ -24,19 +27,24 @@ export function useChatList() {
   }, [])
   useEffect(() => {
     addEventListener("focus", refresh)
+    otherTabs.onmessage = refresh
     return () => removeEventListener("focus", refresh)
   }, [refresh])
+  function changed() {
+    otherTabs.postMessage("changed")
+    refresh()
+  }
 
   function more() {
     pageCount.current++
     refresh()
   }
   const remove = (id) =>
-    confirm("Delete this chat on all devices?") && api("DELETE", chatUrl(id)).then(refresh, fail)
+    confirm("Delete this chat on all devices?") && api("DELETE", chatUrl(id)).then(changed, fail)
   function rename(id, current) {
     const title = prompt("New title", current)?.trim()
     if (title)
-      api("PUT", `${chatUrl(id)}/title?text=${encodeURIComponent(title)}`).then(refresh, fail)
+      api("PUT", `${chatUrl(id)}/title?text=${encodeURIComponent(title)}`).then(changed, fail)
   }
   return { ...list, refresh, more, rename, remove }
 }

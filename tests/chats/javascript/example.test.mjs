@@ -188,6 +188,7 @@ test("a message can be erased and edited, an answer stopped, and a chat renamed 
   await laptop.getByRole("article").nth(1).getByText("Stopped").waitFor()
   phone.removeAllListeners("dialog").on("dialog", (dialog) => dialog.accept("Renamed"))
   await click(phone, "Rename Something else")
+  await laptop.getByRole("heading", { name: "Renamed" }).waitFor()
   await click(phone, "Delete Renamed")
   await bothShow("How can I help?")
 })
