@@ -23,6 +23,9 @@ const { readLog, store, trim } = require("./log.js")
 /** Bytes by which a log may exceed twice its messages. Short chats need no checkpoint. */
 const SLACK = 32_000
 
+/** Factor by which a log grows between two measurements of its messages. */
+const GROWTH = 17 / 16
+
 class HistoryGap extends AnswerError {
   /**
    * @param {string} url
@@ -79,6 +82,21 @@ async function readRest(stream, known) {
 /** @param {LogRecord} record */
 const sizeOf = (record) => byteLength(JSON.stringify(record))
 
+/** @param {number} bytes */
+const stepOf = (bytes) => Math.floor(Math.log(Math.max(bytes, 1)) / Math.log(GROWTH))
+
+/**
+ * Measuring serializes the whole chat, so it needs growth, or a turn that drops messages.
+ * @param {History} history
+ * @param {number} bytes the size of the log with the next record
+ */
+function isWorthMeasuring({ last, bytes: before }, bytes) {
+  if (bytes <= SLACK) return false
+  if (last.kind === "edit" || last.kind === "regenerate") return true
+  // Nothing is measured when a turn is stored, so its growth counts here.
+  return stepOf(bytes) > stepOf(before - sizeOf(last))
+}
+
 /**
  * Appends a record that is no turn, as a checkpoint if the log has grown too long. Returns whether
  * the log still ended at `log`.
@@ -91,7 +109,7 @@ async function commit(chat, log, record) {
   if (!("messages" in log)) return store(log, withOverlap(record, log.last))
   const known = { from: 0, messages: log.messages }
   const bytes = log.bytes + sizeOf(record)
-  const checkpoint = bytes > SLACK ? checkpointOf(log, record) : undefined
+  const checkpoint = isWorthMeasuring(log, bytes) ? checkpointOf(log, record) : undefined
   const size = checkpoint ? sizeOf(checkpoint) : Infinity
   if (checkpoint && bytes > 2 * size + SLACK && size < chat.cache.refusedBytes) {
     try {

@@ -5,6 +5,7 @@ A cache keeps reads short, and checkpoints keep the log at about twice the size 
 
 from __future__ import annotations
 
+import math
 import time
 
 from ..._client.errors import AnswerError
@@ -19,6 +20,8 @@ from .log import Log, read_log, store, trim
 
 _SLACK = 32_000
 """Bytes by which a log may exceed twice its messages. Short chats need no checkpoint."""
+_GROWTH = 17 / 16
+"""Factor by which a log grows between two measurements of its messages."""
 
 
 class HistoryGap(AnswerError):
@@ -73,7 +76,7 @@ async def commit(chat: Address, log: History | Log, record: Record) -> bool:
         return await store(log.tail, with_overlap(record, log.last))
     known = known_messages(log)
     log_size = log.size + len(serialize(record))
-    if log_size > _SLACK:
+    if _is_worth_measuring(log, log_size):
         checkpoint = checkpoint_of(log.state, record)
         size = len(serialize(checkpoint))
         if log_size > 2 * size + _SLACK and size < chat.cache.refused_bytes:
@@ -84,6 +87,20 @@ async def commit(chat: Address, log: History | Log, record: Record) -> bool:
                 if error.status == 413:
                     chat.cache.refused_bytes = size
     return await store(log.tail, with_overlap(record, known))
+
+
+def _is_worth_measuring(history: History, log_size: int) -> bool:
+    """Measuring serializes the whole chat, so it needs growth, or a turn that drops messages."""
+    if log_size <= _SLACK:
+        return False
+    if history.last.get("kind") in ("edit", "regenerate"):
+        return True
+    # Nothing is measured when a turn is stored, so its growth counts here.
+    return _step_of(log_size) > _step_of(history.size - len(serialize(history.last)))
+
+
+def _step_of(size: int) -> int:
+    return math.floor(math.log(max(size, 1), _GROWTH))
 
 
 async def _append_checkpoint(chat: Address, tail: Incarnation, checkpoint: Record) -> bool:
