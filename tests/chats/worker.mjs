@@ -2,7 +2,9 @@
 // JSON array.
 //
 //   GET, POST /PROFILE/USER/ID   the route of the chat ["users", USER, ID]
-//   POST /call                   {verb, args} calls a function, and gives {result} or {error: CODE}
+//   GET, POST /answers/USER/ID   `resume` and `keep`. The POST has {body, key, join, hook, saves}
+//   POST /call                   {verb, args} calls a function, and gives {result} or {error: CODE}.
+//                                The verbs of answers begin with `answers.`
 //
 // PROFILES has the options of each profile. The model is at MODEL_URL, the queue at MODEL_URL/jobs,
 // and `onEnd` reports to MODEL_URL/ends. `body.refuse` and `body.link` control `admit`, which
@@ -10,6 +12,7 @@
 
 import { createServer } from "node:http"
 import { json } from "node:stream/consumers"
+import { createAnswers } from "streamkeeper/answers"
 import { aiSdk, createChats, pipe, plainText, shutdown } from "streamkeeper/chats"
 
 const { MODEL_URL, PORT, PROFILES } = process.env
@@ -25,6 +28,8 @@ for (const [name, { text, queue, admitsAll, browserTools, ...options }] of Objec
     chats: createChats({ ...options, onEnd, format: text ? plainText : aiSdk }),
   }
 }
+
+const answers = createAnswers({ startTimeout: 60 })
 
 const post = (url, value, signal) =>
   fetch(url, { method: "POST", body: JSON.stringify(value), signal })
@@ -46,18 +51,35 @@ async function enqueue(job) {
 
 async function call({ verb, args }) {
   if (verb === "write") args.push(model(args[0].name))
+  const [, ofAnswers] = verb.split("answers.")
   try {
-    return { result: (await profiles.chat.chats[verb](...args)) ?? null }
+    const result = await (answers[ofAnswers] ?? profiles.chat.chats[verb])(...args)
+    return { result: result instanceof Response ? null : (result ?? null) }
   } catch (error) {
     return { error: error.code ?? error.stack }
   }
 }
 
+/** With `saves`, the route adds that message to the history. With `hook`, `onEnd` adds the ending. */
+async function keep(name, request) {
+  const { body, key, join, hook, saves } = await json(request)
+  const onEnd = hook ? ({ reason, save }) => save([reason]) : undefined
+  async function answer({ signal, update }) {
+    if (saves) await update((stored) => [...stored, saves])
+    return model(name)({ body, signal })
+  }
+  return answers.keep(name, answer, { key, join, onEnd, request })
+}
+
 async function route(request) {
   if (request.url === "/call") return Response.json(await call(await json(request)))
   const [, profile, user, id] = request.url.split("?")[0].split("/").map(decodeURIComponent)
-  const { chats, queue, admit, browserTools } = profiles[profile]
   const name = ["users", user, id]
+  if (profile === "answers") {
+    const response = request.method === "GET" ? answers.resume(name, request) : keep(name, request)
+    return response.catch((error) => Response.json({ code: error.code }, { status: 500 }))
+  }
+  const { chats, queue, admit, browserTools } = profiles[profile]
   const writer = queue ? { enqueue } : { answer: model(name) }
   return chats.handle(name, request, { ...writer, admit, browserTools })
 }

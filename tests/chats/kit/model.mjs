@@ -80,6 +80,7 @@ export class Model {
 
 /**
  * Serves the models of all chats. `status`, `text`, `events` and `raw` of `body` replace the script.
+ * `raw` may be a list of pieces, in which `null` waits for `release`.
  */
 export const serveModels = (models) => async (request, response) => {
   const call = await json(request).catch(() => undefined)
@@ -93,8 +94,12 @@ export const serveModels = (models) => async (request, response) => {
     return void response.writeHead(status, { "Content-Type": "text/plain" }).end(text ?? "a secret")
   const left = new AbortController()
   response.on("close", () => response.writableEnded || (model.aborted++, left.abort()))
-  response.writeHead(200, { "Content-Type": "text/event-stream" }).flushHeaders()
-  if (raw) return void response.end(raw)
+  response.writeHead(200, { "Content-Type": "text/event-stream" })
+  if (raw) {
+    for (const piece of [raw].flat()) await (piece === null ? model.wait() : response.write(piece))
+    return void response.end()
+  }
+  response.flushHeaders()
   for await (const event of events ?? (await model.answer(call.messages, left.signal)))
     response.write(`data: ${JSON.stringify(event)}\n\n`)
   response.end("data: [DONE]\n\n")

@@ -15,8 +15,8 @@ export class Relay extends FaultyProxy {
   /** Requests whose response has not ended. `isMuted` drops their data, and `cut()` breaks them. */
   open = new Set()
   /**
-   * Called before a request is passed on. "lose" drops its response, "drop" drops the request, and
-   * `{status, code}` refuses it.
+   * Called before a request is passed on. "lose" drops its response, "drop" drops the request,
+   * `{status, code}` refuses it, and a function responds in place of the server.
    */
   rules = new Set()
   files = {}
@@ -69,13 +69,15 @@ export class Relay extends FaultyProxy {
     response.on("close", () => this.open.delete(request))
     const faults = await Promise.all([...this.rules].map((rule) => rule(request)))
     if (faults.includes("drop")) return request.cut()
+    if (!this.allowsBatches) delete request.headers["stream-batch"]
+    request.headers["accept-encoding"] = "identity"
+    const respond = faults.find((fault) => typeof fault === "function")
+    if (respond) return (await respond(request, response), true)
     const refusal = faults.find((fault) => fault?.status)
     if (refusal) {
       response.writeHead(refusal.status, { "Content-Type": "application/problem+json" })
       return response.end(JSON.stringify(refusal))
     }
-    if (!this.allowsBatches) delete request.headers["stream-batch"]
-    request.headers["accept-encoding"] = "identity"
     return faults.includes("lose") && "lose"
   }
 }

@@ -5,6 +5,7 @@ import json
 import os
 import re
 from functools import partial
+from types import SimpleNamespace
 
 import httpx
 from starlette.applications import Starlette
@@ -71,6 +72,7 @@ def admit(turn):
 PROFILES = {
     name: profile(**options) for name, options in json.loads(os.environ["PROFILES"]).items()
 }
+answers = Answers(start_timeout=60)
 
 
 async def enqueue(job):
@@ -83,6 +85,9 @@ async def call(request):
     if verb == "write":
         args.append(partial(model, args[0]["name"]))
     try:
+        if verb.startswith("answers."):
+            function = getattr(answers, verb.removeprefix("answers."))
+            return JSONResponse({"result": await function(*args)})
         if verb == "list":
             return JSONResponse(
                 {"result": dataclasses.asdict(await chats.list(args[0], **dict(*args[1:])))}
@@ -99,6 +104,31 @@ async def call(request):
         return JSONResponse({"error": error.code})
 
 
+async def save_ending(end):
+    await end.save([end.reason])
+
+
+async def answer_route(request):
+    name = ["users", request.path_params["user"], request.path_params["id"]]
+    if request.method == "GET":
+        return await answers.resume(request, name)
+    asked = await request.json()
+    run = await answers.keep(
+        request,
+        name,
+        key=asked.get("key"),
+        join=asked.get("join", False),
+        on_end=save_ending if asked.get("hook") else None,
+    )
+    if saves := asked.get("saves"):
+        await run.update(lambda stored: [*stored, saves])
+    return await model(name, SimpleNamespace(body=asked["body"]))
+
+
+async def refuse(request, error):
+    return JSONResponse({"code": error.code}, 500)
+
+
 async def route(request):
     path = request.path_params
     chats, queue, options = PROFILES[path["profile"]]
@@ -110,6 +140,8 @@ async def route(request):
 
 routes = [
     Route("/call", call, methods=["POST"]),
+    Route("/answers/{user}/{id}", answer_route, methods=["GET", "POST"]),
     Route("/{profile}/{user}/{id}", route, methods=["GET", "POST", "PUT"]),
 ]
-app = ResumableMiddleware(Starlette(routes=routes), shutdown_timeout=2)
+starlette = Starlette(routes=routes, exception_handlers={AnswerError: refuse})
+app = ResumableMiddleware(starlette, shutdown_timeout=2)
