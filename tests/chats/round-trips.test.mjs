@@ -1,4 +1,5 @@
-// The round trips to the server before a model is called, and the checks that they must not skip.
+// The round trips to the server before a model is called or a token is shown, and the checks that
+// they must not skip.
 // With STREAMKEEPER_LONG=1, a worker is idle for 45 s instead of 6 s.
 
 import assert from "node:assert/strict"
@@ -6,7 +7,8 @@ import { join } from "node:path"
 import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Program, newFolder, proxy } from "../../sdk/js/test/kit/index.mjs"
-import { ChatApp, WORKER, ask, becomes, lines, say, withVariables } from "./kit/app.mjs"
+import { ChatApp, WORKER, ask, becomes, lines, put, say, withVariables } from "./kit/app.mjs"
+import { answered, keep, words } from "./kit/kept.mjs"
 import { app as shared } from "./kit/shared.mjs"
 
 /** Requests that a worker sends together arrive within this time, unless the machine is busy. */
@@ -36,13 +38,14 @@ class Link {
 }
 
 /** A worker whose profiles have their own credentials, behind a link. */
-async function start(t, app, profiles) {
+async function start(t, app, profiles, more) {
   const link = new Link()
   const front = await proxy(t, app.server, link.intercept)
   const variables = {
     STREAM_URL: `${front.url}/v1/stream`,
     MODEL_URL: app.modelUrl,
     PROFILES: JSON.stringify(profiles),
+    ...more,
   }
   const worker = await withVariables(variables, WORKER).start()
   t.after(() => worker.kill())
@@ -63,7 +66,7 @@ async function start(t, app, profiles) {
     await becomes(() => chat.model.ends.at(-1)?.run, run)
     return trips
   }
-  return { link, post, turn }
+  return { link, post, turn, worker }
 }
 
 async function assertTrips(expected, count) {
@@ -97,6 +100,45 @@ test("a model is called after few round trips", async (t) => {
   await t.test("and no handshake after a pause", () =>
     assertTrips(3, () => followUp("known", () => sleep(IDLE_MS))),
   )
+})
+
+test("`keep` shows a first token after few round trips", async (t) => {
+  const { link, worker } = await start(t, shared, { chat: {} })
+  async function shown(prepare, options) {
+    const chat = shared.chat()
+    await prepare?.(chat)
+    link.trips = 0
+    const client = keep(chat, worker, { body: words("one", null), ...options })
+    await client.sees("data: one")
+    const { trips } = link
+    link.trips = undefined
+    await chat.release()
+    assert.equal(await client.done, "one")
+    return trips
+  }
+  await t.test("a first question: 3", () => assertTrips(3, () => shown()))
+  await t.test("with a key: 4", () => assertTrips(4, () => shown(undefined, { key: "k" })))
+  await t.test("a follow-up: 5", () => assertTrips(5, () => shown(answered)))
+  await t.test("with a key: 6", () => assertTrips(6, () => shown(answered, { key: "k" })))
+})
+
+test("`keep` fails at once if a follow-up's key may not append", async (t) => {
+  const keys = ["--keys", join(newFolder(), "keys.json")]
+  const keyFor = (grants) => Program.run("key", "create", ...keys, "--grant", `${grants}:users/`)
+  const [all, auth] = [GRANTS, GRANTS.filter((it) => it !== "append")].map((it) =>
+    keyFor(it).trim(),
+  )
+  const app = await new ChatApp().startWithoutWorkers(...keys)
+  t.after(() => app.server.kill())
+  const { worker } = await start(t, app, { chat: {} }, { STREAM_AUTH: auth })
+  const chat = app.chat()
+  await put(chat.stream, "data: old\n\n", {
+    Authorization: `Bearer ${all}`,
+    "Content-Type": "text/event-stream",
+    "Stream-Closed": "true",
+  })
+  // Python has begun its response by then.
+  assert.match(await keep(chat, worker, { body: words("one") }).done, /forbidden|^\[failed\]$/)
 })
 
 test("no model is called with a key that lacks a grant, although another key has just worked", async (t) => {

@@ -1,5 +1,13 @@
 // @ts-check
 // Sends the requests that decide.js asks for, until a question owns its name or follows another.
+//
+// A user waits for each round trip, so these requests overlap:
+//
+// * A question that may be a repetition reads the answer while it tries to create it.
+// * Any other question places its marker while it reads the answer.
+// * A question appends to its marker while it takes the name. If that succeeds, the question was not
+//   stopped until then, and its key may append. So the answer begins during the last read of the
+//   marker, and only its end waits for that read.
 "use strict"
 
 const { AnswerError } = require("../client/error.js")
@@ -13,6 +21,7 @@ const {
   isOwn,
   isSeen,
   learn,
+  marksEarly,
   mayRepeat,
   start,
 } = require("./decide.js")
@@ -33,6 +42,8 @@ const { CONTENT_TYPE, halt, join, open, outcomeOf } = require("./stored.js")
  * @property {Stored} [joined] the answer to serve instead of calling the model
  * @property {Incarnation} [incarnation] the new, empty stream of this question
  * @property {"stopped" | "replaced"} [ending]
+ * @property {Promise<Outcome["ending"]>} [lateEnding] the result of the last read of the marker, if
+ *   the answer may begin without it
  */
 
 /** Period of a waiting question's reads. They also keep its marker from expiring. */
@@ -52,6 +63,7 @@ class Claim {
   #settings
   #note
   #lastEventId
+  #tryToBegin
   /**
    * The state in which `ask` has ended.
    * @type {State}
@@ -78,8 +90,11 @@ class Claim {
    * @param {import("./options.js").Settings} settings
    * @param {{ writer: string, key?: string | null, hook?: number, ahead?: boolean,
    *   join?: boolean, lastEventId?: string }} question
+   * @param {(incarnation: Incarnation) => Promise<boolean>} tryToBegin makes the first append to a
+   *   new stream, which also confirms that it still exists
    */
-  constructor(stream, settings, { join, lastEventId, ...note }) {
+  constructor(stream, settings, { join, lastEventId, ...note }, tryToBegin) {
+    this.#tryToBegin = tryToBegin
     this.#stream = stream
     // Once the model runs, an outage may last as long as for a running answer.
     this.#retrying = { ...stream, retryMs: settings.retryMs }
@@ -125,12 +140,17 @@ class Claim {
     }
   }
 
-  /** Replaces the previous answer, unless a newer question has done so. */
+  /**
+   * Replaces the previous answer, unless a newer question has done so.
+   * @returns {Promise<Outcome>}
+   */
   async take() {
     this.#watched.abort()
     const stream = this.isMarked ? this.#retrying : this.#stream
     const { action, state } = await this.#drive(enter(this.#asked, "taking"), stream)
-    return outcome(action, state)
+    if (action !== "begin" || decideClaim(state) === "begin") return outcome(action, state)
+    const lateEnding = this.#drive(state, stream).then((end) => ENDINGS[end.action])
+    return { ...outcome(action, state), lateEnding }
   }
 
   /** Deletes the marker, so that waiting readers continue. Never rejects. */
@@ -144,6 +164,7 @@ class Claim {
   /**
    * @param {State} state
    * @param {Stream} stream
+   * @returns {Promise<{ action: import("./decide.js").Final, state: State }>}
    */
   #drive(state, stream) {
     const driven = this.#queue.then(async () => {
@@ -156,11 +177,48 @@ class Claim {
         if (isFinal(action)) return { action, state }
         if (action === "deleteMarker" || (action === "readAnswer" && state.phase === "taking"))
           this.isContested = true
-        state = learn(state, action, await this.#send(action, state, stream))
+        if (action === "createAnswer" && state.isMarked) {
+          const [answer, isUnstopped] = await Promise.all([
+            this.#createAnswer(state, stream),
+            this.#beat(this.#stream.retryMs).catch(() => false),
+          ])
+          state = learn(state, action, answer)
+          // Without an incarnation, only an awaited first append protects the next answer.
+          if (isUnstopped && isSeen(answer) && answer.incarnation)
+            return { action: /** @type {const} */ ("begin"), state }
+        } else {
+          state = await this.#step(action, state, stream)
+        }
       }
     })
     this.#queue = driven.catch(() => {})
     return driven
+  }
+
+  /**
+   * The state after a request, and after any other one that may overlap with it.
+   * @param {import("./decide.js").Request} action
+   * @param {State} state
+   * @param {Stream} stream
+   */
+  async #step(action, state, stream) {
+    const sent = this.#send(action, state, stream)
+    // A client with the id of an event probably joins the answer.
+    if (marksEarly(state) && !this.#lastEventId) {
+      const placed = this.#send("placeMarker", state, stream)
+      // `release` must find the marker, even if the read fails.
+      await Promise.allSettled([sent, placed])
+      return learn(learn(state, action, await sent), "placeMarker", await placed)
+    }
+    if (action === "createAnswer" && state.phase === "asking" && mayRepeat(state)) {
+      const read = this.#readAnswer(state, stream)
+      read.catch(() => {})
+      const after = learn(state, action, await sent)
+      // A read that finds nothing may have come before the other question's creation.
+      const answer = after.answer === "unread" ? await read : "none"
+      return isSeen(answer) ? learn(after, "readAnswer", answer) : after
+    }
+    return learn(state, action, await sent)
   }
 
   /**
@@ -177,6 +235,7 @@ class Claim {
       case "readAnswer":
         return this.#readAnswer(state, stream)
       case "confirmAnswer":
+        if (isOwn(state, answer) && (await this.#tryToBegin(answer.handle))) return answer
         return (await stillExists(answer.handle)) ? answer : "none"
       case "endAnswer":
         return halt(/** @type {Stored} */ (answer.stored), "replaced")
@@ -286,17 +345,19 @@ class Claim {
     await marker?.retrying(this.#stream.retryMs).delete()
   }
 
-  /** Shows waiting readers that this process is alive. */
-  async #beat() {
+  /** Shows waiting readers that this process is alive. Returns whether the marker has taken it. */
+  async #beat(retryMs = this.#retrying.retryMs) {
     try {
-      await this.#marker?.retrying(this.#retrying.retryMs).write({
+      const reply = await this.#marker?.retrying(retryMs).write({
         method: "POST",
         headers: { "Content-Type": CONTENT_TYPE },
         body: join([HEARTBEAT]),
         accept: [409, ...GONE],
       })
+      return Boolean(reply?.ok)
     } catch (error) {
       if (!isMarkerRefused(error)) throw error
+      return false
     }
   }
 }

@@ -19,6 +19,8 @@
 // * A stop closes the marker before it ends the answer. So a question reads the marker once more
 //   after it has created its answer.
 //
+// Requests whose order does not matter are sent together; claim.js lists them.
+//
 // Python's decide.py is the same function. test/claims.test.mjs checks all interleavings.
 "use strict"
 
@@ -134,8 +136,10 @@ function decideClaim(state) {
 function whileAsking(state) {
   const { answer, marker } = state
   if (answer === "unread") return "readAnswer"
-  // The same question may have taken the name just before this one placed its marker.
-  if (state.isMarked) return repeats(state, answer) ? "withdrawMarker" : "callModel"
+  // The same question may have taken the name just before this one placed its marker. And a marker
+  // that was placed early may stand beside this question's own answer, after a lost response.
+  if (state.isMarked)
+    return repeats(state, answer) || isOwn(state, answer) ? "withdrawMarker" : "callModel"
   if (!isSeen(answer)) return isTwinWaiting(state) ? "wait" : "createAnswer"
 
   const isMine = isOwn(state, answer)
@@ -259,6 +263,14 @@ const isStopped = (marker) => isSeen(marker) && marker.isClosed
 const mayRepeat = (state) => Boolean(state.key || state.join)
 
 /**
+ * Whether the question may place its marker during its first read of the answer. It joins no other
+ * answer, so it needs the marker whatever it finds.
+ * @param {State} state
+ */
+const marksEarly = (state) =>
+  state.phase === "asking" && state.answer === "unread" && state.conflicts <= 1 && !mayRepeat(state)
+
+/**
  * The rule of the options `key` and `join`, for answers and markers alike.
  * @param {State} state
  * @param {Fact} other
@@ -291,4 +303,4 @@ function hasChangedHands(state) {
   return answer.incarnation !== (previous?.incarnation ?? null)
 }
 
-module.exports = { decideClaim, enter, isFinal, isOwn, isSeen, learn, mayRepeat, start }
+module.exports = { decideClaim, enter, isFinal, isOwn, isSeen, learn, marksEarly, mayRepeat, start }

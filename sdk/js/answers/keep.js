@@ -51,6 +51,7 @@ class KeptAnswer {
   #written = []
   /** The start of the answer's stream. */
   #start = "-1"
+  #hasBegun = false
   /** Whether the marker is being deleted beside the running answer. */
   #isReleasing = false
 
@@ -78,14 +79,17 @@ class KeptAnswer {
       onEnd: onEnd && ((cause) => onEnd({ name, ...cause, text, save: this.#save })),
     })
     this.#recording = recording
-    this.#claim = new Claim(stream, settings, {
+    const question = {
       writer: recording.producer,
       key,
       hook: onEnd && settings.endMs / 1000,
       ahead: settings.runAhead || undefined,
       join: options.join,
       lastEventId: this.#lastEventId,
-    })
+    }
+    this.#claim = new Claim(stream, settings, question, (incarnation) =>
+      this.#begin(incarnation, { isTentative: true }),
+    )
   }
 
   /**
@@ -97,8 +101,8 @@ class KeptAnswer {
       const { joined, incarnation, ending } = await this.#claim.ask()
       if (ending) this.#recording.end(ending)
       const isOwn = !this.#claim.mayRepeat
-      if (this.#claim.isMarked || (incarnation && (await this.#begin(incarnation, isOwn))))
-        return await this.#answer(answer)
+      if (incarnation && !this.#hasBegun) await this.#begin(incarnation, { isOwn })
+      if (this.#claim.isMarked || this.#hasBegun) return await this.#answer(answer)
       this.#recording.abandon()
       discardBody(answer)
       if (!joined) return await this.#respond()
@@ -123,11 +127,12 @@ class KeptAnswer {
 
   /**
    * @param {import("../client/lives.js").Incarnation} incarnation
-   * @param {boolean} isOwn whether the first append may wait for the first event
+   * @param {import("./recording.js").Condition} condition
    */
-  #begin(incarnation, isOwn) {
+  async #begin(incarnation, condition) {
     this.#start = incarnation.offset
-    return this.#recording.begin(incarnation, { isOwn })
+    this.#hasBegun = await this.#recording.begin(incarnation, condition)
+    return this.#hasBegun
   }
 
   /** @param {Answer} answer */
@@ -184,10 +189,11 @@ class KeptAnswer {
     const recording = this.#recording
     if (this.#ending) recording.abortModel(this.#ending)
     if (this.#ending === "replaced") return void recording.end("replaced")
-    const { incarnation, ending } = await this.#claim.take()
+    const { incarnation, ending, lateEnding } = await this.#claim.take()
     if (incarnation) {
       // The model has been called, so the first append can find a stop or a newer question.
-      const begun = this.#begin(incarnation, true)
+      const begun = this.#begin(incarnation, { isOwn: true, isProven: Boolean(lateEnding) })
+      if (lateEnding) recording.endIf(lateEnding)
       this.#isReleasing = true
       recording.chore(() => this.#claim.release())
       if (!(await begun)) recording.abortModel("replaced")

@@ -75,14 +75,22 @@ async function untilUnmarked(stream, signal) {
 }
 
 /**
- * Stops the waiting question, if there is one.
+ * Stops the waiting question, if there is one. Returns the answer that has the name afterwards.
  * @param {Stream} stream
+ * @param {Parameters<typeof open>[1]} settings
  */
-async function stopMarked(stream) {
+async function stopMarked(stream, settings) {
   const marker = await open(markerOf(stream), {}).catch((error) => {
     if (!isMarkerRefused(error)) throw error
   })
   if (marker) await halt(marker, "stopped")
+  // In this order, a stop finds a question that moves from its marker to its name.
+  const stored = await open(stream, settings)
+  const id = marker?.incarnation.id
+  if (stored || !id) return stored
+  // The question is taking the name, and may append before it notices the stop.
+  while ((await findMarker(stream))?.id === id) await sleep(WAIT_MS)
+  return open(stream, settings)
 }
 
 module.exports = { findMarker, isAnswered, isMarkerRefused, markerType, stopMarked, untilUnmarked }

@@ -29,6 +29,16 @@ const { CONTENT_TYPE, end, join, open, outcomeOf, whyGone } = require("./stored.
  */
 
 /**
+ * @typedef {object} Condition How an answer begins.
+ * @property {string} [ifMatch]
+ * @property {boolean} [isOwn] no other writer competes for the stream, or the model runs already.
+ *   Then the check of another answer with the same credentials counts
+ * @property {boolean} [isProven] the caller has checked the credentials
+ * @property {boolean} [isOpened] the caller has appended the opener
+ * @property {boolean} [isTentative] if the stream is taken or ended, `begin` may be called again
+ */
+
+/**
  * Time for a response to end by itself after the abort, so that its callbacks run. Then it is
  * cancelled.
  */
@@ -56,6 +66,11 @@ class Recording {
    * @type {Promise<Cause> | undefined}
    */
   #failure
+  /**
+   * The result of `endIf`.
+   * @type {Promise<Cause | undefined> | undefined}
+   */
+  #checked
   /**
    * @type {{ reader: ReadableStreamDefaultReader<Uint8Array>, cutter: Cutter, copied: Promise<void>
    *   } | undefined}
@@ -108,9 +123,7 @@ class Recording {
    * returns true, the recording is abandoned: another client has taken or ended the stream.
    *
    * @param {Incarnation} incarnation
-   * @param {{ ifMatch?: string, isOwn?: boolean, isOpened?: boolean }} [condition] with `isOwn`, no
-   *   other writer competes for the stream, or the model runs already. Then the check of another
-   *   answer with the same credentials counts. With `isOpened`, the caller has appended the opener
+   * @param {Condition} [condition]
    */
   async begin(incarnation, condition) {
     if (this.#state === "ending") {
@@ -136,6 +149,7 @@ class Recording {
       onFailure,
     })
     this.#writer = writer
+    if (condition?.isProven) writer.prove()
     if (condition?.isOpened) writer.takeOver()
     if (condition?.isOpened || (condition?.isOwn && writer.openIfProven(OPENER))) {
       this.incarnation = incarnation
@@ -153,8 +167,25 @@ class Recording {
       if (this.#state === "running") writer.prove()
       return this.#state === "running"
     } finally {
-      if (this.#state === "starting") this.abandon()
+      if (this.#state === "starting" && condition?.isTentative) {
+        writer.abandon()
+        this.#writer = this.incarnation = undefined
+      } else if (this.#state === "starting") {
+        this.abandon()
+      }
     }
+  }
+
+  /**
+   * Ends the answer if a check that is under way gives a reason. The hook and the close wait for it.
+   * @param {Promise<Reason | undefined>} check
+   */
+  endIf(check) {
+    this.#checked = check.then(
+      (reason) => reason && { reason },
+      (error) => (this.#settings.onError(error), { reason: "failed", error }),
+    )
+    this.#checked.then((cause) => cause && this.end(cause.reason, cause.error))
   }
 
   /**
@@ -317,7 +348,8 @@ class Recording {
     const isBeforeResponse = own.reason !== "done" && !this.#source
     if (own.reason !== "done") await this.#closeSource()
     if (onEnd) await this.#writer?.flush()
-    let cause = (await this.#failure) ?? own
+    const checked = await this.#checked
+    let cause = (await this.#failure) ?? checked ?? own
     if (onEnd) await this.#runHook(onEnd, this.#withReported(cause))
     if (isBeforeResponse) await this.#closeLateSource()
     await this.#chores

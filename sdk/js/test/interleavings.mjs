@@ -5,7 +5,7 @@
 
 import assert from "node:assert/strict"
 import { fileURLToPath } from "node:url"
-import { decideClaim, enter, isFinal, isOwn, learn, start } from "../answers/decide.js"
+import { decideClaim, enter, isFinal, isOwn, learn, marksEarly, start } from "../answers/decide.js"
 import { IS_LONG } from "./kit/index.mjs"
 
 const old = (ending, key = null) => ({ incarnation: "old", writer: "old", key, ending, text: true })
@@ -138,7 +138,32 @@ function request(world, question, note) {
   const action = decideClaim(state)
   const result = REQUESTS[action](world, question)
   const next = learn(state, action, result)
-  note({ state, action, result, next })
+  note({ state, action, result, next, marksEarly: marksEarly(state) })
+  advance(world, question, next, note)
+}
+
+/** One of two requests that a question sends together. It learns their results when it has both. */
+function early(action) {
+  function half(world, question, note) {
+    const { state } = question
+    question.early = { ...question.early, [action]: REQUESTS[action](world, question) }
+    const { readAnswer, placeMarker } = question.early
+    if (!readAnswer || !placeMarker) return
+    delete question.early
+    const read = learn(state, "readAnswer", readAnswer)
+    advance(world, question, learn(read, "placeMarker", placeMarker), note)
+  }
+  return Object.defineProperty(half, "name", { value: `${action}Early` })
+}
+
+const EARLY = { readAnswer: early("readAnswer"), placeMarker: early("placeMarker") }
+
+/** The first append need not wait for the last read of the marker. */
+function writeEarly(world) {
+  world.answer.text = true
+}
+
+function advance(world, question, next, note) {
   // Without the count, questions may collide for ever, which covers every finite limit.
   question.state = { ...next, conflicts: 0 }
   const decided = decideClaim(question.state)
@@ -175,6 +200,7 @@ function write(world, question) {
 }
 
 function crash(world, question) {
+  delete question.early
   world.failures++
   become(question, "dead", { isRunning: false, asked: null, ownIncarnation: null })
 }
@@ -194,8 +220,13 @@ function movesOf(world, question) {
     const isOpen = isOrphan(world.answer) && !world.answer.ending
     return [isOrphan(world.marker) && expire, isOpen && interrupt]
   }
-  const canRequest = state && !(decideClaim(state) === "wait" && world.marker)
+  const canRequest = state && !question.early && !(decideClaim(state) === "wait" && world.marker)
+  const unsent = Object.keys(EARLY).filter((action) => !question.early?.[action])
+  const taken =
+    state && isOwn(state, state.answer) && current(world.answer, state.answer.incarnation)
   const own = {
+    asking: state && marksEarly(state) ? unsent.map((action) => EARLY[action]) : [],
+    taking: [taken && !taken.ending && !taken.text && writeEarly],
     waiting: [!state && look, respond, refuse],
     owning: [respondAsOwner, refuse],
     withdrawing: [withdraw],

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from kit import ROOT
-from streamkeeper._answers.decide import FINAL, Seen, State, decide_claim, enter, learn
+from streamkeeper._answers.decide import FINAL, Seen, State, decide_claim, enter, learn, marks_early
 
 SCENARIOS = json.loads((ROOT / "sdk/cases/claims.json").read_bytes())
 BLANK = {"writer": None, "key": None, "ending": None, "is_closed": False, "has_event": False}
@@ -55,4 +55,5 @@ def test_every_step_of_every_interleaving_equals_that_of_the_npm_package():
         action = decide_claim(state)
         assert action == snake_case(step["action"]), state
         if "next" in step:
+            assert marks_early(state) == step["marksEarly"]
             assert learn(state, action, fact(step.get("result"))) == state_of(step["next"])

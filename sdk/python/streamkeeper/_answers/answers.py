@@ -250,10 +250,10 @@ class Answers:
         """
         require(answer is None or isinstance(answer, str), "answer must be a string")
         stream = self._stream(name)
-        # In this order, a stop finds a question that moves from its marker to its name. A waiting
-        # question is newer than any answer that a client can name.
-        was_waiting = not answer and await stop_marked(stream)
-        stored = await Stored.open(stream)
+        # A waiting question is newer than any answer that a client can name.
+        was_waiting, stored = (
+            (False, await Stored.open(stream)) if answer else await stop_marked(stream)
+        )
         if not stored or (answer and answer.partition(":")[0] != stored.incarnation.id):
             return was_waiting
         return await stored.end("stopped") or was_waiting

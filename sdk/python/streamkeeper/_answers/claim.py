@@ -1,4 +1,13 @@
-"""Sends the requests that decide.py asks for, until a question owns its name or follows another."""
+"""Sends the requests that decide.py asks for, until a question owns its name or follows another.
+
+A user waits for each round trip, so these requests overlap:
+
+* A question that may be a repetition reads the answer while it tries to create it.
+* Any other question places its marker while it reads the answer.
+* A question appends to its marker while it takes the name. If that succeeds, the question was not
+  stopped until then, and its key may append. So the answer begins during the last read of the
+  marker, and only its end waits for that read.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +20,19 @@ from typing import Awaitable, Callable, NamedTuple, cast
 from .._client.errors import AnswerError
 from .._client.stream import Incarnation, Stream
 from .._client.tasks import spawn
-from .decide import FINAL, Action, Fact, Seen, State, decide_claim, enter, is_own, learn, may_repeat
+from .decide import (
+    FINAL,
+    Action,
+    Fact,
+    Seen,
+    State,
+    decide_claim,
+    enter,
+    is_own,
+    learn,
+    marks_early,
+    may_repeat,
+)
 from .events import CONTENT_TYPE, HEARTBEAT, Ending
 from .marker import is_marker_refused, marker_type, until_unmarked
 from .names import marker_of, refuse_derived
@@ -39,17 +60,26 @@ class Outcome(NamedTuple):
     incarnation: Incarnation | None = None
     """The new, empty stream of this question."""
     ending: Ending | None = None
+    late_ending: asyncio.Task[Ending | None] | None = None
+    """The last read of the marker, if the answer may begin without it."""
 
 
 class Claim:
     """Call `ask`. If `is_marked` is then true, call `take` for a response, and always `release`.
 
-    A job calls only `take`.
+    A job calls only `take`. `try_to_begin` makes the first append to a new stream, which also
+    confirms that it still exists.
     """
 
     def __init__(
-        self, stream: Stream, question: State, hook_seconds: float, last_event_id: str | None
+        self,
+        stream: Stream,
+        question: State,
+        hook_seconds: float,
+        last_event_id: str | None,
+        try_to_begin: Callable[[Incarnation], Awaitable[bool]],
     ) -> None:
+        self._try_to_begin = try_to_begin
         self._stream = stream
         self._asked = question
         """The state in which `ask` has ended."""
@@ -57,6 +87,7 @@ class Claim:
         self._last_event_id = last_event_id
         self._marker: Incarnation | None = None
         self._watcher: asyncio.Task[None] | None = None
+        self._last_read: asyncio.Task[Ending | None] | None = None
         self._is_released = False
         self.is_contested = False
         """Whether another question may have written to the history while this one waited for the
@@ -86,8 +117,7 @@ class Claim:
         """The ending of a waiting question, if it has one."""
         if not self.is_marked:
             return None
-        action, _ = await self._drive(enter(self._asked, "waiting"), self._stream.retrying())
-        return _ENDINGS.get(action)
+        return await self._ending_after(enter(self._asked, "waiting"), self._stream.retrying())
 
     def watch(self, on_ending: Callable[[Ending, AnswerError | None], object]) -> None:
         """Reports the ending of a waiting question, until `take` or `release`."""
@@ -98,28 +128,65 @@ class Claim:
         self._unwatch()
         # Once the model runs, an outage may last as long as for a running answer.
         stream = self._stream.retrying() if self.is_marked else self._stream
-        return _outcome(*await self._drive(enter(self._asked, "taking"), stream))
+        action, state = await self._drive(enter(self._asked, "taking"), stream)
+        if action == "begin" and decide_claim(state) != "begin":
+            self._last_read = spawn(self._ending_after(state, stream), None)
+        return _outcome(action, state)._replace(late_ending=self._last_read)
 
     async def release(self) -> None:
         """Deletes the marker, so that waiting readers continue. Reports its failure."""
         self._unwatch()
         self._is_released = True
+        if self._last_read:
+            await asyncio.wait([self._last_read])
         try:
             async with self._lock:
                 await self._withdraw_marker()
         except AnswerError as error:
             self._stream.options.report(error)
 
+    async def _ending_after(self, state: State, stream: Stream) -> Ending | None:
+        action, _ = await self._drive(state, stream)
+        return _ENDINGS.get(action)
+
     async def _drive(self, state: State, stream: Stream) -> tuple[Action, State]:
         async with self._lock:
             while (action := decide_claim(state)) not in FINAL:
                 if action == "delete_marker" or (action, state.phase) == ("read_answer", "taking"):
                     self.is_contested = True
-                state = learn(state, action, await self._send(action, state, stream))
+                if action == "create_answer" and state.is_marked:
+                    answer, is_unstopped = await asyncio.gather(
+                        self._create_answer(state, stream), self._is_unstopped()
+                    )
+                    state = learn(state, action, answer)
+                    # Without an incarnation, only an awaited first append protects the next answer.
+                    if is_unstopped and isinstance(answer, Seen) and answer.incarnation:
+                        return "begin", state
+                else:
+                    state = await self._step(action, state, stream)
         if action == "fail":
             message = f"{stream.url}: other requests keep taking this name. Try again"
             raise AnswerError("replaced", message)
         return action, state
+
+    async def _step(self, action: Action, state: State, stream: Stream) -> State:
+        """The state after a request, and after any other one that may overlap with it."""
+        # A client with the id of an event probably joins the answer.
+        if marks_early(state) and not self._last_event_id:
+            placed = spawn(self._send("place_marker", state, stream), None)
+            try:
+                after = learn(state, action, await self._send(action, state, stream))
+            finally:
+                # `release` must find the marker, even if the read fails.
+                await asyncio.wait([placed])
+            return learn(after, "place_marker", placed.result())
+        if action == "create_answer" and state.phase == "asking" and may_repeat(state):
+            read = spawn(self._read_answer(state, stream), None)
+            after = learn(state, action, await self._send(action, state, stream))
+            # A read that finds nothing may have come before the other question's creation.
+            answer = await read if after.answer == "unread" else "none"
+            return learn(after, "read_answer", answer) if isinstance(answer, Seen) else after
+        return learn(state, action, await self._send(action, state, stream))
 
     async def _send(self, action: Action, state: State, stream: Stream) -> Fact | None:
         answer = cast(_Found, state.answer)
@@ -128,6 +195,8 @@ class Claim:
         if action == "read_answer":
             return await self._read_answer(state, stream)
         if action == "confirm_answer":
+            if is_own(state, answer) and await self._try_to_begin(answer.handle):
+                return answer
             return answer if await answer.handle.exists(stream.options.start_timeout) else "none"
         if action == "place_marker":
             return await self._track(state, self._place_marker(state, stream))
@@ -210,7 +279,7 @@ class Claim:
                     on_ending(ending, None)
                     return
                 if looks % _LOOKS_PER_HEARTBEAT == 0:
-                    await self._beat()
+                    await self._beat(self._stream.retrying())
         except AnswerError as error:
             on_ending("failed", error)
 
@@ -218,15 +287,23 @@ class Claim:
         if self._watcher:
             self._watcher.cancel()
 
-    async def _beat(self) -> None:
-        """Shows waiting readers that this process is alive."""
+    async def _beat(self, stream: Stream) -> bool:
+        """Shows waiting readers that this process is alive. Returns whether the marker took it."""
+        if not self._marker:
+            return False
         try:
-            if self._marker:
-                retrying = replace(self._marker, stream=self._marker.stream.retrying())
-                await retrying.append(HEARTBEAT, {})
+            return await replace(self._marker, stream=marker_of(stream)).append(HEARTBEAT, {})
         except AnswerError as error:
             if not is_marker_refused(error):
                 raise
+            return False
+
+    async def _is_unstopped(self) -> bool:
+        """Sends a heartbeat. If that fails, the usual read of the marker decides."""
+        try:
+            return await self._beat(self._stream)
+        except AnswerError:
+            return False
 
 
 def _created(incarnation: Incarnation | None, state: State) -> Fact:

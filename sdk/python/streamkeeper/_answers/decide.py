@@ -18,6 +18,8 @@ The order of the reads matters, because the two streams cannot be read at once:
 * A stop closes the marker before it ends the answer. So a question reads the marker once more after
   it has created its answer.
 
+Requests whose order does not matter are sent together; claim.py lists them.
+
 JavaScript's decide.js is the same function. tests/test_claims.py compares the two in every state
 that any interleaving reaches.
 """
@@ -122,9 +124,11 @@ def _while_asking(state: State) -> Action:
     marker = state.marker
     if answer == "unread":
         return "read_answer"
-    # The same question may have taken the name just before this one placed its marker.
+    # The same question may have taken the name just before this one placed its marker. And a marker
+    # that was placed early may stand beside this question's own answer, after a lost response.
     if state.is_marked:
-        return "withdraw_marker" if _repeats(state, answer) else "call_model"
+        is_needless = _repeats(state, answer) or is_own(state, answer)
+        return "withdraw_marker" if is_needless else "call_model"
     if not isinstance(answer, Seen):
         return "wait" if _is_twin_waiting(state) else "create_answer"
 
@@ -226,6 +230,15 @@ def is_own(state: State, fact: Fact) -> bool:
 def may_repeat(state: State) -> bool:
     """Whether the options allow the question to join an answer."""
     return bool(state.key or state.join)
+
+
+def marks_early(state: State) -> bool:
+    """Whether the question may place its marker during its first read of the answer.
+
+    It joins no other answer, so it needs the marker whatever it finds.
+    """
+    is_first_read = state.phase == "asking" and state.answer == "unread" and state.conflicts <= 1
+    return is_first_read and not may_repeat(state)
 
 
 def _is_stopped(marker: Fact) -> bool:

@@ -51,7 +51,10 @@ class KeptAnswer(Recorder):
         super().__init__(question.stream, on_abort)
         self._name = question.name
         state = State(self.id, question.key or None, bool(question.join))
-        self._claim = Claim(self.stream, state, self._hook_seconds, question.last_event_id)
+        self._claim = Claim(
+            self.stream, state, self._hook_seconds, question.last_event_id, self.try_to_begin
+        )
+        self._late_ending: asyncio.Task[Ending | None] | None = None
         self._takeover: asyncio.Task[Ending | None] | None = None
         self._saving = asyncio.Lock()
         self._early_save: list[Any] | None = None
@@ -149,6 +152,8 @@ class KeptAnswer(Recorder):
             if self._claim.is_marked and takes_name:
                 reason = await self._take_name() or reason
                 await self._claim.release()
+                if self._late_ending:
+                    reason = await self._late_ending or reason
         except AnswerError as error:
             self.error = error
             reason = "failed"
@@ -158,9 +163,22 @@ class KeptAnswer(Recorder):
             await self._claim.release()
 
     async def _begin(self, outcome: Outcome, *, is_own: bool = False) -> Ending | None:
-        if outcome.incarnation:
-            await self.begin(replace(outcome.incarnation, stream=self.stream), is_own=is_own)
+        if outcome.incarnation and not self.incarnation:
+            incarnation = replace(outcome.incarnation, stream=self.stream)
+            await self.begin(incarnation, is_own=is_own, is_proven=bool(outcome.late_ending))
+        if outcome.late_ending:
+            self._late_ending = spawn(self._abort_for(outcome.late_ending), None)
         return outcome.ending
+
+    async def _abort_for(self, late_ending: Awaitable[Ending | None]) -> Ending | None:
+        try:
+            ending = await late_ending
+        except AnswerError as error:
+            self._abort("failed", error)
+            return "failed"
+        if ending:
+            self._abort(ending)
+        return ending
 
     async def _take_name(self) -> Ending | None:
         """Moves a waiting question from its marker to its name, once. Returns its ending."""

@@ -60,7 +60,19 @@ async def until_unmarked(stream: Stream) -> bool:
     return seen_at - heard_at > _SILENCE_SECONDS
 
 
-async def stop_marked(stream: Stream) -> bool:
-    """Stops the waiting question. Returns whether there was one."""
+async def stop_marked(stream: Stream) -> tuple[bool, Stored | None]:
+    """Stops the waiting question. Returns whether there was one, and the answer that has the name
+    afterwards.
+    """
     marker = await Stored.open(marker_of(stream)) if await find_marker(stream) else None
-    return marker is not None and await marker.end("stopped")
+    was_waiting = marker is not None and await marker.end("stopped")
+    # In this order, a stop finds a question that moves from its marker to its name.
+    stored = await Stored.open(stream)
+    if stored or not marker or not marker.incarnation.id:
+        return was_waiting, stored
+    # The question is taking the name, and may append before it notices the stop.
+    while found := await find_marker(stream):
+        if found.id != marker.incarnation.id:
+            break
+        await asyncio.sleep(_WAIT_SECONDS)
+    return was_waiting, await Stored.open(stream)

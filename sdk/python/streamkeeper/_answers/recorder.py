@@ -82,20 +82,38 @@ class Recorder:
             self._untrack = running.track(self.shut_down, is_job=is_job)
 
     async def begin(
-        self, incarnation: Incarnation, *, is_own: bool = False, is_opened: bool = False
+        self,
+        incarnation: Incarnation,
+        *,
+        is_own: bool = False,
+        is_proven: bool = False,
+        is_opened: bool = False,
     ) -> None:
         """Claims the stream by a first append. Aborts the answer if the stream is closed or taken.
 
         With `is_own`, no model waits for the result of that append. It then only checks the
-        credential, which another answer may have done already. With `is_opened`, the caller has
-        made that append.
+        credential, which another answer may have done already. With `is_proven`, the caller has
+        checked it. With `is_opened`, the caller has made that append.
         """
         producer = Producer(incarnation, self.id, HEARTBEAT)
         if is_opened:
             producer.take_over()
-        elif not (is_own and producer.open_if_proven(OPENING)):
+        elif not (is_own and producer.open_if_proven(OPENING, is_proven)):
             await self._open(producer)
-        self.incarnation = incarnation
+        self._adopt(producer)
+
+    async def try_to_begin(self, incarnation: Incarnation) -> bool:
+        """Like `begin`, but changes nothing and returns False if the stream is closed or taken."""
+        producer = Producer(incarnation, self.id, HEARTBEAT)
+        await self._open(producer)
+        if producer.state != "open":
+            producer.release()
+            return False
+        self._adopt(producer)
+        return True
+
+    def _adopt(self, producer: Producer) -> None:
+        self.incarnation = producer.incarnation
         self._producer = producer
         producer.on_abort = lambda: self._abort(
             "failed" if producer.error else "stopped", producer.error

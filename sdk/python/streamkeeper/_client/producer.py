@@ -92,11 +92,11 @@ class Producer(Appender):
                     self._note_silence(message)
                 self._schedule()
 
-    def open_if_proven(self, message: bytes) -> bool:
-        """If other writers have shown that the credential works, queues a first message that goes
-        with the next one, or with a tick.
+    def open_if_proven(self, message: bytes, is_proven: bool = False) -> bool:
+        """If the caller or other writers have shown that the credential works, queues a first
+        message that goes with the next one, or with a tick.
         """
-        if not (self._batcher and self._batcher.is_proven):
+        if not (is_proven or (self._batcher and self._batcher.is_proven)):
             return False
         self._queue.push(message)
         self.take_over()
