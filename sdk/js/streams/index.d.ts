@@ -115,7 +115,8 @@ export interface Batch<Message = unknown> extends Content<Message> {
  * * `forbidden`: the credential may not read it.
  * * `trimmed`: unread data was removed. The stream continues at the update's `offset`.
  * * `replaced`: a loss of data has undone messages that were delivered. The stream continues at the
- *   update's `offset`. Discard your copy, and read that stream again.
+ *   update's `offset`, which may be its beginning. Discard your copy, and read the part before that
+ *   offset again.
  * * `unavailable`: the server cannot read it now, and keeps trying.
  * * `too_many_streams`: it is new, and exceeds the server's limit for one connection.
  */

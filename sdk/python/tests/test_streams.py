@@ -228,6 +228,16 @@ def test_a_character_is_whole_although_a_new_loop_begins_at_each_byte(server, ur
     assert texts == ["", "", "", "😀", "", "é"]
 
 
+def test_a_trim_drops_the_beginning_of_a_character(server, url, name):
+    send("PUT", url, b"\xe2", "text/plain")
+    first = next(iter(follow_many(server.url, streams=[name])))
+    send("PATCH", url, stream_earliest_offset=send("POST", url, b"\x82\xac", "text/plain"))
+    send("POST", url, "new", "text/plain", stream_closed="true")
+    batches = follow_many(server.url, streams=[name], offset=first.offset)
+    updates = [update for batch in batches for update in batch.updates]
+    assert (updates[0].status, "".join(update.text for update in updates)) == ("trimmed", "new")
+
+
 @pytest.mark.parametrize("loop", ["sync", "async"])
 def test_a_compressed_history_is_decompressed(url, loop):
     async def collect(batches):

@@ -123,7 +123,9 @@ export function newCertificate(...flags) {
   const key = join(folder, "key.pem")
   const request =
     "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
-  execFileSync("openssl", [...request.split(" "), ...flags, "-out", cert, "-keyout", key], { stdio: "pipe" })
+  execFileSync("openssl", [...request.split(" "), ...flags, "-out", cert, "-keyout", key], {
+    stdio: "pipe",
+  })
   return { cert, key, env: { NODE_EXTRA_CA_CERTS: cert, SSL_CERT_FILE: cert } }
 }
 

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
+import { cpSync, renameSync, rmSync } from "node:fs"
 import { after, test } from "node:test"
-import { followMany } from "streamkeeper/streams"
+import { follow, followMany } from "streamkeeper/streams"
 import { Program, proxy, serveHttp } from "../kit/index.mjs"
 
 const server = await Program.server().start()
@@ -84,4 +85,38 @@ test("a proxy's 204 does not end the read of named streams", async (context) => 
     return front.requests.length === 1 && response.writeHead(204).end()
   })
   assert.equal((await read(name, undefined, front.url)).text, "a")
+})
+
+test("a restart is invisible, a loss is `replaced`, and unread messages are `trimmed`", async () => {
+  const name = randomUUID()
+  const url = `${server.url}/v1/stream/${name}`
+  const append = (text) => send("POST", name, "text/plain", text)
+  const backup = `${server.data}-backup`
+  async function restart(meanwhile) {
+    await server.kill()
+    meanwhile()
+    await server.start()
+  }
+  await send("PUT", name, "text/plain", "a")
+  const first = await read(name)
+  await restart(() => cpSync(server.data, backup, { recursive: true }))
+  await append("b")
+  const second = await read(name, first.offset)
+  assert.deepEqual([second.text, second.statuses], ["b", []])
+  const batches = follow(url)
+  const { offset } = (await batches.next()).value
+  await batches.return()
+
+  await restart(() => [rmSync(server.data, { recursive: true }), renameSync(backup, server.data)])
+  await append("cd")
+  const third = await read(name, second.offset)
+  assert.deepEqual(third.statuses, ["replaced"])
+  // It continues after what has survived, or at the beginning if the server cannot tell.
+  assert.match(third.text, /^a?cd$/)
+  await assert.rejects(follow(url, { offset }).next(), { code: "replaced" })
+
+  await append("e")
+  const tail = (await fetch(url, { method: "HEAD" })).headers.get("stream-next-offset")
+  await send("PATCH", name, "text/plain", "", { "stream-earliest-offset": tail })
+  assert.deepEqual((await read(name, third.offset)).statuses, ["trimmed"])
 })

@@ -81,7 +81,8 @@ class Update:
     * `forbidden`: the credential may not read it.
     * `trimmed`: unread data was removed. The stream continues at `offset`.
     * `replaced`: a loss of data has undone messages that were delivered. The stream continues at
-      `offset`. Discard your copy, and read that stream again.
+      `offset`, which may be its beginning. Discard your copy, and read the part before that offset
+      again.
     * `unavailable`: the server cannot read it now, and keeps trying.
     * `too_many_streams`: it is new, and exceeds the server's limit for one connection.
     """
