@@ -1,7 +1,7 @@
-// Each kind of response that a proxy sends in place of the server, at each request of each operation
-// of chats and answers. Such a response is a short outage, so the operation must have the same
-// result, make the same writes and leave the same streams as without it. kit/traffic.mjs selects the
-// cases.
+// Each kind of response that a proxy sends in place of the server, at each request of each
+// operation of chats and answers. Such a response is a short outage, so the operation must have the
+// same result, make the same erasures and leave the same streams as without it. kit/traffic.mjs
+// selects the cases.
 
 import assert from "node:assert/strict"
 import { buffer } from "node:stream/consumers"
@@ -52,7 +52,7 @@ function outageOf(respond) {
   return { once: respond, then: (_, worker) => worker === 0 && count++ < OUTAGE && respond }
 }
 
-/** A repetition cannot know what its first attempt has found, so `isApplied` frees the result. */
+/** With `isApplied`, a count may differ: a repetition cannot know what the first attempt found. */
 const FAULTS = [
   ...Object.entries(RESPONSES).flatMap(([name, respond]) => [
     [name, () => ({ once: respond })],
@@ -112,9 +112,14 @@ const ANSWERS = {
 
 const app = await new WatchedApp().start({ startTimeout: 60, heartbeat: 100, deadAfter: 600 })
 
-/** Removes what differs between two runs: names, ids, offsets, times and comments. */
+/**
+ * Removes what differs between two runs: names, ids, offsets, times, comments, and the positions in
+ * a list, which is sorted twice after a lost response.
+ */
 const normalized = (text) =>
-  text.replace(/^: (streamkeeper( note .*)?|heartbeat)\n\n/gm, "").replace(/owner\d+|\w{13,}/g, "*")
+  text
+    .replace(/^: (streamkeeper( note .*)?|heartbeat)\n\n/gm, "")
+    .replace(/owner\d+|\w{13,}|"first":\d+,"chats":\d+,"end":\d+/g, "*")
 
 async function streamsOf(chat) {
   const prefix = `users/${chat.name[1]}/`
@@ -145,7 +150,7 @@ async function begin(operation, key, fault) {
   if (reply.run && !chat.model.jobs.length)
     await eventually("the run ends", () => chat.model.ends.some(({ run }) => run === reply.run))
   const result = normalized(JSON.stringify({ reply, error: reply.error?.code }))
-  return { chat, traffic, result, hasFailed: Boolean(reply.error || reply.status >= 400) }
+  return { chat, traffic, reply, result, hasFailed: Boolean(reply.error || reply.status >= 400) }
 }
 
 /** Ends the models that still wait, so that their workers become idle. */
@@ -155,11 +160,10 @@ let misses = 0
 
 async function check({ operation, key, newFault, expected }) {
   const fault = newFault()
-  const { chat, traffic, result, hasFailed } = await begin(operation, key, fault)
+  const { chat, traffic, reply, result, hasFailed } = await begin(operation, key, fault)
   try {
     assert.ok(!hasFailed, `it has failed: ${result}`)
-    if (!fault.isApplied || typeof JSON.parse(result).reply === "string")
-      assert.equal(result, expected.result)
+    if (!fault.isApplied || typeof reply === "string") assert.equal(result, expected.result)
     await becomes(() => effectsOf(chat, traffic), expected.effects, TIMEOUT_MS)
     if (!traffic.isHit) misses++
   } finally {

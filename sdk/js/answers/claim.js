@@ -5,9 +5,9 @@
 //
 // * A question that may be a repetition reads the answer while it tries to create it.
 // * Any other question places its marker while it reads the answer.
-// * A question appends to its marker while it takes the name. If that succeeds, the question was not
-//   stopped until then, and its key may append. So the answer begins during the last read of the
-//   marker, and only its end waits for that read.
+// * A question appends to its marker while it takes the name. If that succeeds, the question was
+//   not stopped until then, and its key may append. So the answer begins during the last read of
+//   the marker, and only its end waits for that read.
 "use strict"
 
 const { AnswerError } = require("../client/error.js")

@@ -177,7 +177,7 @@ class Recording {
   }
 
   /**
-   * Ends the answer if a check that is under way gives a reason. The hook and the close wait for it.
+   * Ends the answer if a running check gives a reason. The hook and the close wait for that check.
    * @param {Promise<Reason | undefined>} check
    */
   endIf(check) {
