@@ -105,16 +105,17 @@ test("text flows during an outage until 1 MiB waits, and a slow client misses no
 test("a first question takes one request before its first event, and a second one six", async (context) => {
   const one = await ahead(context)
   await (await ask(one)).finish()
-  for (const expected of ["PUT", "PUT GET PUT DELETE PUT GET"]) {
+  for (const expected of ["PUT", "DELETE GET POST PUT PUT PUT"]) {
     const { promise, resolve } = deferred()
     one.front.requests.length = 0
-    const mayWait = ({ method, url }) =>
-      method === "POST" || (url.endsWith(".next") && method === "DELETE")
+    const mayWait = ({ method, url }) => method === (url.endsWith(".next") ? "DELETE" : "POST")
     one.front.intercept = (request) => mayWait(request) && promise
     const answer = await ask(one, { name: "counted" })
     await answer.say("1")
-    const needed = one.front.requests.filter((request) => !mayWait(request))
-    assert.equal(needed.map(({ method }) => method).join(" "), expected)
+    // Some requests overlap, and the read of the marker overlaps with the first event.
+    const needed = one.front.requests.filter((it) => !mayWait(it) && !it.url.includes(".next?"))
+    const methods = needed.map(({ method }) => method)
+    assert.equal(methods.sort().join(" "), expected)
     resolve()
     await answer.finish()
   }

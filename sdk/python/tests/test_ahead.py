@@ -24,7 +24,7 @@ def data(tab):
 
 
 def may_wait(request):
-    return request.method == "POST" or (request.method == "DELETE" and ".next" in request.path)
+    return request.method == ("DELETE" if ".next" in request.path else "POST")
 
 
 @pytest.fixture
@@ -108,11 +108,14 @@ def test_a_first_question_takes_one_request_before_its_first_event_and_a_second_
 ):
     site.ask(events(["data: 1\n\n"])).end()
     site.name += "x"
-    for expected in ("PUT", "PUT GET PUT DELETE PUT GET"):
+    for expected in ("PUT", "DELETE GET POST PUT PUT PUT"):
         gateway.requests.clear()
         gateway.stores.clear()
         tab = site.ask(events(["data: 1\n\n"])).has(b"data: 1")
-        assert " ".join(it.method for it in gateway.requests if not may_wait(it)) == expected
+        # Some requests overlap, and the read of the marker overlaps with the first event.
+        needed = [it for it in gateway.requests if not may_wait(it)]
+        methods = [it.method for it in needed if it.method != "GET" or ".next" not in it.path]
+        assert " ".join(sorted(methods)) == expected
         gateway.stores.set()
         tab.end()
         until(lambda: fetch(f"{site.answers.url(site.name)}/.next", "HEAD")[0] == 404, "release")
