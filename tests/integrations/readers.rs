@@ -1,6 +1,7 @@
 //! Takes the Rust client through the trials of `sdk/cases/readers.json`, as the tests of the npm and
 //! Python packages take theirs. `sdk/cases/README.md` describes the lines that are exchanged.
 
+use std::convert::Infallible;
 use std::io;
 use std::process::Stdio;
 use std::time::Duration;
@@ -10,7 +11,10 @@ use base64::engine::general_purpose::STANDARD;
 use futures::TryStreamExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use streamkeeper_client::{Client, Live, ReadError, RequestError, RetryPolicy};
+use streamkeeper_client::consumer::{ConsumerError, ConsumerExit, MemoryOffsets};
+use streamkeeper_client::{
+    BatchHandler, Client, Consumer, DataBatch, Live, ReadError, RequestError, RetryPolicy,
+};
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::{Request, Stream, binary, spawn};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -18,7 +22,7 @@ use tokio::process::Command;
 use tokio::sync::mpsc;
 
 /// One read that the trials ask for.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Job {
     id: u64,
@@ -28,10 +32,12 @@ struct Job {
     many: bool,
     is_json: bool,
     offset: Option<String>,
+    wait_for_stream: bool,
     idle_ms: u64,
     token_url: String,
 }
 
+#[derive(Clone)]
 struct Reader {
     job: Job,
     lines: mpsc::Sender<String>,
@@ -41,6 +47,8 @@ impl Reader {
     async fn run(self) {
         let ended = if self.job.many {
             self.follow_many().await.map_err(|error| (request_code(&error), error.to_string()))
+        } else if self.job.wait_for_stream {
+            self.consume().await.map_err(|error| (read_code(&error), error.to_string()))
         } else {
             self.follow().await.map_err(|error| (read_code(&error), error.to_string()))
         };
@@ -75,15 +83,30 @@ impl Reader {
         }
         let mut batches = stream.follow(self.offset(), Live::Auto);
         while let Some(batch) = batches.try_next().await? {
-            let mut report = json!({ "offset": batch.next_offset.as_str() });
-            if self.job.is_json {
-                report["messages"] = batch.items::<Value>().unwrap().into();
-            } else {
-                report["base64"] = STANDARD.encode(&batch.data).into();
-            }
-            self.report(report).await;
+            self.report_batch(&batch).await;
         }
         Ok(())
+    }
+
+    /// Only a consumer waits for its stream.
+    async fn consume(&self) -> Result<(), ReadError> {
+        let consumer = Consumer::builder(self.client().stream(&self.job.name));
+        let consumer = consumer.offsets(MemoryOffsets::default()).from(self.offset());
+        match consumer.wait_for_stream().run(self.clone()).await {
+            ConsumerExit::EndOfStream { .. } => Ok(()),
+            ConsumerExit::Failed(ConsumerError::Read(error)) => Err(error),
+            exit => panic!("{exit:?}"),
+        }
+    }
+
+    async fn report_batch(&self, batch: &DataBatch) {
+        let mut report = json!({ "offset": batch.next_offset.as_str() });
+        if self.job.is_json {
+            report["messages"] = batch.items::<Value>().unwrap().into();
+        } else {
+            report["base64"] = STANDARD.encode(&batch.data).into();
+        }
+        self.report(report).await;
     }
 
     async fn follow_many(&self) -> Result<(), RequestError> {
@@ -112,10 +135,20 @@ impl Reader {
     }
 }
 
+impl BatchHandler for Reader {
+    type Error = Infallible;
+
+    async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), Infallible> {
+        self.report_batch(batch).await;
+        Ok(())
+    }
+}
+
 fn read_code(error: &ReadError) -> &'static str {
     match error {
         ReadError::NotFound { .. } => "not_found",
         ReadError::Deleted { .. } => "deleted",
+        ReadError::Replaced { .. } => "replaced",
         ReadError::Gone { .. } => "trimmed",
         ReadError::InvalidOffset { .. } => "refused",
         ReadError::Request(error) => request_code(error),

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderName;
+use tokio::time::Instant;
 
 pub use builder::ClientBuilder;
 
 use crate::random::Random;
-use crate::transport::Recognition;
+use crate::transport::HttpTransport;
 use crate::{InvalidOption, RetryPolicy, Transport, Value};
 
 /// A client for one server, with options for all requests. Cloning is cheap and shares connections.
@@ -36,7 +37,8 @@ pub(crate) struct Shared {
     /// Whether `base` may be below the server's base path.
     pub(crate) is_folder: bool,
     pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) recognition: Recognition,
+    /// The connections behind `transport`, unless the application has its own.
+    connections: Option<Arc<HttpTransport>>,
     pub(crate) headers: Vec<(HeaderName, Value)>,
     pub(crate) parameters: Vec<(String, Value)>,
     pub(crate) retry: RetryPolicy,
@@ -146,7 +148,7 @@ impl Client {
             base: shared.base.clone(),
             is_folder: shared.is_folder,
             transport: shared.transport.clone(),
-            recognition: shared.recognition.clone(),
+            connections: shared.connections.clone(),
             headers: shared.headers.clone(),
             parameters: shared.parameters.clone(),
             retry: shared.retry.clone(),
@@ -154,6 +156,14 @@ impl Client {
             live_timeout: shared.live_timeout,
             max_answer_bytes: shared.max_answer_bytes,
             random: Random::seeded(shared.random.next()),
+        }
+    }
+
+    /// Notes that a request that was sent at `sent` has met silence, so that the next one uses a new
+    /// connection.
+    pub(crate) fn note_silence(&self, sent: Instant) {
+        if let Some(connections) = &self.0.connections {
+            connections.renew_connections(sent);
         }
     }
 

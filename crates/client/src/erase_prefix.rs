@@ -5,7 +5,7 @@ use futures::StreamExt;
 use http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
 use streamkeeper_protocol::header_name::STREAM_ERASE;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::error::BufferedResponse;
 use crate::request::Call;
@@ -84,6 +84,7 @@ impl Client {
     ) -> Result<ErasePrefixReport, RequestError> {
         let mut call = self.erasure(prefix)?;
         call.parameters.push(("progress", "true".to_owned()));
+        call.expected.is_live = true;
         let outcome = match self.open(&call).await? {
             Ok(response) => self.follow_erasure(&call, response.into_body(), on_progress).await?,
             Err(refusal) => refusal,
@@ -152,16 +153,14 @@ impl Client {
                 return Ok(buffer.split_to(end + 1).freeze());
             }
             let context = call.context();
+            let since = Instant::now();
             match timeout(call.timeout, body.next()).await {
                 Ok(Some(Ok(chunk))) => buffer.extend_from_slice(&chunk),
                 Ok(None) => break,
                 Ok(Some(Err(source))) => {
                     return Err(RequestError::Network { context, source, outcome_unknown });
                 }
-                Err(_) => {
-                    let limit = call.timeout;
-                    return Err(RequestError::Timeout { context, limit, outcome_unknown });
-                }
+                Err(_) => return Err(self.silence(call, since)),
             }
         }
         Ok(buffer.split().freeze())

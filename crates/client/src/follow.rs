@@ -46,14 +46,14 @@ pub enum Live {
     CatchUp,
     /// Long-poll requests.
     LongPoll,
-    /// Server-Sent Events. Falls back to long-polling after three connections in a row that lived
-    /// shorter than a second, as behind a proxy that buffers.
+    /// Server-Sent Events. Long-polls for a while if a proxy holds events back, or closes three
+    /// connections in a row within a second.
     ///
-    /// For text streams the bytes may differ from the stored ones: events cannot carry carriage
-    /// returns or invalid UTF-8.
+    /// With servers other than Streamkeeper, text may differ from the stored bytes: their events
+    /// cannot carry carriage returns or invalid UTF-8.
     Sse,
-    /// Server-Sent Events if the server supports them and they preserve the exact bytes, as for
-    /// JSON and binary data. Otherwise long-polling, as for text.
+    /// Server-Sent Events if the server supports them and they preserve the exact bytes.
+    /// Otherwise long-polling.
     Auto,
 }
 

@@ -5,7 +5,7 @@
 //! | to | use | after a trim | after a deletion | after a crash |
 //! |---|---|---|---|---|
 //! | read one page | [`Stream::read`] | fails with `Gone`; `-1` begins at the earliest message | fails with `NotFound`, or `Deleted` while forks exist | retries for two minutes while the server is down |
-//! | follow one stream | [`Stream::follow`] | ends with `Gone`, unless you set `skip_ahead` | ends with the error of `read` | retries like `read`, and continues at its offset |
+//! | follow one stream | [`Stream::follow`] | ends with `Gone`, unless you set `skip_ahead` | ends with `Deleted`, or `Replaced` if the name is in use again | retries like `read`, and continues at its offset |
 //! | follow many streams | [`Client::follow_many`] | reports `Trimmed`, and continues | reports `Deleted`, and continues | like `follow` |
 //! | process one stream | [`Consumer`] | like `follow`; it calls `handle_gap` before it skips | ends | keeps retrying. If your program crashes, it continues at the stored offset |
 //! | share the streams of a subscription among processes | [`Worker`] | reports `Skipped`, and continues | continues with the other streams | keeps retrying. If your program crashes, the unacknowledged batch is repeated |
@@ -20,9 +20,9 @@
 //! been executed, and a producer's append also after an unknown outcome. By default, it gives up
 //! after two minutes.
 //!
-//! Once a response has shown that the server is Streamkeeper, a proxy's response in its place, such
-//! as a 404 or a portal's page, is a [network error](RequestError::Network) with an unknown outcome.
-//! Refusals of the credential, the size or the rate keep their meaning.
+//! A response that a proxy sends in the server's place, such as a 404 or a portal's page, is a
+//! [network error](RequestError::Network) with an unknown outcome. Refusals of the credential, the
+//! size or the rate keep their meaning, except that a follower also outlasts a proxy's 401 and 403.
 //!
 //! # Features
 //!

@@ -182,7 +182,7 @@ impl List {
     pub async fn page(&self) -> Result<ListedPage, ListError> {
         let call = self.client.call_for_names();
         let context = call.context();
-        let SentPage { prefix, page } = self.request(call).await?;
+        let SentPage { prefix, page } = self.request(call, "streams").await?;
         // Without the query, the URL of a folder is that of a stream.
         if self.client.0.is_folder && prefix.as_ref() != Some(&self.prefix) {
             let detail = "the response is not the list of the folder".to_owned();
@@ -205,11 +205,13 @@ impl List {
         Err(RequestError::Protocol { context, reason: not_requested(name) })
     }
 
-    /// Adds the selection to a request for a page, and sends it.
+    /// Adds the selection to a request for a page, and sends it. `member` contains the names.
     pub(crate) async fn request<T: DeserializeOwned>(
         &self,
         mut call: Call,
+        member: &'static str,
     ) -> Result<T, ListError> {
+        call.expected.member = Some(member);
         if !self.prefix.is_empty() {
             call.parameters.push(("prefix", self.prefix.clone()));
         }

@@ -94,6 +94,11 @@ impl StreamOffset {
         self.as_str() == "now" || self.as_str().starts_with("now-")
     }
 
+    /// Whether this is a number of messages [before](Self::back) another position.
+    pub(crate) fn counts_back(&self) -> bool {
+        self.as_str().rfind('-').is_some_and(|at| at > 0)
+    }
+
     /// Wraps an offset that a server returned earlier.
     pub fn new(token: impl Into<Arc<str>>) -> Self {
         Self(token.into())

@@ -1,7 +1,9 @@
 //! Sends a request of the protocol, with credentials and retries, and reads the whole response.
 
 mod redirect;
+mod retries;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +12,11 @@ use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+pub(crate) use self::retries::Retries;
 use crate::batch::Joined;
 use crate::error::BufferedResponse;
-use crate::hurry::{self, OVERDUE, Pause};
-use crate::transport::{TransportBody, TransportError};
+use crate::hurry::{self, OVERDUE};
+use crate::transport::{Expected, TransportBody, TransportError};
 use crate::{Client, RequestContext, RequestError, Value};
 
 /// Whether a request may be sent again after an attempt that may have been executed.
@@ -22,6 +25,8 @@ pub(crate) enum Repeatable {
     Always,
     /// Only if the attempt cannot have been executed.
     IfNotExecuted,
+    /// Except after a timeout, because the caller then sends another kind of request.
+    UnlessSilent,
 }
 
 /// A request before credentials and query are added.
@@ -38,12 +43,21 @@ pub(crate) struct Call {
     pub(crate) timeout: Duration,
     /// Whether a 202 has lines of progress before the outcome. The timeout applies to each line.
     pub(crate) has_progress: bool,
+    /// Whether a retry may ask for a smaller page, after a body that has broken off.
+    pub(crate) may_shrink: bool,
+    pub(crate) expected: Expected,
 }
+
+/// The parameter that limits a page, and the least value that a retry asks for.
+pub(crate) const PAGE_SIZE: &str = "page-size";
+const MIN_PAGE_BYTES: usize = 16 << 10;
 
 /// A failed attempt.
 struct Failed {
     error: RequestError,
     retry_after: Option<Duration>,
+    /// The bytes that have arrived of a body that has broken off.
+    received: usize,
 }
 
 impl Call {
@@ -54,6 +68,12 @@ impl Call {
     /// The value of a header that [`Self::header`] has added.
     pub(crate) fn text_of(&self, name: &str) -> Option<String> {
         Some(String::from_utf8_lossy(self.headers.get(name)?.as_bytes()).into_owned())
+    }
+
+    /// Asks for a page that is smaller than the part that the network has let through.
+    fn shrink_below(&mut self, received: usize) {
+        self.parameters.retain(|(name, _)| *name != PAGE_SIZE);
+        self.parameters.push((PAGE_SIZE, (received / 2).max(MIN_PAGE_BYTES).to_string()));
     }
 
     /// Adds a header with a value from the caller, which may be invalid.
@@ -93,6 +113,8 @@ impl Client {
             repeatable: Repeatable::Always,
             timeout: self.0.timeout,
             has_progress: false,
+            may_shrink: false,
+            expected: Expected::default(),
         }
     }
 
@@ -107,18 +129,23 @@ impl Client {
         call: &Call,
         retries: &mut Retries,
     ) -> Result<BufferedResponse, RequestError> {
+        let mut call = Cow::Borrowed(call);
         loop {
             let attempt = tokio::select! {
                 biased;
-                attempt = self.attempt(call) => attempt,
-                response = self.attempts_beside(call, retries) => Ok(response),
+                attempt = self.attempt(&call) => attempt,
+                response = self.attempts_beside(&call, retries) => Ok(response),
             };
-            match attempt {
+            let failed = match attempt {
                 Ok(response) => {
                     return Ok(BufferedResponse { in_doubt: retries.in_doubt, ..response });
                 }
-                Err(failed) => retries.next(self, call, failed).await?,
+                Err(failed) => failed,
+            };
+            if call.may_shrink && failed.received > 0 {
+                call.to_mut().shrink_below(failed.received);
             }
+            retries.next(self, &call, failed).await?;
         }
     }
 
@@ -132,6 +159,7 @@ impl Client {
         let mut next_start = Instant::now() + OVERDUE;
         loop {
             sleep_until(next_start).await;
+            self.note_silence(next_start - OVERDUE);
             next_start += OVERDUE;
             retries.in_doubt = true;
             // Boxed, because this rare case would double the size of each request's future.
@@ -146,25 +174,25 @@ impl Client {
         let response = if call.has_progress {
             Box::pin(self.attempt_with_progress(call)).await?
         } else {
-            in_time(call, whole).await?
+            self.in_time(call, whole).await?
         };
         let status = response.status;
         let transient = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
         if transient || status == StatusCode::UNAUTHORIZED {
             let retry_after = response.retry_after();
             let error = RequestError::from_response(call.context(), &response);
-            return Err(Failed { error, retry_after });
+            return Err(Failed { retry_after, ..Failed::of(error) });
         }
         Ok(response)
     }
 
     async fn attempt_with_progress(&self, call: &Call) -> Result<BufferedResponse, Failed> {
-        let response = in_time(call, self.open_once(call)).await?;
+        let response = self.in_time(call, self.open_once(call)).await?;
         if response.status() != StatusCode::ACCEPTED {
-            return in_time(call, self.whole(call, response)).await;
+            return self.in_time(call, self.whole(call, response)).await;
         }
         let outcome = self.follow_erasure(call, response.into_body(), drop).await;
-        outcome.map_err(|error| Failed { error, retry_after: None })
+        outcome.map_err(Failed::of)
     }
 
     /// Sends a request with retries, and returns a successful response before its body is read. The
@@ -175,7 +203,7 @@ impl Client {
     ) -> Result<Result<http::Response<TransportBody>, BufferedResponse>, RequestError> {
         let mut retries = Retries::default();
         loop {
-            let failed = match in_time(call, self.open_once(call)).await {
+            let failed = match self.in_time(call, self.open_once(call)).await {
                 Ok(response) if response.status().is_success() => return Ok(Ok(response)),
                 Ok(response) => match self.refused(call, response).await {
                     Ok(response) => return Ok(Err(response)),
@@ -193,13 +221,13 @@ impl Client {
         call: &Call,
         response: http::Response<TransportBody>,
     ) -> Result<BufferedResponse, Failed> {
-        let response = in_time(call, self.whole(call, response)).await?;
+        let response = self.in_time(call, self.whole(call, response)).await?;
         let error = RequestError::from_response(call.context(), &response);
         let is_final = !error.is_retryable() && response.status != StatusCode::UNAUTHORIZED;
         if is_final {
             Ok(response)
         } else {
-            Err(Failed { error, retry_after: response.retry_after() })
+            Err(Failed { retry_after: response.retry_after(), ..Failed::of(error) })
         }
     }
 
@@ -219,7 +247,7 @@ impl Client {
 
     /// Sends a request and follows redirects. Another server gets no credentials.
     async fn send(&self, call: &Call) -> Result<http::Response<TransportBody>, Failed> {
-        let mut request = self.request(call).await.map_err(Failed::finally)?;
+        let mut request = self.request(call).await.map_err(Failed::of)?;
         let mut other_server = None;
         for _ in 0..=redirect::MAX_REDIRECTS {
             let from = request.uri().clone();
@@ -229,14 +257,14 @@ impl Client {
                 return match other_server.filter(|_| response.status() == StatusCode::UNAUTHORIZED)
                 {
                     None => Ok(response),
-                    Some(to) => Err(Failed::finally(self.without_credentials(call, &to))),
+                    Some(to) => Err(Failed::of(self.without_credentials(call, &to))),
                 };
             };
             drop(response);
-            request = self.request(call).await.map_err(Failed::finally)?;
+            request = self.request(call).await.map_err(Failed::of)?;
             *request.uri_mut() = to.as_str().parse().map_err(|error| {
                 let reason = format!("the server redirects to {to}: {error}");
-                Failed::finally(RequestError::Protocol { context: call.context(), reason })
+                Failed::of(RequestError::Protocol { context: call.context(), reason })
             })?;
             other_server = None;
             if !redirect::is_same_server(&call.url, &to) {
@@ -248,7 +276,7 @@ impl Client {
             }
         }
         let reason = format!("more than {} redirects", redirect::MAX_REDIRECTS);
-        Err(Failed::finally(RequestError::Protocol { context: call.context(), reason }))
+        Err(Failed::of(RequestError::Protocol { context: call.context(), reason }))
     }
 
     /// The error for a redirect to a server that wants credentials.
@@ -261,6 +289,8 @@ impl Client {
 
     async fn request(&self, call: &Call) -> Result<http::Request<Bytes>, RequestError> {
         let invalid = |reason: String| RequestError::Invalid { context: call.context(), reason };
+        // The function of a computed value may ask a service, which can have an outage too.
+        let unavailable = |reason| Failed::network(call, TransportError::not_sent(reason)).error;
         let mut parameters: Vec<(String, String)> = call
             .parameters
             .iter()
@@ -268,7 +298,7 @@ impl Client {
             .collect();
         for (name, value) in self.0.parameters.iter().chain(call.extra_parameters.iter()) {
             let value = value.get().await;
-            let value = value.map_err(|e| invalid(format!("the parameter {name}: {e}")))?;
+            let value = value.map_err(|e| unavailable(format!("the parameter {name}: {e}")))?;
             parameters.push((name.clone(), value));
         }
         parameters.sort();
@@ -278,11 +308,15 @@ impl Client {
         }
         let mut request = http::Request::new(call.body.clone());
         *request.method_mut() = call.method.clone();
-        *request.uri_mut() =
-            url.as_str().parse().map_err(|error| invalid(format!("{url}: {error}")))?;
+        request.extensions_mut().insert(call.expected.clone());
+        // The query may contain a credential, so the message omits it.
+        *request.uri_mut() = url
+            .as_str()
+            .parse()
+            .map_err(|error| invalid(format!("the URL is refused: {error}")))?;
         for (name, value) in self.0.headers.iter().chain(call.extra.iter()) {
             let value = value.get().await;
-            let value = value.map_err(|e| invalid(format!("the header {name}: {e}")))?;
+            let value = value.map_err(|e| unavailable(format!("the header {name}: {e}")))?;
             let value = HeaderValue::try_from(value.as_bytes())
                 .map_err(|_| invalid(format!("the value of the header {name} is impossible")))?;
             request.headers_mut().insert(name.clone(), value);
@@ -316,11 +350,12 @@ impl Client {
         let mut body = Joined::default();
         let mut length = 0_usize;
         while let Some(chunk) = chunks.next().await {
-            let chunk = chunk.map_err(|error| Failed::network(call, error))?;
+            let broken = |error| Failed { received: length, ..Failed::network(call, error) };
+            let chunk = chunk.map_err(broken)?;
             length = length.saturating_add(chunk.len());
             if length > self.0.max_answer_bytes {
                 let limit = self.0.max_answer_bytes;
-                return Err(Failed::finally(RequestError::Protocol {
+                return Err(Failed::of(RequestError::Protocol {
                     context: call.context(),
                     reason: format!("the body is larger than max_answer_bytes ({limit})"),
                 }));
@@ -330,89 +365,37 @@ impl Client {
         let body = body.into_bytes();
         Ok(BufferedResponse { status: head.status, headers: head.headers, body, in_doubt: false })
     }
-}
 
-/// Fails a step of a call that takes longer than the call's timeout.
-async fn in_time<T>(
-    call: &Call,
-    step: impl Future<Output = Result<T, Failed>>,
-) -> Result<T, Failed> {
-    timeout(call.timeout, step).await.unwrap_or_else(|_| {
-        let context = call.context();
-        let limit = call.timeout;
-        Err(Failed::finally(RequestError::Timeout { context, limit, outcome_unknown: true }))
-    })
+    /// Fails a step of a call that takes longer than the call's timeout.
+    async fn in_time<T>(
+        &self,
+        call: &Call,
+        step: impl Future<Output = Result<T, Failed>>,
+    ) -> Result<T, Failed> {
+        let sent = Instant::now();
+        timeout(call.timeout, step)
+            .await
+            .unwrap_or_else(|_| Err(Failed::of(self.silence(call, sent))))
+    }
+
+    /// Notes that a call has met silence, and returns its error.
+    pub(crate) fn silence(&self, call: &Call, sent: Instant) -> RequestError {
+        self.note_silence(sent);
+        RequestError::Timeout {
+            context: call.context(),
+            limit: call.timeout,
+            outcome_unknown: true,
+        }
+    }
 }
 
 impl Failed {
-    fn finally(error: RequestError) -> Self {
-        Self { error, retry_after: None }
+    fn of(error: RequestError) -> Self {
+        Self { error, retry_after: None, received: 0 }
     }
 
     fn network(call: &Call, source: TransportError) -> Self {
         let outcome_unknown = source.may_have_been_executed();
-        let error = RequestError::Network { context: call.context(), source, outcome_unknown };
-        Self { error, retry_after: None }
-    }
-}
-
-/// Time of failed attempts after which a warning is logged.
-const WORTH_A_WARNING: Duration = Duration::from_secs(3);
-
-/// The retries of one request so far.
-#[derive(Debug, Default)]
-pub(crate) struct Retries {
-    count: u32,
-    has_warned: bool,
-    since: Option<Instant>,
-    in_doubt: bool,
-}
-
-impl Retries {
-    /// Whether a failed attempt may have been executed. Some errors, such as 429, cannot say so.
-    pub(crate) fn in_doubt(&self) -> bool {
-        self.in_doubt
-    }
-
-    /// Waits before the next attempt, or returns the error that ends them.
-    async fn next(
-        &mut self,
-        client: &Client,
-        call: &Call,
-        failed: Failed,
-    ) -> Result<(), RequestError> {
-        let Failed { error, retry_after } = failed;
-        self.in_doubt |= error.outcome_unknown();
-        let harmless = call.repeatable == Repeatable::Always || !error.outcome_unknown();
-        if error.is_retryable() && harmless {
-            self.wait(client, error, retry_after).await
-        } else {
-            Err(error.in_doubt(self.in_doubt))
-        }
-    }
-
-    /// Waits before the next attempt, or returns the error if the policy allows none.
-    pub(crate) async fn wait(
-        &mut self,
-        client: &Client,
-        error: RequestError,
-        retry_after: Option<Duration>,
-    ) -> Result<(), RequestError> {
-        let elapsed = self.since.get_or_insert_with(Instant::now).elapsed();
-        let fraction = client.0.random.fraction();
-        let Some(delay) = client.0.retry.delay(self.count, elapsed, retry_after, fraction) else {
-            return Err(error.in_doubt(self.in_doubt));
-        };
-        if elapsed >= WORTH_A_WARNING && !self.has_warned {
-            self.has_warned = true;
-            tracing::warn!(%error, "the request fails and is repeated");
-        } else {
-            tracing::debug!(%error, ?delay, "request failed, retrying")
-        }
-        // An early attempt does not count, so that it cannot make the request give up sooner.
-        if hurry::pause(delay, retry_after.unwrap_or_default()).await == Pause::Complete {
-            self.count = self.count.saturating_add(1);
-        }
-        Ok(())
+        Self::of(RequestError::Network { context: call.context(), source, outcome_unknown })
     }
 }

@@ -7,5 +7,5 @@ mod parser;
 
 pub(crate) use batches::Batches;
 pub use events::Events;
-pub(crate) use events::has_events;
+pub(crate) use events::Silence;
 pub(crate) use parser::Event;

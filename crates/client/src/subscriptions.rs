@@ -23,6 +23,7 @@ pub use worker::{Worker, WorkerEvent, WorkerExit};
 
 use crate::error::BufferedResponse;
 use crate::request::Call;
+use crate::transport::Expected;
 use crate::{Client, RequestError, RetryPolicy, Stream};
 
 /// A handle for one subscription. Nothing is sent until an operation is awaited.
@@ -168,7 +169,7 @@ impl Subscription {
         &self,
         spec: &SubscriptionSpec,
     ) -> Result<SubscriptionInfo, SubscriptionError> {
-        self.json(Method::PUT, "", None, &spec.wire()).await
+        self.json(Method::PUT, "", None, &spec.wire(), "id").await
     }
 
     /// Reads the configuration of the subscription, and the acknowledged offset of each stream.
@@ -177,7 +178,8 @@ impl Subscription {
     ///
     /// The subscription does not exist, or the request failed.
     pub async fn get(&self) -> Result<SubscriptionInfo, SubscriptionError> {
-        let call = self.call(Method::GET, "");
+        let mut call = self.call(Method::GET, "");
+        call.expected.member = Some("id");
         let response = self.send(&call).await?;
         parse(&call, &response)
     }
@@ -219,7 +221,7 @@ impl Subscription {
     /// Another worker holds the claim, there is no pending work, or the request failed.
     pub async fn claim(&self, worker: &str) -> Result<Lease, SubscriptionError> {
         let claimed: wire::Claimed =
-            self.json(Method::POST, "/claim", None, &wire::ClaimBody { worker }).await?;
+            self.json(Method::POST, "/claim", None, &wire::ClaimBody { worker }, "wake_id").await?;
         Ok(Lease::new(self.clone(), claimed))
     }
 
@@ -241,7 +243,10 @@ impl Subscription {
 
     fn call(&self, method: Method, path: &str) -> Call {
         let id = utf8_percent_encode(&self.id, NON_ALPHANUMERIC);
-        self.client.call(method, format!("{}/__ds/subscriptions/{id}{path}", self.client.url()))
+        let url = format!("{}/__ds/subscriptions/{id}", self.client.url());
+        let mut call = self.client.call(method, format!("{url}{path}"));
+        call.expected.subscription = (!path.is_empty()).then_some(url);
+        call
     }
 
     fn with_body(
@@ -264,14 +269,17 @@ impl Subscription {
         Ok(call)
     }
 
+    /// Sends a request whose success returns an object with `member`.
     pub(crate) async fn json<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         token: Option<&str>,
         body: &impl Serialize,
+        member: &'static str,
     ) -> Result<T, SubscriptionError> {
-        let call = self.with_body(method, path, token, body)?;
+        let mut call = self.with_body(method, path, token, body)?;
+        call.expected = Expected { member: Some(member), ..Expected::default() };
         let response = self.send(&call).await?;
         parse(&call, &response)
     }

@@ -1,10 +1,11 @@
 //! The transport of requests: over HTTP, or directly to a service in the same process.
 
+mod checked;
 mod http_transport;
 #[cfg(feature = "tls-rustls")]
 mod pem;
+mod proof;
 mod proxy;
-mod recognition;
 #[cfg(feature = "tower")]
 mod service;
 #[cfg(feature = "tls-rustls")]
@@ -19,9 +20,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
+pub(crate) use checked::CheckedTransport;
 pub(crate) use http_transport::{HttpOptions, HttpTransport};
+pub(crate) use proof::{Expected, has_protocol_header, has_type};
 pub use proxy::{environment_proxy, is_local};
-pub(crate) use recognition::Recognition;
 #[cfg(feature = "tower")]
 pub use service::ServiceTransport;
 
@@ -102,6 +104,8 @@ enum Kind {
     Protocol,
     /// The peer's certificate is not accepted.
     Certificate,
+    /// Something else has responded in the server's place.
+    Proxy,
 }
 
 impl TransportError {
@@ -127,7 +131,12 @@ impl TransportError {
     /// Whether the peer speaks another protocol, or its certificate is not accepted. The reason
     /// says what to change.
     pub fn is_misunderstanding(&self) -> bool {
-        self.kind != Kind::Connection
+        matches!(self.kind, Kind::Protocol | Kind::Certificate)
+    }
+
+    /// Whether a proxy or a portal has responded in the server's place.
+    pub fn is_from_proxy(&self) -> bool {
+        self.kind == Kind::Proxy
     }
 
     /// Whether the peer's certificate is not accepted.

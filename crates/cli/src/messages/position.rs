@@ -7,7 +7,7 @@ use streamkeeper_client::{DataBatch, Metadata, ReadError, Stream, StreamOffset};
 use super::conditions::Conditions;
 use super::items::is_json;
 use super::offsets::{distance, earlier};
-use crate::remote::explain::POSITIONS;
+use crate::remote::explain::invalid_position;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
@@ -53,7 +53,7 @@ pub(crate) async fn resolve(
         };
     }
     let invalid = |error| match error {
-        ReadError::InvalidOffset { .. } => Failure::usage(format!("{flag} {text}: {POSITIONS}")),
+        ReadError::InvalidOffset { detail, .. } => invalid_position(flag, text, &detail),
         error => Failure::from(error),
     };
     let one = stream.clone().with_parameter(PAGE_SIZE, "1");
@@ -77,6 +77,9 @@ pub(crate) async fn resolve(
             return Ok(first.next_offset);
         }
         let again = one.read(first.next_offset.back(1)).await?;
+        if again.data.len() < first.data.len() && !found.folded {
+            return Err(page_size_dropped(stream));
+        }
         return Ok(again.start_offset.unwrap_or(first.next_offset));
     }
     // A page counted back from the offset ends at the message of the offset, and returns its end in
@@ -195,12 +198,24 @@ pub(crate) async fn before(
         if page.next_offset <= *end && !page.data.is_empty() {
             from = page.next_offset.clone();
             pages.push(page);
+        } else if size == 1 && !found.folded && has_several_values(&page) {
+            return Err(page_size_dropped(stream));
         } else {
             // A page has at least one message, so the smallest page cannot be reduced.
             size = if size == 1 { 0 } else { size.div_ceil(4) };
         }
     }
     Ok(pages)
+}
+
+fn has_several_values(page: &DataBatch) -> bool {
+    serde_json::from_slice::<Vec<&RawValue>>(&page.data).is_ok_and(|values| values.len() > 1)
+}
+
+/// The server has sent several messages instead of one, so their offsets are unknown.
+fn page_size_dropped(stream: &Stream) -> Failure {
+    let what = "the page is larger than requested. A proxy may have dropped the query";
+    Failure::general(format!("{}: {what} parameter {PAGE_SIZE}", stream.url()))
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub(crate) struct StreamReader {
 enum LiveMode {
     /// The best mode that preserves every byte
     Auto,
-    /// Server-sent events, which may change line endings and invalid UTF-8
+    /// Server-sent events, in which other servers may change line endings and invalid UTF-8
     Sse,
     /// Long-poll requests
     LongPoll,

@@ -1,9 +1,7 @@
 //! The connection of a verb: a client of the server that was chosen, with its credentials.
 
-use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -70,10 +68,6 @@ pub(crate) struct Access {
 
     #[arg(skip)]
     outage_reporter: OutageReporter,
-
-    /// One client for each base URL, because a client learns whether its server is Streamkeeper.
-    #[arg(skip)]
-    clients: Mutex<HashMap<String, Client>>,
 }
 
 impl Connection {
@@ -192,22 +186,15 @@ impl Access {
     /// `limit` is the time for which the command waits for its server; `None` if it never gives up.
     fn client_of(&self, target: &Target, limit: Option<Duration>) -> Result<Client, Failure> {
         self.outage_reporter.set_limit(limit);
-        let url = base(&target.url)?;
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(client) = clients.get(&url) {
-            return Ok(client.clone());
-        }
         let waiting = self.outage_reporter.clone();
-        let mut builder = Client::builder(&url)
+        let mut builder = Client::builder(base(&target.url)?)
             .retry(retry(self.limit_or(SHORT)))
             .transport_layer(move |inner| waiting.layer(inner))
             .user_agent(concat!("streamkeeper-cli/", env!("CARGO_PKG_VERSION")));
         if let Some(authorization) = self.authorization(target)? {
             builder = builder.header("authorization", authorization);
         }
-        let client = self.trust.client(builder)?;
-        clients.insert(url, client.clone());
-        Ok(client)
+        self.trust.client(builder)
     }
 
     fn authorization(&self, target: &Target) -> Result<Option<String>, Failure> {

@@ -30,9 +30,10 @@ const NO_LISTING_HINT: &str = "Check the URL. Listing may be disabled, and other
     command.";
 const REPLACED: &str = "the stream was deleted and created again (stream_replaced), and this \
     command belongs to the earlier one. `streamkeeper head` shows the new one.";
-const OFFSET_LOST: &str = "the stream was deleted, or the offset belongs to an earlier stream with \
-    this name, or to data that was lost when the server was restored from a backup or an archive. \
-    Without an offset, an existing stream is read from its beginning.";
+const OFFSET_LOST: &str = "the offset belongs to an earlier stream with this name, or to data that \
+    was lost when the server was restored from a backup or an archive. Without an offset, the \
+    stream is read from its beginning.";
+const PROXY_HINT: &str = "Check --url or STREAM_URL, and that the proxy reaches the server";
 
 impl From<InvalidOption> for Failure {
     fn from(error: InvalidOption) -> Self {
@@ -99,6 +100,7 @@ pub(crate) const CERTIFICATE_HINT: &str =
 /// The hint for a request that failed in the network.
 fn network_hint(source: &TransportError) -> &'static str {
     match (source.is_misunderstanding(), source.is_about_certificate()) {
+        (false, _) if source.is_from_proxy() => PROXY_HINT,
         (false, _) => NO_SERVER_HINT,
         (true, true) => CERTIFICATE_HINT,
         (true, false) => "Check --url or STREAM_URL",
@@ -172,6 +174,12 @@ impl From<RequestError> for Failure {
                 format!("the server has no space left: {detail}"),
                 "Make room on the server's disk, or delete streams",
             ),
+            RequestError::Server { context, status, code: None, detail, .. }
+                if (502..=504).contains(&status.as_u16()) =>
+            {
+                let what = format!("the server is unavailable ({}): {detail}", status.as_u16());
+                (Code::Unavailable, context, what, "Try again later")
+            }
             RequestError::Server { context, status, detail, .. } if status.is_server_error() => (
                 Code::Unavailable,
                 context,
@@ -195,6 +203,12 @@ impl From<RequestError> for Failure {
             .then(next)
             .then(proxy_hint(&context))
     }
+}
+
+/// The server refuses a position. Its `detail` shows causes such as a query that a proxy repeats.
+pub(crate) fn invalid_position(flag: &str, position: &str, detail: &str) -> Failure {
+    Failure::usage(format!("{flag} {position}: {POSITIONS}"))
+        .then(format!("The server says: {detail}"))
 }
 
 /// There is no such stream.
@@ -306,6 +320,9 @@ impl From<ReadError> for Failure {
             ReadError::Request(error) => error.into(),
             ReadError::NotFound { context } => missing(&context),
             ReadError::Deleted { context } => {
+                Self::new(Code::NotFound, format!("{}: the stream was deleted", context.url))
+            }
+            ReadError::Replaced { context } => {
                 Self::new(Code::NotFound, format!("{}: {OFFSET_LOST}", context.url))
             }
             ReadError::Gone { context, offset, earliest } => {
@@ -313,8 +330,8 @@ impl From<ReadError> for Failure {
                 let next = format!("Read from {earliest}, or with --skip-ahead");
                 Self::new(Code::NotFound, format!("{}: {what}", context.url)).then(next)
             }
-            ReadError::InvalidOffset { offset, .. } => {
-                Self::usage(format!("--from {offset}: {POSITIONS}"))
+            ReadError::InvalidOffset { offset, detail, .. } => {
+                invalid_position("--from", offset.as_str(), &detail)
             }
             error => Self::general(error),
         }

@@ -6,7 +6,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Output;
+use std::process::{Output, Stdio};
 
 use serde_json::Value;
 use streamkeeper_testkit::rig;
@@ -18,13 +18,17 @@ use crate::kit::proxy::{Answer, Proxy};
 
 const NO_ROUTE: Answer = ("404 Not Found", "text/plain", "404 page not found");
 
-/// A proxy without a route, a gateway, a portal, and two other applications.
-const ANSWERS: [Answer; 5] = [
+/// A proxy without a route, gateways, portals, and other applications.
+const ANSWERS: [Answer; 9] = [
     NO_ROUTE,
     ("404 Not Found", "application/problem+json", r#"{"code":"no_route","status":404}"#),
     ("200 OK", "text/html", "<h1>Sign in</h1>"),
     ("200 OK", "application/json", r#"{"status":"ok"}"#),
     ("200 OK", "text/plain", ""),
+    ("204 No Content", "text/plain", ""),
+    ("302 Found", "text/html\r\nlocation: /login", ""),
+    ("410 Gone", "text/html", "<h1>Gone</h1>"),
+    ("502 Bad Gateway", "text/html", "<h1>Bad Gateway</h1>"),
 ];
 
 /// A server, and a proxy at each of its addresses. Each run has its own folder of streams.
@@ -157,8 +161,7 @@ impl Site {
         let count = self.requests();
         assert!(count > 0, "{line}");
         for first in 0..count {
-            let other = ANSWERS[1 + (first + line.len() + rig::seed() as usize) % 4];
-            for answer in if rig::is_long() { ANSWERS.to_vec() } else { vec![NO_ROUTE, other] } {
+            for answer in answers(line, first) {
                 let (output, work) = self.run(line, answer, first..usize::MAX);
                 let case = format!("{line}, {answer:?} from request {first}: {output:?}");
                 if output.status.success() {
@@ -170,28 +173,38 @@ impl Site {
         (expected, count)
     }
 
-    /// Also checks outages of one request. Once the server has responded to `known_after` requests,
-    /// the command must outlast them.
-    fn check(&mut self, line: &str, known_after: usize) {
+    /// Also checks that the command outlasts an outage of one request.
+    fn check(&mut self, line: &str) {
+        self.check_short_outages(line, true);
+    }
+
+    /// A command that cannot repeat one of its requests may fail instead.
+    fn check_short_outages(&mut self, line: &str, must_succeed: bool) {
         let line = format!("{line} --retry-for RETRY");
         let (expected, count) = self.check_lasting_outages(&line);
         for number in 0..count {
-            let (output, work) = self.run(&line, NO_ROUTE, number..number + 1);
-            if output.status.success() || number >= known_after {
-                assert!(output.status.success(), "{line}, request {number}: {output:?}");
-                assert_eq!(work, expected, "{line}, request {number}");
+            for answer in answers(&line, number) {
+                let (output, work) = self.run(&line, answer, number..number + 1);
+                if output.status.success() || must_succeed {
+                    let case = format!("{line}, {answer:?} at request {number}: {output:?}");
+                    assert!(output.status.success(), "{case}");
+                    assert_eq!(work, expected, "{case}");
+                }
             }
         }
     }
+}
+
+/// The responses that a request of a command meets.
+fn answers(line: &str, request: usize) -> Vec<Answer> {
+    let other = 1 + (request + line.len() + rig::seed() as usize) % (ANSWERS.len() - 1);
+    if rig::is_long() { ANSWERS.to_vec() } else { vec![NO_ROUTE, ANSWERS[other]] }
 }
 
 /// Removes what differs between runs: folders, offsets, ids and times. No data has these letters.
 fn without_numbers(text: &str) -> String {
     text.replace(|letter: char| letter.is_ascii_hexdigit() || letter == '.', "")
 }
-
-/// For a command whose responses do not identify Streamkeeper, or that may not repeat a request.
-const NEVER: usize = usize::MAX;
 
 #[test]
 fn commands_that_read_print_everything_or_fail() {
@@ -207,9 +220,9 @@ fn commands_that_read_print_everything_or_fail() {
         "list @/shut --long",
         "log export URL --prefix @/shut",
     ] {
-        site.check(line, 1);
+        site.check(line);
     }
-    site.check("ping -c 2", NEVER);
+    site.check("ping -c 2");
 }
 
 #[test]
@@ -224,29 +237,29 @@ fn commands_that_write_store_everything_or_fail() {
         "append @/open --input input --live --close",
         "close @/open",
     ] {
-        site.check(line, 1);
+        site.check(line);
     }
-    site.check("log import @.export URL --replace", NEVER);
+    site.check("log import @.export URL --replace");
 }
 
 #[test]
 fn commands_that_remove_data_remove_all_of_it_or_fail() {
     let mut site = Site::start("memory");
-    site.check("delete @/open", 1);
-    site.check("delete --prefix @/shut* --yes", 1);
-    site.check("delete @/open @/shut", 1);
-    site.check("erase @/open message:0", 1);
-    for line in ["trim @/open --before now-1", "erase --deleted --prefix @/"] {
-        site.check(line, NEVER);
-    }
+    site.check("delete @/open");
+    site.check("delete --prefix @/shut* --yes");
+    site.check("delete @/open @/shut");
+    site.check("erase @/open message:0");
+    site.check("erase --deleted --prefix @/");
+    site.check("trim @/json --before message:1");
+    site.check_short_outages("trim @/json --before now-1", false);
 }
 
 #[test]
 fn commands_for_subscriptions_do_their_work_or_fail() {
     let mut site = Site::start("memory");
-    site.check("sub create @-new --pattern @/x/* --wake-stream @/wakes", 1);
+    site.check("sub create @-new --pattern @/x/* --wake-stream @/wakes");
     for line in ["sub show @", "sub list @", "sub delete @"] {
-        site.check(line, 1);
+        site.check(line);
     }
 }
 
@@ -311,8 +324,8 @@ fn a_permanent_redirect_is_no_outage() {
 #[test]
 fn a_worker_outlasts_an_outage_at_each_request() {
     let site = &mut Site::start("memory");
-    // The first request identifies the server. The handler ends the worker, its parent.
-    for first in 1..6 {
+    // The handler ends the worker, its parent.
+    for first in 0..7 {
         let folder = site.prepare();
         site.send("PUT", &format!("{folder}/jobs/one"), "content-type: text/plain\r\n", "job");
         let mut numbers = 0..;
@@ -349,7 +362,51 @@ fn another_server_of_the_protocol_answers_a_ping() {
 fn a_web_page_that_mentions_streams_answers_no_ping() {
     for page in ["<address>Web server at streams.example</address>", "no upstream"] {
         let server = Recorder::start("404 Not Found", page);
-        let output = command(&server.url, &["ping"]).output().unwrap();
-        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let output = command(&server.url, &["ping", "--retry-for=0s"]).output().unwrap();
+        assert_eq!(output.status.code(), Some(6), "{output:?}");
+    }
+}
+
+#[test]
+fn a_command_that_meets_only_a_proxy_ends_and_says_so() {
+    let proxy = Recorder::start("404 Not Found", "404 page not found");
+    let lines = ["delete a", "read -f a", "tail -f a b", "append a", "list", "sub work s -- true"];
+    let start = |line: &str| {
+        let mut command = command(&proxy.url, &line.split(' ').collect::<Vec<_>>());
+        command.stderr(Stdio::piped()).spawn().unwrap()
+    };
+    for (line, running) in lines.iter().zip(lines.map(start)) {
+        let output = running.wait_with_output().unwrap();
+        let said = text(&output.stderr);
+        let is_named = said.lines().last().unwrap().contains("a proxy responds with 404");
+        assert!(output.status.code() == Some(6) && is_named, "{line}: {said}");
+    }
+}
+
+#[test]
+fn a_permanent_redirect_is_named() {
+    let proxy = Recorder::start("301 Moved Permanently\r\nLocation: https://b.example/a", "");
+    let output = command(&proxy.url, &["read", "a"]).output().unwrap();
+    assert!(text(&output.stderr).contains("moved to https://b.example/a"), "{output:?}");
+}
+
+#[test]
+fn a_proxy_that_drops_the_query_widens_no_read() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "json", "--json", "--data", "[1,2,3]"]);
+    let second = server.does(&["read", "json", "--from=message:1", "-n1", "--format={offset}"]);
+    let second = second.trim();
+    let proxy = Proxy::start(&server.url);
+    let read = |flag, position| command(&proxy.origin, &["read", "json", flag, position]).output();
+    for (kept, flags) in [(&[][..], &["--from", "--until"][..]), (&["offset"], &["--until"])] {
+        proxy.keep_only(kept);
+        for flag in flags {
+            for position in [second, "message:1", "now-1"] {
+                let output = read(flag, position).unwrap();
+                let is_named = text(&output.stderr).contains("dropped the query");
+                let is_refused = !output.status.success() && output.stdout.is_empty();
+                assert!(is_named && is_refused, "{kept:?} {flag} {position}: {output:?}");
+            }
+        }
     }
 }

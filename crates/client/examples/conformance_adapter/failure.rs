@@ -78,7 +78,9 @@ impl From<ReadError> for Failure {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Request(error) => error.into(),
-            ReadError::NotFound { .. } => Self::new("NOT_FOUND", 404, error),
+            ReadError::NotFound { .. } | ReadError::Deleted { .. } => {
+                Self::new("NOT_FOUND", 404, error)
+            }
             ReadError::InvalidOffset { .. } => Self::new("INVALID_OFFSET", 400, error),
             ReadError::Items { .. } => Self::new("PARSE_ERROR", None, error),
             _ => Self::new("UNEXPECTED_STATUS", 410, error),

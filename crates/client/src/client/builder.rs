@@ -9,7 +9,7 @@ use url::Url;
 
 use super::{Client, Shared};
 use crate::random::Random;
-use crate::transport::{BoxError, HttpOptions, HttpTransport, Recognition, is_local};
+use crate::transport::{BoxError, CheckedTransport, HttpOptions, HttpTransport, is_local};
 use crate::{InvalidOption, RetryPolicy, Transport, Value};
 
 /// A function that wraps a transport.
@@ -84,7 +84,7 @@ impl ClientBuilder {
     }
 
     /// Sends `Authorization: Bearer` with a token that `token` returns for each request, and once
-    /// more if the server answers 401.
+    /// more if the server answers 401. If `token` fails, the request is retried as in an outage.
     pub fn bearer_token_from<F, R>(self, token: F) -> Self
     where
         F: Fn() -> R + Send + Sync + 'static,
@@ -227,12 +227,13 @@ impl ClientBuilder {
             headers.retain(|(known, _)| *known != name);
             headers.push((name, value));
         }
-        let transport = match self.transport {
+        let mut connections = None;
+        let inner = match self.transport {
             Some(transport) => transport,
-            None => Arc::new(HttpTransport::new(&self.http)?),
+            None => connections.insert(Arc::new(HttpTransport::new(&self.http)?)).clone(),
         };
-        let recognition = Recognition::default();
-        let transport = recognition.layer(transport);
+        let transport: Arc<dyn Transport> =
+            Arc::new(CheckedTransport { inner, max_bytes: self.max_answer_bytes });
         let transport = match self.layer {
             Some(layer) => layer(transport),
             None => transport,
@@ -241,7 +242,7 @@ impl ClientBuilder {
             base,
             is_folder: false,
             transport,
-            recognition,
+            connections,
             headers,
             parameters: self.parameters,
             retry: self.retry,

@@ -103,7 +103,7 @@ impl<H: BatchHandler> ConsumerStart<H> {
         Box::pin(async move {
             let exit = run::supervised(options, handler, stopping).await;
             if let ConsumerExit::Failed(ConsumerError::Read(
-                ReadError::NotFound { .. } | ReadError::Deleted { .. },
+                ReadError::NotFound { .. } | ReadError::Deleted { .. } | ReadError::Replaced { .. },
             )) = exit
             {
                 // With these offsets, every restart would fail until the supervisor gives up.

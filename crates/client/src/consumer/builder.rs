@@ -149,7 +149,7 @@ impl<O> ConsumerBuilder<O> {
     /// [`from`](Self::from) `now`. The consumer looks for the stream at least every 2 s.
     ///
     /// By default, the consumer fails with [`ReadError::NotFound`](crate::ReadError::NotFound). It
-    /// also does if it has read the stream before, because then the stream was deleted.
+    /// also fails if it has read the stream before, because then the stream was deleted.
     ///
     /// Messages that are trimmed before the consumer first reads the new stream are not reported.
     pub fn wait_for_stream(mut self) -> Self {

@@ -30,10 +30,15 @@ pub enum ReadError {
         /// The failed request.
         context: RequestContext,
     },
-    /// The stream was deleted, and only its forks still use its data. Or the offset belongs to an
-    /// earlier stream of the name, or to data that a restore has lost.
-    #[error("{context}: the stream was deleted, or a restore has lost the data at the offset")]
+    /// The stream was deleted while it was followed, or only its forks still use its data.
+    #[error("{context}: the stream was deleted")]
     Deleted {
+        /// The failed request.
+        context: RequestContext,
+    },
+    /// The offset belongs to an earlier stream of the name, or to data that a restore has lost.
+    #[error("{context}: the stream was replaced, or a restore has lost the data at the offset")]
+    Replaced {
         /// The failed request.
         context: RequestContext,
     },
@@ -84,6 +89,9 @@ impl ReadError {
     ) -> Self {
         match response.status {
             StatusCode::NOT_FOUND => Self::NotFound { context },
+            StatusCode::GONE if response.code().is_some_and(|code| code == "offset_stale") => {
+                Self::Replaced { context }
+            }
             StatusCode::GONE => match response.offset(header_name::STREAM_EARLIEST_OFFSET) {
                 Some(earliest) => Self::Gone { context, offset: offset.clone(), earliest },
                 None => Self::Deleted { context },

@@ -59,7 +59,7 @@ impl fmt::Display for RequestContext {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RequestError {
-    /// The request could not be built: the URL, a header or a computed value is invalid.
+    /// The request could not be built: the URL or a header is invalid.
     #[error("{context}: {reason}")]
     Invalid {
         /// The failed request.
@@ -103,7 +103,8 @@ pub enum RequestError {
         /// Whether the request may have been executed.
         outcome_unknown: bool,
     },
-    /// The connection failed.
+    /// The connection failed, a proxy has responded in the server's place, or the function of a
+    /// computed value has failed.
     #[error("{context}: {source}")]
     Network {
         /// The failed request.

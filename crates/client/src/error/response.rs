@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, DATE, RETRY_AFTER};
+use http::header::{CONTENT_TYPE, DATE, LOCATION, RETRY_AFTER};
 use http::{HeaderMap, StatusCode};
 use streamkeeper_protocol::header_name;
 
+use crate::transport::has_protocol_header;
 use crate::{RequestContext, RequestError, StreamOffset, clock};
 
 /// Maximum length of a server message that is quoted in an error.
@@ -131,6 +132,30 @@ impl BufferedResponse {
 
     /// The server's explanation in one line.
     pub(crate) fn detail(&self) -> String {
+        let said = self.advice().unwrap_or_else(|| self.explanation());
+        let safe = said.chars().map(|char| if char.is_control() { ' ' } else { char });
+        safe.take(MAX_DETAIL_CHARS).collect()
+    }
+
+    /// The cause and the cure for a status whose body does not name them.
+    fn advice(&self) -> Option<String> {
+        match self.status.as_u16() {
+            // The query may contain a credential.
+            301 | 307 | 308 => {
+                let target = self.header(LOCATION.as_str())?.split('?').next()?;
+                Some(format!("moved to {target}. Use that URL"))
+            }
+            414 | 431 => {
+                Some("the URL or the headers are too long. For many streams, use a prefix".into())
+            }
+            502..=504 if !has_protocol_header(&self.headers) && self.code().is_none() => {
+                Some(format!("{}, probably from a proxy", self.explanation()))
+            }
+            _ => None,
+        }
+    }
+
+    fn explanation(&self) -> String {
         let said = ["detail", "message", "title"].iter().find_map(|name| self.member(name));
         let said = said.unwrap_or_else(|| String::from_utf8_lossy(&self.body).into_owned());
         let said = said.trim();
@@ -141,8 +166,7 @@ impl BufferedResponse {
         if said.starts_with('<') {
             return format!("{reason}, with a web page");
         }
-        let safe = said.chars().map(|char| if char.is_control() { ' ' } else { char });
-        safe.take(MAX_DETAIL_CHARS).collect()
+        said.to_owned()
     }
 
     /// Whether the server rejected the request before executing any part of it.

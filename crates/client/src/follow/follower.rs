@@ -7,7 +7,9 @@ use tokio::time::{Instant, sleep};
 use super::Live;
 use super::fallback::Fallback;
 use super::sse_connection::{Opened, SseConnection};
+use crate::request::Call;
 use crate::retry::Backoff;
+use crate::sse::Silence;
 use crate::{DataBatch, ReadError, RetryPolicy, Stream, StreamOffset};
 
 /// A long-poll that returns nothing within this time has not waited, as during a shutdown of the
@@ -28,11 +30,14 @@ pub(crate) struct Follower {
     short_polls: Backoff,
     /// Whether the last returned batch was up to date, so that empty ones need not be returned.
     told_up_to_date: bool,
+    /// Whether the stream has existed, so that its absence means a deletion.
+    has_found: bool,
 }
 
 enum Phase {
     CatchUp,
-    LongPoll,
+    /// Long-polls, up to a time if SSE is to be tried again.
+    LongPoll(Option<Instant>),
     Sse(Option<Box<SseConnection>>),
     Ended,
 }
@@ -49,6 +54,7 @@ impl Follower {
             fallback: Fallback::default(),
             short_polls: Backoff::new(RetryPolicy::doubling(FIRST_POLL_PAUSE, LONGEST_POLL_PAUSE)),
             told_up_to_date: false,
+            has_found: false,
         }
     }
 
@@ -56,8 +62,12 @@ impl Follower {
         loop {
             let step = match &mut self.phase {
                 Phase::Ended => return None,
-                Phase::CatchUp => self.stream.read_page(&self.offset).await.map(|p| Some(p.batch)),
-                Phase::LongPoll => self.long_poll().await.map(Some),
+                Phase::CatchUp => self.page(self.stream.read_call(&self.offset)).await.map(Some),
+                Phase::LongPoll(Some(until)) if *until <= Instant::now() => {
+                    self.phase = Phase::Sse(None);
+                    continue;
+                }
+                Phase::LongPoll(_) => self.long_poll().await.map(Some),
                 Phase::Sse(_) => self.next_event().await,
             };
             match step {
@@ -74,15 +84,28 @@ impl Follower {
                 }
                 Err(error) => {
                     self.phase = Phase::Ended;
-                    return Some(Err(error));
+                    return Some(Err(match error {
+                        ReadError::NotFound { context } if self.has_found => {
+                            ReadError::Deleted { context }
+                        }
+                        error => error,
+                    }));
                 }
             }
         }
     }
 
+    async fn page(&mut self, mut call: Call) -> Result<DataBatch, ReadError> {
+        call.expected.is_endless = self.live != Live::CatchUp;
+        let page = self.stream.page(&call, &self.offset).await?;
+        self.has_found = true;
+        Ok(page.batch)
+    }
+
     async fn long_poll(&mut self) -> Result<DataBatch, ReadError> {
         let sent = Instant::now();
-        let batch = self.stream.long_poll(&self.offset, self.cursor.as_deref()).await?.batch;
+        let call = self.stream.live_call("long-poll", &self.offset, self.cursor.as_deref());
+        let batch = self.page(call).await?;
         let has_news = !batch.data.is_empty() || batch.closed || batch.next_offset != self.offset;
         if has_news || sent.elapsed() >= SHORT_POLL {
             self.short_polls.reset();
@@ -106,8 +129,7 @@ impl Follower {
         } else if matches!(self.phase, Phase::CatchUp) && (caught_up || stuck) {
             self.phase = match self.live {
                 Live::CatchUp => Phase::Ended,
-                Live::LongPoll => Phase::LongPoll,
-                Live::Auto if self.is_text() => Phase::LongPoll,
+                Live::LongPoll => Phase::LongPoll(None),
                 Live::Sse | Live::Auto => Phase::Sse(None),
             };
         }
@@ -116,13 +138,6 @@ impl Follower {
             self.told_up_to_date = caught_up;
         }
         news.then_some(batch)
-    }
-
-    /// Whether the stream is known to be text, whose bytes events cannot carry.
-    fn is_text(&self) -> bool {
-        let is_text =
-            |known: &str| known.get(..5).is_some_and(|kind| kind.eq_ignore_ascii_case("text/"));
-        self.stream.known_content_type().is_some_and(|known| is_text(known.trim_start()))
     }
 
     /// Returns the next batch of the SSE connection. `None` if the connection or the phase has
@@ -134,8 +149,11 @@ impl Follower {
                 Opened::Connection(opened) if opened.is_exact || self.live == Live::Sse => {
                     *connection = Some(opened);
                 }
-                Opened::Connection(_) => self.phase = Phase::LongPoll,
-                Opened::Unsupported => self.long_poll_instead("the server does not offer SSE"),
+                Opened::Connection(_) => self.phase = Phase::LongPoll(None),
+                Opened::Unsupported => {
+                    self.long_poll_instead(None, "the server does not offer SSE")
+                }
+                Opened::HeldBack => self.long_poll_while_held_back(),
             }
             return Ok(None);
         };
@@ -143,18 +161,30 @@ impl Follower {
         if batch.is_some() {
             return Ok(batch);
         }
-        let lived = open.opened.elapsed();
+        let opened = open.opened;
+        let silence = open.silence();
         *connection = None;
-        if self.fallback.connection_ended(lived) {
-            self.long_poll_instead("SSE connections end at once, perhaps because of a proxy");
-            return Ok(None);
+        if silence.is_some() {
+            self.stream.client.note_silence(opened);
         }
-        sleep(self.fallback.pause(&self.stream.client)).await;
+        if silence == Some(Silence::HeldBack) {
+            self.long_poll_while_held_back();
+        } else if let time @ Some(_) = self.fallback.connection_ended(opened.elapsed()) {
+            self.long_poll_instead(time, "SSE connections end at once, perhaps because of a proxy");
+        } else {
+            sleep(self.fallback.pause(&self.stream.client)).await;
+        }
         Ok(None)
     }
 
-    fn long_poll_instead(&mut self, reason: &str) {
+    fn long_poll_while_held_back(&mut self) {
+        let time = self.fallback.events_are_missing();
+        self.long_poll_instead(Some(time), "events do not arrive, perhaps because a proxy buffers");
+    }
+
+    /// Long-polls for a time, or else for good.
+    fn long_poll_instead(&mut self, time: Option<Duration>, reason: &str) {
         tracing::warn!(stream = self.stream.url(), reason, "long-polling instead of SSE");
-        self.phase = Phase::LongPoll;
+        self.phase = Phase::LongPoll(time.map(|time| Instant::now() + time));
     }
 }

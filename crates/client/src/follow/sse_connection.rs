@@ -1,13 +1,22 @@
 //! One SSE connection: batches until it ends.
 
+use std::time::Duration;
+
 use http::StatusCode;
 use streamkeeper_protocol::header_name::STREAM_SSE_DATA_ENCODING;
 use tokio::time::Instant;
 
 use crate::error::is_json;
-use crate::request::Call;
-use crate::sse::{Batches, Events, has_events};
+use crate::request::{Call, Repeatable};
+use crate::sse::{Batches, Events, Silence};
+use crate::transport::{Expected, has_type};
 use crate::{DataBatch, ReadError, RequestError, Stream, StreamOffset};
+
+/// A server sends its first event at once. Without it in this time, a proxy holds events back.
+const DUE_WITHIN: Duration = Duration::from_secs(3);
+
+/// Asks for text as base64, because events would change its line endings.
+const EXACT_EVENTS: &str = "text/event-stream; encoding=base64";
 
 /// An open connection.
 pub(crate) struct SseConnection {
@@ -25,6 +34,8 @@ pub(crate) enum Opened {
     Connection(Box<SseConnection>),
     /// The server does not support SSE for this stream.
     Unsupported,
+    /// Not even the head of the response has arrived.
+    HeldBack,
 }
 
 impl SseConnection {
@@ -33,8 +44,16 @@ impl SseConnection {
         offset: &StreamOffset,
         cursor: Option<&str>,
     ) -> Result<Opened, ReadError> {
-        let call = stream.live_call("sse", offset, cursor);
-        let response = match stream.client.open(&call).await? {
+        let mut call = stream.live_call("sse", offset, cursor);
+        call.timeout = call.timeout.min(DUE_WITHIN);
+        call.repeatable = Repeatable::UnlessSilent;
+        call.expected = Expected { is_live: true, is_endless: true, ..Expected::default() };
+        call.header("accept", EXACT_EVENTS)?;
+        let response = match stream.client.open(&call).await {
+            Err(RequestError::Timeout { .. }) => return Ok(Opened::HeldBack),
+            response => response?,
+        };
+        let response = match response {
             Ok(response) => response,
             Err(response) => match response.status {
                 StatusCode::NOT_ACCEPTABLE | StatusCode::NOT_IMPLEMENTED => {
@@ -45,16 +64,17 @@ impl SseConnection {
         };
         let (head, body) = response.into_parts();
         let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
-        if !has_events(&head.headers) {
+        if !has_type(&head.headers, "text/event-stream") {
             return Ok(Opened::Unsupported);
         }
         let base64 = header(STREAM_SSE_DATA_ENCODING)
             .is_some_and(|encoding| encoding.eq_ignore_ascii_case("base64"));
         let json = stream.known_content_type().is_some_and(|known| is_json(&known));
         let shared = &stream.client.0;
+        let events = Events::new(body, shared.max_answer_bytes, shared.live_timeout);
         Ok(Opened::Connection(Box::new(Self {
+            events: events.due_within(call.timeout),
             call,
-            events: Events::new(body, shared.max_answer_bytes, shared.live_timeout),
             batches: Batches::new(base64, json),
             is_exact: base64 || json,
             opened: Instant::now(),
@@ -70,6 +90,11 @@ impl SseConnection {
             }
         }
         Ok(None)
+    }
+
+    /// The silence that has ended the connection, if that was the reason.
+    pub(crate) fn silence(&self) -> Option<Silence> {
+        self.events.silence()
     }
 
     fn broken(&self, error: impl std::fmt::Display) -> ReadError {

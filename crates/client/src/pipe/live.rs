@@ -8,7 +8,7 @@ use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::{Stream as Pieces, StreamExt};
 use http::{Method, StatusCode};
 use streamkeeper_protocol::{Offset, header_name};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::reader::lines;
 use super::unconfirmed::Unconfirmed;
@@ -182,6 +182,7 @@ impl LiveAppend {
         send(&pieces, self.unconfirmed.all());
         let call = self.call()?;
         let client = self.stream.client.clone();
+        let sent = Instant::now();
         let mut answer = pin!(client.send_live(&call, body.map(Ok).boxed()));
         let mut deadline = pin!(sleep(MAX_REQUEST_TIME));
         while !self.has_ended && self.unconfirmed.len() < MAX_UNCONFIRMED {
@@ -194,15 +195,8 @@ impl LiveAppend {
             }
         }
         drop(pieces);
-        let answer = match timeout(call.timeout, answer).await {
-            Ok(answer) => answer?,
-            Err(_) => {
-                let context = call.context();
-                let limit = call.timeout;
-                let late = RequestError::Timeout { context, limit, outcome_unknown: true };
-                return Err(late.into());
-            }
-        };
+        let answer = timeout(call.timeout, answer).await;
+        let answer = answer.unwrap_or_else(|_| Err(client.silence(&call, sent)))?;
         self.answered(&call, answer)
     }
 
@@ -350,6 +344,7 @@ impl LiveAppend {
             ReadError::Request(error) => error.into(),
             ReadError::NotFound { context } => AppendError::NotFound { context },
             ReadError::Deleted { context } => AppendError::Deleted { context },
+            ReadError::Replaced { context } => AppendError::Replaced { context },
             error => self.undecided(error),
         }
     }

@@ -15,35 +15,64 @@ pub struct Events {
     parser: Parser,
     parsed: VecDeque<Event>,
     idle_limit: Duration,
+    /// The limit for data that the server has certainly sent: the first event, and the rest of one.
+    due_limit: Duration,
+    has_event: bool,
+    silence: Option<Silence>,
+}
+
+/// The kind of silence that has ended a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Silence {
+    BetweenEvents,
+    /// An event was due, so a proxy may hold it back until its buffer is full.
+    HeldBack,
 }
 
 impl Events {
     /// Reads events of at most `max_bytes`, until the server is silent for `idle_limit`.
     pub fn new(body: TransportBody, max_bytes: usize, idle_limit: Duration) -> Self {
-        Self { body, parser: Parser::new(max_bytes), parsed: VecDeque::new(), idle_limit }
+        Self {
+            body,
+            parser: Parser::new(max_bytes),
+            parsed: VecDeque::new(),
+            idle_limit,
+            due_limit: idle_limit,
+            has_event: false,
+            silence: None,
+        }
+    }
+
+    /// Sets another limit for the first event, and for the rest of an event that has begun.
+    pub(crate) fn due_within(self, due_limit: Duration) -> Self {
+        Self { due_limit, ..self }
     }
 
     /// The next event, or `None` when the connection has ended, for whatever reason.
     pub async fn next(&mut self) -> Result<Option<Event>, TooLarge> {
         loop {
             if let Some(event) = self.parsed.pop_front() {
+                self.has_event = true;
                 return Ok(Some(event));
             }
-            let Ok(Some(Ok(chunk))) = timeout(self.idle_limit, self.body.next()).await else {
+            let (limit, silence) = if !self.has_event || self.parser.is_inside_event() {
+                (self.due_limit, Silence::HeldBack)
+            } else {
+                (self.idle_limit, Silence::BetweenEvents)
+            };
+            let Ok(chunk) = timeout(limit, self.body.next()).await else {
+                self.silence = Some(silence);
                 return Ok(None);
             };
+            let Some(Ok(chunk)) = chunk else { return Ok(None) };
             let mut events = Vec::new();
             self.parser.push(&chunk, &mut events)?;
             self.parsed.extend(events);
         }
     }
-}
 
-/// Whether a response has events.
-pub(crate) fn has_events(headers: &http::HeaderMap) -> bool {
-    let value = headers.get(http::header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    value.is_some_and(|value| {
-        let essence = value.split(';').next().unwrap_or_default().trim();
-        essence.eq_ignore_ascii_case("text/event-stream")
-    })
+    /// The silence that has ended the connection, if that was the reason.
+    pub(crate) fn silence(&self) -> Option<Silence> {
+        self.silence
+    }
 }

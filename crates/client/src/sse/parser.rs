@@ -79,6 +79,11 @@ impl Parser {
         Ok(())
     }
 
+    /// Whether an event has begun, and is not complete.
+    pub(crate) fn is_inside_event(&self) -> bool {
+        self.has_data || self.kind.is_some() || self.id.is_some() || !self.line.is_empty()
+    }
+
     fn extend_line(&mut self, bytes: &[u8]) -> Result<(), TooLarge> {
         if self.line.len().saturating_add(bytes.len()) > self.limit {
             return Err(TooLarge(self.limit));

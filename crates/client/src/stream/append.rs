@@ -190,10 +190,6 @@ impl Append {
     ) -> Result<Appended, AppendError> {
         let has = |name| self.headers.contains_key(name);
         if response.status.is_success() {
-            if response.status != 204 && response.header(PRODUCER_SEQ).is_none() {
-                // Otherwise a portal's page would count as a confirmation.
-                response.required_offset(call.context())?;
-            }
             return Ok(appended(response, has(PRODUCER_ID)));
         }
         let sent = call.text_of("content-type").unwrap_or_default();

@@ -47,6 +47,7 @@ impl Client {
         appends: impl IntoIterator<Item = Append>,
     ) -> Result<Vec<Result<Appended, AppendError>>, RequestError> {
         let mut batch = self.call(Method::POST, [self.url(), BATCH_PATH].concat());
+        batch.expected.member = Some("results");
         let context = batch.context();
         let mut calls = Vec::new();
         let mut entries = Vec::new();

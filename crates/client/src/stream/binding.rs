@@ -92,8 +92,6 @@ impl Stream {
             Err(StreamError::Request(error)) if error.is_retryable() => {
                 return Err(error.before(call.context()));
             }
-            // A portal's page. It would also seem to confirm the request itself.
-            Err(StreamError::Request(error @ RequestError::Protocol { .. })) => return Err(error),
             // The credential may not read, or the request itself will fail with the right error.
             Err(_) => {}
         }

@@ -230,10 +230,6 @@ impl Create {
         if !response.status.is_success() {
             return Err(CreateError::from_response(call.context(), &response, self.is_fork()));
         }
-        if response.status != StatusCode::CREATED {
-            // Otherwise a portal's page would count as an existing stream.
-            response.required_offset(call.context())?;
-        }
         let sent = self.wanted_type().unwrap_or(BYTES);
         let content_type = response.header(CONTENT_TYPE).unwrap_or(sent).to_owned();
         self.stream.learn_content_type(Some(&content_type));

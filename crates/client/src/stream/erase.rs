@@ -6,6 +6,7 @@ use streamkeeper_protocol::header_name::STREAM_ERASE;
 
 use super::Stream;
 use crate::request::Repeatable;
+use crate::transport::Expected;
 use crate::{RequestError, StreamError, StreamOffset};
 
 /// The messages that [`Stream::erase`] has erased.
@@ -64,6 +65,7 @@ impl Stream {
         call.header(STREAM_ERASE, &list)?;
         call.parameters.push(("progress", "true".to_owned()));
         call.has_progress = true;
+        call.expected = Expected { member: Some("messages"), is_live: true, ..Expected::default() };
         let response = self.execute_bound(call.clone()).await?;
         if !response.status.is_success() {
             return Err(super::trim::refusal(&call, &response));

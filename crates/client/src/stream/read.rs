@@ -10,7 +10,7 @@ use streamkeeper_protocol::header_name::{
 
 use super::Stream;
 use crate::batch::{Joined, without_empty_array};
-use crate::request::Call;
+use crate::request::{Call, PAGE_SIZE};
 use crate::{DataBatch, ReadError, RequestError, StreamOffset};
 
 /// A page, and whether the stream is JSON.
@@ -143,20 +143,19 @@ impl Stream {
         ReadError::Items { context: self.call(Method::GET).context(), source }
     }
 
-    pub(crate) async fn read_page(&self, offset: &StreamOffset) -> Result<ReadPage, ReadError> {
-        let mut call = self.call(Method::GET);
-        call.parameters.push(("offset", offset.to_string()));
-        self.page(&call, offset).await
+    async fn read_page(&self, offset: &StreamOffset) -> Result<ReadPage, ReadError> {
+        self.page(&self.read_call(offset), offset).await
     }
 
-    /// Waits for data after `offset`. The server limits the time.
-    pub(crate) async fn long_poll(
-        &self,
-        offset: &StreamOffset,
-        cursor: Option<&str>,
-    ) -> Result<ReadPage, ReadError> {
-        let call = self.live_call("long-poll", offset, cursor);
-        self.page(&call, offset).await
+    /// Creates the request for a page.
+    pub(crate) fn read_call(&self, offset: &StreamOffset) -> Call {
+        let mut call = self.call(Method::GET);
+        call.parameters.push(("offset", offset.to_string()));
+        // Small pages would fold less, and would omit the oldest of the messages that are counted.
+        let mut parameters = self.parameters.iter().chain(&self.client.0.parameters);
+        call.may_shrink = !offset.counts_back()
+            && !parameters.any(|(name, _)| name == PAGE_SIZE || name == "fold");
+        call
     }
 
     pub(crate) fn live_call(
@@ -165,9 +164,8 @@ impl Stream {
         offset: &StreamOffset,
         cursor: Option<&str>,
     ) -> Call {
-        let mut call = self.call(Method::GET);
+        let mut call = self.read_call(offset);
         call.timeout = self.client.0.live_timeout;
-        call.parameters.push(("offset", offset.to_string()));
         call.parameters.push(("live", live.to_owned()));
         if let Some(cursor) = cursor {
             call.parameters.push(("cursor", cursor.to_owned()));
@@ -175,7 +173,11 @@ impl Stream {
         call
     }
 
-    async fn page(&self, call: &Call, offset: &StreamOffset) -> Result<ReadPage, ReadError> {
+    pub(crate) async fn page(
+        &self,
+        call: &Call,
+        offset: &StreamOffset,
+    ) -> Result<ReadPage, ReadError> {
         let response = self.client.execute(call).await?;
         if !matches!(response.status, StatusCode::OK | StatusCode::NO_CONTENT) {
             return Err(ReadError::from_response(call.context(), &response, offset));
@@ -198,12 +200,20 @@ impl Stream {
                 _ => Bytes::new(),
             },
         };
-        // A reader that continued would receive the same data without end.
-        if !batch.data.is_empty() && batch.next_offset == *offset {
-            let reason =
-                "it has data, but the same offset. A proxy may have dropped the query".into();
+        if ignores(&batch, offset) {
+            let reason = format!(
+                "it does not begin at the offset {offset}. A proxy may have dropped the query"
+            );
             return Err(RequestError::Protocol { context: call.context(), reason }.into());
         }
         Ok(ReadPage { batch, json })
     }
+}
+
+/// Whether a page has data from before the requested offset, which a reader would receive again.
+fn ignores(page: &DataBatch, offset: &StreamOffset) -> bool {
+    // Only a page that was read from the beginning names the earliest offset.
+    let is_from_beginning = page.earliest_offset.as_ref().is_some_and(|it| it != offset);
+    let is_unwanted = is_from_beginning && *offset != StreamOffset::beginning();
+    !page.data.is_empty() && (is_unwanted || page.next_offset == *offset)
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
+use tokio::time::Instant;
 
 use super::wire::{AckBody, AckEntry, Acked, Claimed, ReleaseBody};
 use super::{Subscription, SubscriptionError, WorkItem};
@@ -134,6 +135,11 @@ impl Lease {
         self.subscription.post("/release", token, &body).await
     }
 
+    /// See [`Client::note_silence`](crate::Client::note_silence).
+    pub(super) fn note_silence(&self, sent: Instant) {
+        self.subscription.client.note_silence(sent);
+    }
+
     async fn send_acks(&self, acks: &[Ack], done: bool) -> Result<Acked, SubscriptionError> {
         let Claimed { wake_id, generation, token, .. } = &self.claimed;
         let acks: Vec<_> = acks
@@ -141,6 +147,6 @@ impl Lease {
             .map(|ack| AckEntry { stream: &ack.stream, offset: ack.offset.as_str() })
             .collect();
         let body = AckBody { wake_id, generation: *generation, acks: &acks, done };
-        self.subscription.json(Method::POST, "/ack", Some(token), &body).await
+        self.subscription.json(Method::POST, "/ack", Some(token), &body, "ok").await
     }
 }

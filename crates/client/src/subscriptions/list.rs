@@ -120,7 +120,7 @@ impl ListSubscriptions {
         let client = &self.0.client;
         let call = client.call(Method::GET, format!("{}/__ds/subscriptions", client.url()));
         let context = call.context();
-        let page: ListedSubscriptionPage = self.0.request(call).await?;
+        let page: ListedSubscriptionPage = self.0.request(call, "subscriptions").await?;
         self.0.check_names(context, page.subscriptions.iter().map(|listed| &*listed.id))?;
         Ok(page)
     }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{Kind, Transport, TransportBody, TransportError, chain};
 use crate::InvalidOption;
@@ -28,11 +30,50 @@ pub(crate) struct HttpOptions {
 }
 
 /// A pool of connections.
-#[derive(Debug)]
-pub(crate) struct HttpTransport(reqwest::Client);
+pub(crate) struct HttpTransport {
+    settings: Settings,
+    pool: Mutex<Pool>,
+}
+
+struct Pool {
+    client: reqwest::Client,
+    created: Instant,
+}
+
+/// The options, and the certificates that were loaded for them.
+struct Settings {
+    options: HttpOptions,
+    #[cfg(feature = "tls-rustls")]
+    tls: rustls::ClientConfig,
+}
 
 impl HttpTransport {
     pub(crate) fn new(options: &HttpOptions) -> Result<Self, InvalidOption> {
+        let settings = Settings {
+            options: options.clone(),
+            #[cfg(feature = "tls-rustls")]
+            tls: super::tls::config(options)?,
+        };
+        Ok(Self { pool: Mutex::new(settings.new_pool()?), settings })
+    }
+
+    /// Lets later requests use new connections, because one that was sent at `sent` has met silence.
+    /// What has broken its connection has probably broken the idle ones too, and HTTP/2 would use
+    /// the same one again. Running requests keep their connections.
+    pub(crate) fn renew_connections(&self, sent: Instant) {
+        let mut pool = self.pool.lock();
+        // Many requests meet the same silence. The settings have built a pool before.
+        if pool.created <= sent
+            && let Ok(new) = self.settings.new_pool()
+        {
+            *pool = new;
+        }
+    }
+}
+
+impl Settings {
+    fn new_pool(&self) -> Result<Pool, InvalidOption> {
+        let options = &self.options;
         let mut builder = reqwest::Client::builder()
             .connect_timeout(options.connect_timeout)
             .pool_idle_timeout(IDLE)
@@ -54,7 +95,7 @@ impl HttpTransport {
         }
         #[cfg(feature = "tls-rustls")]
         {
-            builder = builder.tls_backend_preconfigured(super::tls::config(options)?);
+            builder = builder.tls_backend_preconfigured(self.tls.clone());
         }
         #[cfg(not(feature = "tls-rustls"))]
         if options.accept_any_certificate
@@ -64,7 +105,7 @@ impl HttpTransport {
             return Err(InvalidOption::new("root_certificate", "needs the feature tls-rustls"));
         }
         let client = builder.build().map_err(|e| InvalidOption::new("connections", chain(&e)))?;
-        Ok(Self(client))
+        Ok(Pool { client, created: Instant::now() })
     }
 }
 
@@ -89,7 +130,7 @@ impl HttpTransport {
         &self,
         request: http::Request<impl Into<reqwest::Body>>,
     ) -> BoxFuture<'static, Result<http::Response<TransportBody>, TransportError>> {
-        let client = self.0.clone();
+        let client = self.pool.lock().client.clone();
         let request = request.map(Into::<reqwest::Body>::into);
         async move {
             let request = reqwest::Request::try_from(request)

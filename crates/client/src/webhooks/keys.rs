@@ -67,7 +67,8 @@ impl WebhookKeys {
 
     async fn fetch(&self) -> Result<HashMap<String, Vec<u8>>, RequestError> {
         let url = format!("{}/__ds/jwks.json", self.client.url());
-        let call = self.client.call(Method::GET, url);
+        let mut call = self.client.call(Method::GET, url);
+        call.expected.member = Some("keys");
         let response = self.client.execute(&call).await?;
         if !response.status.is_success() {
             return Err(RequestError::from_response(call.context(), &response));

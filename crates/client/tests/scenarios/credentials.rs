@@ -42,11 +42,16 @@ async fn a_fixed_token_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn a_token_that_cannot_be_had_is_an_error_of_its_own() {
+async fn a_failure_to_get_a_token_is_retried_and_then_reported() {
     let bench = Bench::start().await;
-    let broken = Value::computed(|| async { Err("the vault is sealed".into()) });
-    let stream = bench.stream("a", "text/plain").await.with_header(AUTHORIZATION, broken);
+    let asked = Arc::new(AtomicUsize::new(0));
+    let token = Value::computed(move || {
+        let is_sealed = asked.fetch_add(1, Ordering::Relaxed) < 8;
+        async move { if is_sealed { Err("the vault is sealed".into()) } else { Ok("t".into()) } }
+    });
+    let stream = bench.stream("a", "text/plain").await.with_header(AUTHORIZATION, token);
     let error = stream.read("-1").await.unwrap_err();
     assert!(error.to_string().contains("the vault is sealed"), "{error}");
     assert_eq!(bench.proxy.seen("GET"), 0);
+    stream.read("-1").await.unwrap();
 }

@@ -151,7 +151,7 @@ async fn a_stream_that_is_deleted_ends_the_reading_with_an_error() {
     batches.next().await.unwrap().unwrap();
     bench.direct.stream("a").delete().await.unwrap();
     let error = batches.next().await.unwrap().unwrap_err();
-    assert!(matches!(error, ReadError::NotFound { .. }), "{error}");
+    assert!(matches!(error, ReadError::Deleted { .. }), "{error}");
     assert!(batches.next().await.is_none());
 }
 
@@ -204,7 +204,10 @@ async fn many_streams_are_followed_over_breaks_without_loss_or_repetition() {
 #[tokio::test]
 async fn a_server_that_follows_one_stream_only_is_named_in_the_error() {
     let bench = Bench::start().await;
-    bench.proxy.script("GET", &[Fault::Answer(404, ""), Fault::Answer(200, "")]);
+    bench.proxy.script(
+        "GET",
+        &[Fault::Text(404, "Stream not found"), Fault::Answer(200, "stream-next-offset: 1\r\n")],
+    );
     for _ in 0..2 {
         let error = bench.client.follow_many("now").next().await.unwrap().unwrap_err();
         assert!(error.to_string().contains("cannot follow many streams"), "{error}");

@@ -1,11 +1,18 @@
 //! A proxy responds in the server's place. Only the server can say that something is gone or stored.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
-use streamkeeper_client::{AppendError, CreateError, Live, ReadError, RequestError, StreamError};
-use streamkeeper_testkit::within;
+use streamkeeper_client::{
+    AppendError, Client, Live, ReadError, RequestError, StreamError, SubscriptionSpec,
+};
+use streamkeeper_testkit::{spawn, within};
 use streamkeeper_testkit_http::Setup;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Barrier;
 
 use crate::kit::{Bench, Fault, quick};
 
@@ -15,8 +22,8 @@ const FOREIGN: [Fault; 10] = [
     Fault::Answer(404, "content-type: application/json\r\n"),
     Fault::Answer(404, "content-type: application/problem+json\r\n"),
     Fault::Answer(410, ""),
-    Fault::Answer(409, "content-type: application/json\r\n"),
-    Fault::Answer(405, ""),
+    Fault::Answer(409, "content-type: text/html\r\n"),
+    Fault::Answer(303, "location: /login\r\n"),
     Fault::Answer(302, "location: /login\r\n"),
     Fault::Answer(200, "content-type: text/html\r\n"),
     Fault::Answer(200, "content-type: application/json\r\n"),
@@ -54,7 +61,7 @@ async fn a_follower_continues_from_any_offset_until_the_stream_is_deleted() {
             assert_eq!(within(from, both).await.0.data, "later");
             bench.direct.stream("a").delete().await.unwrap();
             let end = batches.next().await;
-            assert!(matches!(end, Some(Err(ReadError::NotFound { .. }))), "{end:?}");
+            assert!(matches!(end, Some(Err(ReadError::Deleted { .. }))), "{end:?}");
         }
     }
 }
@@ -114,24 +121,95 @@ async fn a_gateway_may_refuse_the_credential_or_the_size() {
 }
 
 #[tokio::test]
-async fn the_404_of_another_server_is_final() {
-    const PAGE: &str = "stream-next-offset: 7\r\netag: \"L2E=:0:7\"\r\n\
-                        cross-origin-resource-policy: cross-origin\r\n";
-    let bench = start().await;
-    bench.proxy.script("GET", &[Fault::Answer(200, PAGE), Fault::Answer(404, "")]);
-    let stream = bench.client.stream("a");
-    stream.read("-1").await.unwrap();
-    assert!(matches!(stream.read("7").await, Err(ReadError::NotFound { .. })));
-    assert_eq!(bench.proxy.seen("GET"), 2);
+async fn the_first_request_of_a_client_outlasts_a_proxy() {
+    for fault in FOREIGN {
+        let bench = Bench::start().await;
+        let stream = bench.client.stream("a");
+        let once = |method| bench.proxy.script(method, std::slice::from_ref(&fault));
+        once("PUT");
+        assert!(stream.create().data("x").await.unwrap().created, "{fault:?}");
+        once("HEAD");
+        stream.head().await.unwrap();
+        once("GET");
+        assert_eq!(bench.client.list("").page().await.unwrap().streams.len(), 1, "{fault:?}");
+        assert!(bench.proxy.is_done());
+    }
 }
 
 #[tokio::test]
-async fn a_portal_confirms_no_write_before_the_server_is_known() {
-    let bench = start().await;
-    let stream = bench.stream("a", "text/plain").await.with_content_type("text/plain");
-    bench.proxy.script("", &vec![Fault::Answer(200, "content-type: text/html\r\n"); 9]);
-    assert!(matches!(stream.create().await, Err(CreateError::Request(_))));
-    assert!(matches!(stream.append("x").await, Err(AppendError::Request(_))));
-    assert!(matches!(stream.close().await, Err(AppendError::Request(_))));
-    assert!(matches!(stream.delete().await, Err(StreamError::Request(_))));
+async fn our_own_responses_need_no_second_request() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    stream.delete().await.unwrap();
+    assert!(matches!(stream.head().await, Err(StreamError::NotFound { .. })));
+    assert_eq!(bench.proxy.seen("GET"), 0);
+}
+
+#[tokio::test]
+async fn a_get_confirms_the_bare_responses_of_another_server() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    let missing = Fault::Text(404, "Stream not found");
+    bench.proxy.script("", &[Fault::Answer(404, ""), missing.clone()]);
+    assert!(matches!(stream.head().await, Err(StreamError::NotFound { .. })));
+    bench.proxy.script("", &[Fault::Pass, Fault::Answer(204, ""), missing.clone()]);
+    stream.delete().await.unwrap();
+    bench.proxy.script("", &[missing]);
+    assert!(matches!(stream.read("7").await, Err(ReadError::NotFound { .. })));
+    assert_eq!(bench.proxy.seen(""), 6);
+}
+
+#[tokio::test]
+async fn a_bare_204_changes_no_subscription_of_ours() {
+    let bench = Bench::start().await;
+    bench.stream("wakes", "application/json").await;
+    let subscription = bench.client.subscription("s");
+    subscription.create(&SubscriptionSpec::pull_wake("wakes").pattern("in/*")).await.unwrap();
+    bench.proxy.script("POST", &[Fault::Answer(204, "")]);
+    subscription.add_streams(&["more"]).await.unwrap();
+    assert_eq!(subscription.get().await.unwrap().streams.len(), 1);
+}
+
+#[tokio::test]
+async fn refusals_that_no_retry_changes_name_their_cure() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    for (fault, said) in [
+        (Fault::Answer(301, "location: https://b.example/a?key=1\r\n"), "to https://b.example/a. "),
+        (Fault::Answer(414, "content-type: text/html\r\n"), "use a prefix"),
+        (Fault::Answer(431, ""), "use a prefix"),
+        (Fault::Text(400, "Empty parameter"), "Empty parameter"),
+    ] {
+        bench.proxy.script("GET", &[fault]);
+        let error = stream.follow("-1", Live::Auto).try_next().await.unwrap_err();
+        assert!(!error.is_retryable() && error.to_string().contains(said), "{error}");
+    }
+}
+
+/// Responds to one request, after all connections of `together` have one. Then it is silent.
+async fn respond_once(mut connection: TcpStream, together: Option<Arc<Barrier>>) {
+    assert!(connection.read(&mut [0; 1024]).await.unwrap() > 0);
+    if let Some(together) = together {
+        together.wait().await;
+    }
+    connection.write_all(b"HTTP/1.1 204 OK\r\nstream-next-offset: 1\r\n\r\n").await.unwrap();
+    let _ = tokio::io::copy(&mut connection, &mut tokio::io::sink()).await;
+}
+
+#[tokio::test]
+async fn the_attempt_after_a_silence_avoids_the_idle_connections() {
+    const IDLE: usize = 4;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    spawn(async move {
+        let together = Arc::new(Barrier::new(IDLE));
+        for number in 0..2 * IDLE {
+            let (connection, _) = listener.accept().await.unwrap();
+            spawn(respond_once(connection, (number < IDLE).then(|| together.clone())));
+        }
+    });
+    let builder = Client::builder(url).timeout(Duration::from_secs(2));
+    let stream = builder.retry(quick().max_retries(Some(1))).build().unwrap().stream("a");
+    try_join_all((0..IDLE).map(|_| stream.head())).await.unwrap();
+    stream.head().await.unwrap();
 }

@@ -94,6 +94,10 @@ fn explained(failed: LiveAppendError) -> Failure {
                 context.url
             ),
         ),
+        AppendError::TooLarge { context, detail } => {
+            Failure::general(format!("{}: not written: {detail}", context.url))
+                .then("If a proxy limits the size of requests, try again without --live")
+        }
         AppendError::Request(RequestError::Protocol { context, reason }) => {
             Failure::general(format!("{}: unexpected answer: {reason}", context.url))
                 .then("If this server is not Streamkeeper, try again without --live")

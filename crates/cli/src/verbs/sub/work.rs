@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, IsTerminal};
 use std::process::ExitStatus;
 
 use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
-use streamkeeper_client::{Client, DataBatch, StreamOffset};
+use streamkeeper_client::{Client, DataBatch, RequestError, StreamOffset, SubscriptionError};
 use tokio::process::Command;
 use tokio::sync::{Mutex, watch};
 
@@ -23,6 +23,13 @@ pub(super) async fn run(
     command: &[String],
 ) -> Result<(), Failure> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
+    let subscription = client.subscription(id);
+    // A worker outlasts any outage, but a wrong URL must not look like one for ever.
+    if let Err(SubscriptionError::Request(error)) = subscription.get().await
+        && matches!(&error, RequestError::Network { source, .. } if source.is_from_proxy())
+    {
+        return Err(error.into());
+    }
     if io::stderr().is_terminal() {
         note("waiting for data; Ctrl-C ends the worker");
     }
@@ -33,7 +40,7 @@ pub(super) async fn run(
         stop: watch::Sender::new(None),
         running: Mutex::new(()),
     };
-    let worker = client.subscription(id).worker(worker).on_event(report);
+    let worker = subscription.worker(worker).on_event(report);
     let handle = async |item: &WorkItem, batch: &DataBatch| Ok(runner.handle(item, batch).await?);
     let exit = worker.run_until(handle, runner.stopped()).await;
     let stop = runner.stop.borrow().clone();

@@ -9,7 +9,8 @@ use super::StreamUpdates;
 use crate::follow::fallback::Fallback;
 use crate::listing::not_requested;
 use crate::request::Call;
-use crate::sse::{Events, has_events};
+use crate::sse::{Events, Silence};
+use crate::transport::{Expected, has_type};
 use crate::{Client, RequestError, StreamOffset};
 
 /// The error of a server without the extension.
@@ -23,6 +24,9 @@ pub(super) struct Reader {
     position: StreamOffset,
     connection: Option<(Events, Instant)>,
     ends: Fallback,
+    /// Whether a proxy has held events back. There are no long-polls, so the reader then waits
+    /// longer: the proxy passes the events on when the server ends the connection.
+    is_buffered: bool,
     /// Whether the last returned updates were up to date, so that empty ones need not be returned.
     was_up_to_date: bool,
     /// The streams whose data was returned.
@@ -38,6 +42,7 @@ impl Reader {
             position,
             connection: None,
             ends: Fallback::default(),
+            is_buffered: false,
             was_up_to_date: false,
             known: BTreeSet::new(),
         }
@@ -53,10 +58,14 @@ impl Reader {
             };
             let event = events.next().await;
             let opened = *opened;
+            let silence = events.silence();
             let Some(event) = event.map_err(|error| self.broken(error))? else {
-                let lived = opened.elapsed();
                 self.connection = None;
-                self.ends.connection_ended(lived);
+                if let Some(silence) = silence {
+                    self.client.note_silence(opened);
+                    self.is_buffered |= silence == Silence::HeldBack;
+                }
+                self.ends.connection_ended(opened.elapsed());
                 sleep(self.ends.pause(&self.client)).await;
                 continue;
             };
@@ -101,18 +110,20 @@ impl Reader {
             }
             Err(response) => return Err(RequestError::from_response(call.context(), &response)),
         };
-        if !has_events(response.headers()) {
+        if !has_type(response.headers(), "text/event-stream") {
             return Err(self.broken(NOT_OFFERED));
         }
         let shared = &self.client.0;
-        shared.recognition.confirm(response.headers());
-        let body = response.into_body();
-        Ok(Some(Events::new(body, shared.max_answer_bytes, shared.live_timeout)))
+        let events =
+            Events::new(response.into_body(), shared.max_answer_bytes, shared.live_timeout);
+        let patience = if self.is_buffered { 2 } else { 1 };
+        Ok(Some(events.due_within(shared.live_timeout.saturating_mul(patience))))
     }
 
     fn call(&self) -> Call {
         let mut call = self.client.call_for_names();
         call.timeout = self.client.0.live_timeout;
+        call.expected = Expected { is_live: true, is_endless: true, ..Expected::default() };
         call.parameters.push(("live", "sse".to_owned()));
         call.parameters.push(("offset", self.position.to_string()));
         call.parameters.extend(self.prefix.iter().map(|prefix| ("prefix", prefix.clone())));

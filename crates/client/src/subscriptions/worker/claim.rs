@@ -93,9 +93,9 @@ where
                 self.report_skipped(path, cursor, &earliest);
                 return Some(earliest);
             }
-            Err(ReadError::NotFound { .. } | ReadError::Deleted { .. })
-                if !self.unfinished.has_failed(path) =>
-            {
+            Err(
+                ReadError::NotFound { .. } | ReadError::Deleted { .. } | ReadError::Replaced { .. },
+            ) if !self.unfinished.has_failed(path) => {
                 self.report_skipped(path, cursor, &item.tail_offset);
                 // The subscription may name the stream until it learns of the deletion.
                 self.unfinished.fail(path, cursor, Instant::now());

@@ -38,7 +38,7 @@ async fn extend(lease: &Lease, start: Instant) -> Result<Instant, BoxError> {
             Ok(Ok(())) => return Ok(sent_at),
             Ok(Err(error)) if !error.is_retryable() => return Err(error.into()),
             Ok(Err(_)) => sleep(retry_interval(lease)).await,
-            Err(_) => {}
+            Err(_) => lease.note_silence(sent_at),
         }
     }
 }

@@ -19,6 +19,8 @@ pub(crate) enum Fault {
     Pass,
     /// Does not forward the request. Responds with this status and these header lines.
     Answer(u16, &'static str),
+    /// Does not forward the request. Responds with this status and this plain text.
+    Text(u16, &'static str),
     /// Does not forward the request. Closes the connection.
     Drop,
     /// Forwards the request and drops the response.
@@ -135,6 +137,11 @@ async fn carry_out(
                 "HTTP/1.1 {status} Fault\r\nconnection: close\r\ncontent-length: 0\r\n{headers}\r\n"
             );
             client.write_all(head.as_bytes()).await?;
+            client.shutdown().await
+        }
+        Fault::Text(status, text) => {
+            let response = format!("HTTP/1.1 {status} Fault\r\nconnection: close\r\n\r\n{text}");
+            client.write_all(response.as_bytes()).await?;
             client.shutdown().await
         }
         Fault::Drop => Ok(()),
