@@ -36,6 +36,7 @@ pub struct RetryPolicy {
     max_delay: Duration,
     max_retries: Option<u32>,
     max_elapsed: Option<Duration>,
+    max_rate_limited: Option<Duration>,
     max_retry_after: Duration,
 }
 
@@ -49,6 +50,7 @@ impl Default for RetryPolicy {
             max_delay: Duration::from_secs(60),
             max_retries: None,
             max_elapsed: Some(Duration::from_secs(120)),
+            max_rate_limited: None,
             max_retry_after: Duration::from_secs(60),
         }
     }
@@ -95,6 +97,21 @@ impl RetryPolicy {
     pub fn max_elapsed(mut self, elapsed: Option<Duration>) -> Self {
         self.max_elapsed = elapsed;
         self
+    }
+
+    /// Extends [`max_elapsed`](Self::max_elapsed) to this time while the server responds with 429.
+    /// Concurrent requests need that, because they take turns under a rate limit. Default: no
+    /// extension.
+    #[must_use]
+    pub fn max_rate_limited(mut self, elapsed: Duration) -> Self {
+        self.max_rate_limited = Some(elapsed);
+        self
+    }
+
+    /// The policy after a 429.
+    pub(crate) fn while_rate_limited(&self) -> Self {
+        let extension = self.max_rate_limited.unwrap_or_default();
+        self.clone().max_elapsed(self.max_elapsed.map(|elapsed| elapsed.max(extension)))
     }
 
     /// Upper limit for `Retry-After`; longer values are reduced to it. Default: 60 s.

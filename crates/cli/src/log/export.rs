@@ -126,7 +126,7 @@ impl Export {
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
             (_, Location::Directory(dir)) => write_log(dir, &self.prefix, &mut output),
             (_, Location::Server(url)) => terminal::block_on(async {
-                let client = self.access.client(url)?;
+                let client = self.access.concurrent(&self.access.client(url)?)?;
                 remote_export::write(&client, &self.prefix, &mut output).await
             }),
         }

@@ -125,7 +125,7 @@ impl Import {
 
     fn to_server(&self, url: &str) -> Result<(), Failure> {
         let (client, summary) = terminal::block_on(async {
-            let client = self.access.client(url)?;
+            let client = self.access.concurrent(&self.access.client(url)?)?;
             let file = self.open_seekable()?;
             let summary = remote_import::write(&client, &self.file, &file, self.replace).await?;
             Ok((client, summary))

@@ -1,7 +1,9 @@
 //! The connection of a verb: a client of the server that was chosen, with its credentials.
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -24,6 +26,10 @@ const SHORT: Duration = Duration::from_secs(10);
 /// The same for a command that runs until it is stopped: an upgrade of the server should not end
 /// it.
 const LASTING: Duration = Duration::from_secs(3600);
+
+/// Number of streams on which a command works at once. The server stores their changes with one
+/// disk sync.
+pub(crate) const AT_ONCE: usize = 32;
 
 /// Output format of results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -68,6 +74,10 @@ pub(crate) struct Access {
 
     #[arg(skip)]
     outage_reporter: OutageReporter,
+
+    /// One client for each base URL, so that the streams of a command share their connections.
+    #[arg(skip)]
+    clients: Mutex<HashMap<String, Client>>,
 }
 
 impl Connection {
@@ -90,6 +100,11 @@ impl Connection {
                 Ok(client.with_retry(retry(Some(LASTING)))?)
             }
         }
+    }
+
+    /// See [`Access::concurrent`].
+    pub(crate) fn concurrent(&self, client: &Client) -> Result<Client, Failure> {
+        self.access.concurrent(client)
     }
 
     /// The timeout of a request whose duration grows with the data. Only `--retry-for` limits it.
@@ -178,6 +193,14 @@ impl Access {
         self.client_of(&ServerChoice::of_url(url).target()?, self.limit_or(SHORT))
     }
 
+    /// The same client for [`AT_ONCE`] streams at once. Under a rate limit, each request then waits
+    /// as long as all of them would in turn.
+    pub(crate) fn concurrent(&self, client: &Client) -> Result<Client, Failure> {
+        let limit = self.limit_or(SHORT);
+        let in_turn = limit.unwrap_or_default().saturating_mul(AT_ONCE as u32);
+        Ok(client.with_retry(retry(limit).max_rate_limited(in_turn))?)
+    }
+
     /// The time for which requests are retried.
     fn limit_or(&self, default: Duration) -> Option<Duration> {
         Some(self.retry_for.map_or(default, Duration::from))
@@ -186,15 +209,22 @@ impl Access {
     /// `limit` is the time for which the command waits for its server; `None` if it never gives up.
     fn client_of(&self, target: &Target, limit: Option<Duration>) -> Result<Client, Failure> {
         self.outage_reporter.set_limit(limit);
+        let url = base(&target.url)?;
+        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(client) = clients.get(&url) {
+            return Ok(client.clone());
+        }
         let waiting = self.outage_reporter.clone();
-        let mut builder = Client::builder(base(&target.url)?)
+        let mut builder = Client::builder(&url)
             .retry(retry(self.limit_or(SHORT)))
             .transport_layer(move |inner| waiting.layer(inner))
             .user_agent(concat!("streamkeeper-cli/", env!("CARGO_PKG_VERSION")));
         if let Some(authorization) = self.authorization(target)? {
             builder = builder.header("authorization", authorization);
         }
-        self.trust.client(builder)
+        let client = self.trust.client(builder)?;
+        clients.insert(url, client.clone());
+        Ok(client)
     }
 
     fn authorization(&self, target: &Target) -> Result<Option<String>, Failure> {

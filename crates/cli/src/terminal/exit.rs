@@ -140,6 +140,11 @@ impl Failure {
         Self { outcome, ..self }
     }
 
+    /// Whether the failed request may have changed the server's data.
+    pub(crate) fn may_have_changed(&self) -> bool {
+        self.outcome == Some(Outcome::Unknown)
+    }
+
     /// The same failure of one request, after others of the command have changed something.
     pub(crate) fn after_changes(mut self) -> Self {
         if self.outcome == Some(Outcome::Unchanged) {

@@ -5,18 +5,15 @@ use std::io::{self, IsTerminal, Write};
 use clap::Args;
 use futures::TryStreamExt;
 use futures::future::join_all;
-use streamkeeper_client::{Client, RequestError, Stream, StreamError};
+use streamkeeper_client::{Client, Stream, StreamError};
 
 use crate::remote::binding::Binding;
-use crate::remote::connection::Connection;
+use crate::remote::connection::{AT_ONCE, Connection};
 use crate::remote::explain::is_outage;
 use crate::remote::folder::Folder;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::{for_shell, note};
-
-/// Number of concurrent deletions below a prefix. The server stores them with one disk sync.
-const IN_FLIGHT: usize = 32;
 
 /// Delete streams and their data
 ///
@@ -52,17 +49,27 @@ impl Delete {
         // A wrong name is an error before anything is deleted.
         let mut found = Vec::new();
         for name in &self.streams {
-            found.push(self.connection.locate(name)?);
+            let (client, path) = self.connection.locate(name)?;
+            found.push((self.connection.concurrent(&client)?, path));
         }
         let mut done = Ok(());
         let mut has_deleted = false;
-        for (client, path) in &found {
-            match or_nearest(client, path, self.delete(client, path).await).await {
-                Ok(()) => has_deleted = true,
-                Err(failure) if failure.code == Code::NotFound => done = Err(failure.reported()),
-                Err(failure) if has_deleted => return Err(failure.after_changes()),
-                Err(failure) => return Err(failure),
+        for group in found.chunks(AT_ONCE) {
+            let results =
+                join_all(group.iter().map(|(client, path)| self.delete(client, path))).await;
+            has_deleted |= results.iter().any(Result::is_ok);
+            let mut stop = Ok(());
+            for ((client, path), result) in group.iter().zip(results) {
+                match or_nearest(client, path, result).await {
+                    Ok(stream) => report(&stream),
+                    Err(failure) if failure.code == Code::NotFound => {
+                        done = Err(failure.reported())
+                    }
+                    Err(failure) if has_deleted => stop = Err(failure.after_changes().reported()),
+                    Err(failure) => stop = Err(failure.reported()),
+                }
             }
+            stop?;
         }
         done
     }
@@ -82,8 +89,9 @@ impl Delete {
         if !self.yes && !confirm(&what)? {
             return Err(Failure::general("nothing was deleted"));
         }
+        let client = self.connection.concurrent(&client)?;
         let mut has_deleted = false;
-        for group in names.chunks(IN_FLIGHT) {
+        for group in names.chunks(AT_ONCE) {
             match delete_together(&client, group, &mut has_deleted).await {
                 Err(failure) if has_deleted => return Err(failure.after_changes()),
                 deleted => deleted?,
@@ -92,11 +100,10 @@ impl Delete {
         Ok(())
     }
 
-    async fn delete(&self, client: &Client, path: &str) -> Result<(), Failure> {
+    async fn delete(&self, client: &Client, path: &str) -> Result<Stream, Failure> {
         let stream = self.binding.apply(client.stream(path)).await?;
         stream.delete().await?;
-        report(&stream);
-        Ok(())
+        Ok(stream)
     }
 }
 
@@ -125,13 +132,7 @@ async fn delete_together(
     let streams: Vec<Stream> = names.iter().map(|name| client.stream(name)).collect();
     let results = join_all(streams.iter().map(Stream::delete)).await;
     let mut outcome = Ok(());
-    for (stream, mut result) in streams.iter().zip(results) {
-        // Under a low rate limit, the other deletions may have taken every turn.
-        if outcome.is_ok()
-            && matches!(result, Err(StreamError::Request(RequestError::RateLimited { .. })))
-        {
-            result = stream.delete().await;
-        }
+    for (stream, result) in streams.iter().zip(results) {
         match result.map_err(Failure::from) {
             Ok(()) => {
                 *has_deleted = true;

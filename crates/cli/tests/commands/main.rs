@@ -13,6 +13,7 @@ mod leftovers;
 mod lines;
 mod live;
 mod long_work;
+mod many_streams;
 mod matches;
 mod mistakes;
 mod newcomer;

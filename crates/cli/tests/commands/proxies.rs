@@ -342,7 +342,7 @@ fn a_command_that_has_changed_something_does_not_deny_it() {
     const REFUSAL: Answer = ("403 Forbidden", "text/html", "<h1>403</h1>");
     let mut site = Site::start("memory");
     for (line, first) in [
-        ("delete @/open @/shut", 2),
+        ("delete @/open @/shut", 3),
         ("append @/open --input input --live --close", 4),
         ("log import @.export URL --replace", 2),
     ] {

@@ -56,7 +56,11 @@ impl Retries {
     ) -> Result<(), RequestError> {
         let elapsed = self.since.get_or_insert_with(Instant::now).elapsed();
         let fraction = client.0.random.fraction();
-        let Some(delay) = client.0.retry.delay(self.count, elapsed, retry_after, fraction) else {
+        let policy = match error {
+            RequestError::RateLimited { .. } => client.0.retry.while_rate_limited(),
+            _ => client.0.retry.clone(),
+        };
+        let Some(delay) = policy.delay(self.count, elapsed, retry_after, fraction) else {
             return Err(error.in_doubt(self.in_doubt));
         };
         if elapsed >= WORTH_A_WARNING && !self.has_warned {

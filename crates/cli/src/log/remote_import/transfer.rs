@@ -1,0 +1,224 @@
+//! The import of one stream into a running server: its creation, and its data by a `Writer`.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use serde_json::value::RawValue;
+use streamkeeper_client::{
+    AppendError, Client, CreateError, Metadata, RequestError, RetentionLimits, Stream, StreamError,
+    WriterError,
+};
+use streamkeeper_protocol::blank;
+
+use crate::log::lines::{StreamLine, Time};
+use crate::messages::items::is_json;
+use crate::terminal::exit::{Code, Failure};
+
+/// Added to the name of a stream for its trial copy, which so has the same grants and quotas.
+pub(super) const TRIAL: &str = "/streamkeeper-import.tmp";
+
+/// One reading of the export. Only the last one deletes streams.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pass {
+    /// Writes the streams that the server lacks.
+    Create {
+        replace: bool,
+    },
+    /// Writes a trial copy of each other stream. Only the server knows all its limits and grants.
+    Try,
+    Replace,
+}
+
+/// The server's response to a creation.
+enum Creation {
+    Done,
+    Exists,
+    /// The reason why the name is invalid for a new stream. Earlier versions allowed such names.
+    Refused(String),
+}
+
+/// The import of one stream.
+pub(super) struct Transfer {
+    pub(super) line: StreamLine,
+    pub(super) bytes: u64,
+    /// Whether the server's stream may have been changed, and lacks data.
+    pub(super) is_incomplete: bool,
+}
+
+/// The end of a transfer that has not failed.
+pub(super) enum Outcome {
+    Imported,
+    /// The server has a stream of this name, which a later pass replaces.
+    ToReplace,
+    /// The server refuses the name, for this reason.
+    Refused(String),
+    Expired,
+}
+
+/// The reason why data was not written.
+enum WriteFailure {
+    Writer(WriterError),
+    Export(Failure),
+}
+
+impl Transfer {
+    pub(super) fn new(line: StreamLine) -> Self {
+        Self { line, bytes: 0, is_incomplete: false }
+    }
+
+    /// Creates the stream, and writes its lines of data.
+    pub(super) async fn run(
+        &mut self,
+        client: &Client,
+        pass: Pass,
+        data: impl Iterator<Item = Result<Vec<u8>, Failure>>,
+    ) -> Result<Outcome, Failure> {
+        let name = &self.line.stream;
+        let stream = match pass {
+            Pass::Try => client.stream(&format!("{name}{TRIAL}")),
+            _ => client.stream(name),
+        };
+        if let Pass::Try | Pass::Replace = pass {
+            expect_no_forks(&stream).await?;
+            delete(&stream).await.inspect_err(|it| self.is_incomplete |= it.may_have_changed())?;
+            self.is_incomplete = true;
+        }
+        let created = create(&stream, &self.line).await;
+        let created = created.inspect_err(|it| self.is_incomplete |= it.may_have_changed())?;
+        let exists =
+            |hint| Err(Failure::new(Code::Conflict, format!("`{name}` exists already; {hint}")));
+        match (created, pass) {
+            (Creation::Done, _) => self.is_incomplete = true,
+            (Creation::Exists, Pass::Create { replace: true }) => {
+                return expect_no_forks(&stream).await.map(|()| Outcome::ToReplace);
+            }
+            (Creation::Exists, Pass::Create { .. }) => {
+                return exists("choose another server, or replace streams with --replace");
+            }
+            (Creation::Exists, _) => {
+                return exists("another client has created it in the meantime");
+            }
+            (Creation::Refused(why), Pass::Create { .. }) => return Ok(Outcome::Refused(why)),
+            (Creation::Refused(why), _) => {
+                return Err(Failure::general(format!("{name:?}: {why}")));
+            }
+        }
+        let outcome = match self.write(&stream, data).await {
+            Ok(()) => Outcome::Imported,
+            Err(WriteFailure::Writer(WriterError::Failed {
+                error: AppendError::NotFound { .. },
+                ..
+            })) if self.line.expires_at.is_some() => Outcome::Expired,
+            Err(WriteFailure::Writer(error)) => return Err(error.into()),
+            Err(WriteFailure::Export(failure)) => return Err(failure),
+        };
+        self.is_incomplete = false;
+        Ok(outcome)
+    }
+
+    async fn write(
+        &mut self,
+        stream: &Stream,
+        data: impl Iterator<Item = Result<Vec<u8>, Failure>>,
+    ) -> Result<(), WriteFailure> {
+        // The stream is new, so no epoch is in use.
+        let writer = stream.writer("streamkeeper-import").epoch(0).max_batch_items(1000);
+        let writer = writer.start().map_err(Failure::from)?;
+        for data in data {
+            let data = data?;
+            self.bytes += data.len() as u64;
+            if !is_json(&self.line.content_type) {
+                writer.append(data).await?;
+                continue;
+            }
+            let data = blank::without_left_out(&data.into());
+            // Each message ends with a comma, but an array has none after the last one.
+            let inside = data.strip_suffix(b",").unwrap_or(&data);
+            let array = [b"[", inside, b"]"].concat();
+            let items: Vec<&RawValue> = serde_json::from_slice(&array)
+                .map_err(|error| Failure::general(format!("`{}`: {error}", stream.path())))?;
+            for item in items {
+                writer.append(item.get().to_owned()).await?;
+            }
+        }
+        if self.line.closed {
+            Ok(writer.close().await.map(drop)?)
+        } else {
+            Ok(writer.detach().await?)
+        }
+    }
+}
+
+impl From<WriterError> for WriteFailure {
+    fn from(error: WriterError) -> Self {
+        Self::Writer(error)
+    }
+}
+
+impl From<Failure> for WriteFailure {
+    fn from(failure: Failure) -> Self {
+        Self::Export(failure)
+    }
+}
+
+async fn create(stream: &Stream, line: &StreamLine) -> Result<Creation, Failure> {
+    if line.stream.starts_with('/') {
+        // The client would address the stream without the slash.
+        return Ok(Creation::Refused("the name begins with a slash".to_owned()));
+    }
+    let mut create = stream.create().content_type(&line.content_type);
+    if let Some(seconds) = line.ttl_seconds {
+        create = create.ttl(Duration::from_secs(seconds));
+    }
+    match &line.expires_at {
+        None => {}
+        Some(Time::Text(text)) => create = create.expires_at(text),
+        Some(Time::Millis(millis)) => {
+            let at = UNIX_EPOCH + Duration::from_millis(*millis);
+            create = create.expires_at(humantime::format_rfc3339_millis(at).to_string());
+        }
+    }
+    if let Some(limit) = line.size_limit {
+        create = create.max_bytes(limit);
+    }
+    if line.folded {
+        create = create.folded();
+    }
+    let create = create.retention(RetentionLimits {
+        max_age: line.max_age().map(Duration::from_millis),
+        max_messages: line.max_messages,
+        max_bytes: line.max_bytes,
+    });
+    match create.await {
+        Ok(created) if created.created => Ok(Creation::Done),
+        Ok(_) | Err(CreateError::Conflict { .. }) => Ok(Creation::Exists),
+        Err(CreateError::Request(RequestError::Server { code: Some(code), detail, .. }))
+            if code == "invalid_stream_name" =>
+        {
+            Ok(Creation::Refused(detail))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Fails if the name of a stream would stay in use after a deletion.
+async fn expect_no_forks(stream: &Stream) -> Result<(), Failure> {
+    match stream.head().await {
+        Ok(Metadata { fork_count: 0, .. }) | Err(StreamError::NotFound { .. }) => Ok(()),
+        Ok(_) | Err(StreamError::Deleted { .. }) => {
+            let name = stream.path();
+            let message = format!(
+                "`{name}` was not replaced: its forks keep the name in use. Delete them first"
+            );
+            Err(Failure::new(Code::Conflict, message))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Deletes a stream if it exists.
+pub(super) async fn delete(stream: &Stream) -> Result<(), Failure> {
+    match stream.delete().await {
+        Err(StreamError::NotFound { .. }) => Ok(()),
+        deleted => Ok(deleted?),
+    }
+}

@@ -1,0 +1,83 @@
+//! Commands that work on many streams at once.
+
+use crate::kit::Server;
+use crate::kit::client::{command, succeeded, text};
+use crate::kit::proxy::Proxy;
+
+/// More than the streams of one group.
+const COUNT: usize = 40;
+
+fn names() -> Vec<String> {
+    (0..COUNT).map(|number| format!("s/{number:02}")).collect()
+}
+
+/// An export of small streams, with a large one among them.
+fn export() -> String {
+    let server = Server::in_memory(&[]);
+    for name in names() {
+        server.does(&["create", &name, "--data", &name]);
+    }
+    server.takes(&["append", "s/05"], "a long line\n".repeat(200_000).as_bytes());
+    server.does(&["log", "export", &server.url])
+}
+
+fn import(url: &str, export: &str, flags: &[&str]) -> std::process::Output {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, export).expect("it is written");
+    let mut import = command(url, &["log", "import"]);
+    import.arg(file.path()).arg(url).args(flags).output().expect("it runs")
+}
+
+#[test]
+fn streams_are_moved_listed_and_deleted_in_order_under_the_servers_limits() {
+    let export = export();
+    for limit in ["--max-request-rate=50", "--max-connections-per-address=2"] {
+        let server = Server::in_memory(&[limit]);
+        let imported = import(&server.url, &export, &[]);
+        assert!(imported.status.success(), "{imported:?}");
+        assert!(server.does(&["log", "export", &server.url]) == export, "{limit}");
+        let list = server.does(&["list", "-l"]);
+        let listed: Vec<_> = list.lines().filter_map(|line| line.rsplit(' ').next()).collect();
+        assert_eq!(listed, names());
+        succeeded(server.command(&["delete"]).args(names()));
+        assert_eq!(server.does(&["list"]), "");
+    }
+}
+
+#[test]
+fn no_request_for_a_small_stream_waits_for_another_stream() {
+    let server = Server::in_memory(&[]);
+    let proxy = Proxy::start(&server.url);
+    let run = |line: &[&str], work: &dyn Fn() -> bool| {
+        // The proxy refuses `s/00` until it has seen a request for `s/01`.
+        let mut has_seen = false;
+        proxy.set(move |head| {
+            has_seen |= head.contains("/s/01");
+            (head.contains("/s/00") && !has_seen).then_some(("503 Later", "text/plain", ""))
+        });
+        assert!(work(), "{line:?}");
+    };
+    run(&["log", "import"], &|| import(&proxy.origin, &export(), &[]).status.success());
+    for line in
+        [&["list", "-l"][..], &["log", "export", &proxy.origin], &["delete", "s/00", "s/01"]]
+    {
+        run(line, &|| command(&proxy.origin, line).output().expect("it runs").status.success());
+    }
+}
+
+#[test]
+fn a_failed_import_names_every_stream_that_is_not_whole() {
+    let server = Server::in_memory(&[]);
+    let proxy = Proxy::start(&server.url);
+    let fails = |head: &str| {
+        ["07", "09"].iter().any(|it| head.starts_with(&format!("POST /v1/stream/s/{it}")))
+    };
+    proxy.set(move |head| fails(head).then_some(("403 Forbidden", "text/plain", "")));
+    let failed = import(&proxy.origin, &export(), &[]);
+    let said = text(&failed.stderr);
+    let named: Vec<_> = said.lines().filter(|line| line.ends_with("is not whole")).collect();
+    assert_eq!(named, ["`s/07` is not whole", "`s/09` is not whole"], "{said}");
+    let whole = server.does(&["list"]).lines().count() - named.len();
+    assert!(said.contains(&format!("imported before: {whole} streams")), "{said}");
+    assert_eq!(failed.status.code(), Some(5));
+}
