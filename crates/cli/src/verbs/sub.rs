@@ -3,6 +3,8 @@
 mod process_group;
 mod work;
 
+use std::num::NonZeroUsize;
+
 use clap::{ArgGroup, Args, Subcommand};
 use futures::TryStreamExt;
 use serde_json::json;
@@ -76,6 +78,10 @@ enum Action {
         /// Name of this worker
         #[arg(long, value_name = "NAME", default_value = "streamkeeper-cli")]
         worker: String,
+        /// Number of streams for which the command runs at the same time. The batches of one
+        /// stream always run in order
+        #[arg(long, value_name = "COUNT", default_value = "1")]
+        concurrency: NonZeroUsize,
         #[command(flatten)]
         connection: Connection,
         /// The command and its arguments. It receives the data on standard input, and the variables
@@ -129,8 +135,8 @@ impl Sub {
             }
             Action::List { prefix, connection } => list(&prefix, &connection).await,
             Action::Delete { id, connection } => delete(&connection.client()?, &id).await,
-            Action::Work { id, worker, connection, command } => {
-                work::run(&connection.worker_client()?, &id, worker, &command).await
+            Action::Work { id, worker, concurrency, connection, command } => {
+                work::run(&connection.worker_client()?, &id, worker, concurrency, &command).await
             }
         }
     }

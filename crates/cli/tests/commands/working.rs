@@ -17,7 +17,12 @@ fn server() -> Server {
 
 /// Starts a worker, and returns it with the output of its commands.
 fn work(server: &Server, script: &str) -> (Started, BufReader<ChildStdout>) {
-    let mut work = server.command(&["sub", "work", "s", "--", "sh", "-c", script]);
+    work_with(server, &[], script)
+}
+
+fn work_with(server: &Server, flags: &[&str], script: &str) -> (Started, BufReader<ChildStdout>) {
+    let mut work = server.command(&["sub", "work", "s"]);
+    work.args(flags).args(["--", "sh", "-c", script]);
     work.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut work = Started(work.spawn().expect("it starts"));
     let output = BufReader::new(work.0.stdout.take().expect("its output"));
@@ -74,4 +79,19 @@ fn a_worker_does_not_announce_that_it_gives_up() {
     let waiting = lines.find_map(|line| line.ok().filter(|line| line.starts_with("waiting for ")));
     let waiting = waiting.expect("a message");
     assert!(waiting.ends_with("(503)") || waiting.ends_with("to answer"), "{waiting}");
+}
+
+#[test]
+fn concurrent_commands_all_end_with_the_worker() {
+    for signal in [Signal::TERM, Signal::KILL] {
+        let server = server();
+        for name in ["in/1", "in/2", "in/3"] {
+            server.does(&["append", name, "--json", "1"]);
+        }
+        let script = "cat > /dev/null; echo started; sleep 30; echo survived";
+        let (worker, mut output) = work_with(&server, &["--concurrency=2"], script);
+        assert_eq!([next_line(&mut output), next_line(&mut output)], ["started"; 2]);
+        rig::signal(worker.0.id(), signal).expect("it runs");
+        assert_eq!(rest(output), "");
+    }
 }

@@ -4,7 +4,7 @@
 //! work is pending and no lease is held. A worker repeats these steps (`run`):
 //!
 //! 1. It claims the work, and extends the lease in the background (`heartbeat`).
-//! 2. It passes each batch to the handler, and acknowledges it at once (`claim`).
+//! 2. It passes each batch to the handler, and queues its acknowledgement at once (`claim`).
 //! 3. It skips a stream that has failed until its pause has ended (`unfinished`).
 //! 4. It ends the lease. If no cursor has moved, it first waits for up to a second, because the
 //!    failing streams cause the next wake immediately.
@@ -18,8 +18,11 @@ mod heartbeat;
 mod run;
 mod unfinished;
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
+
+use streamkeeper_protocol::subscription::MAX_WAKE_STREAMS;
 
 pub use self::event::WorkerEvent;
 
@@ -117,7 +120,8 @@ impl Worker {
     }
 
     /// Runs until the subscription is gone. `handle` receives the batches of each stream in order,
-    /// one at a time. A batch is acknowledged when `handle` returns `Ok`.
+    /// one at a time. A batch is acknowledged when `handle` returns `Ok`. The next stream does not wait
+    /// for that, so several streams share one request.
     ///
     /// After an `Err`, the worker continues with other streams. This or another worker later reads
     /// again from the same [`start_offset`](DataBatch::start_offset), so the repeated batch may
@@ -131,7 +135,7 @@ impl Worker {
     where
         F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
     {
-        Run::new(self, handle).until_exit().await
+        self.run_until(handle, std::future::pending()).await
     }
 
     /// Like [`run`](Self::run), but stops when `stop` completes. A running call of `handle` is then
@@ -141,14 +145,22 @@ impl Worker {
     where
         F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
     {
-        let mut run = Run::new(self, handle);
-        tokio::select! {
-            biased;
-            () = stop => {}
-            exit = run.until_exit() => return exit,
-        }
-        run.stop().await;
-        WorkerExit::Stopped
+        Run::new(self, vec![handle]).until(stop).await
+    }
+
+    /// Like [`run_until`](Self::run_until), but calls `handle` for up to `concurrency` streams at
+    /// once, within the caller's task. The batches of one stream still run in order, one at a time.
+    pub async fn run_concurrently<F>(
+        self,
+        concurrency: NonZeroUsize,
+        handle: F,
+        stop: impl Future<Output = ()>,
+    ) -> WorkerExit
+    where
+        F: AsyncFn(&WorkItem, &DataBatch) -> Result<(), BoxError>,
+    {
+        let handlers = vec![&handle; concurrency.get().min(MAX_WAKE_STREAMS)];
+        Run::new(self, handlers).until(stop).await
     }
 
     fn report(&self, event: &WorkerEvent) {

@@ -1,6 +1,7 @@
 //! A worker whose handler fails, whose server is unavailable, or whose data was removed. The tests
 //! run in paused time, and the server's clock moves only when a test moves it.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -24,6 +25,9 @@ const LEASE: Duration = Duration::from_secs(30);
 struct Network {
     is_down: AtomicBool,
     claims: AtomicUsize,
+    acks: AtomicUsize,
+    /// A stream whose acknowledgements the server refuses.
+    refused: Mutex<Option<&'static str>>,
 }
 
 struct Unreliable(ServiceTransport<StreamService>, Arc<Network>);
@@ -31,10 +35,17 @@ struct Unreliable(ServiceTransport<StreamService>, Arc<Network>);
 impl Transport for Unreliable {
     fn send(
         &self,
-        request: http::Request<Bytes>,
+        mut request: http::Request<Bytes>,
     ) -> BoxFuture<'static, Result<http::Response<TransportBody>, TransportError>> {
         if request.uri().path().ends_with("/claim") {
             self.1.claims.fetch_add(1, Ordering::SeqCst);
+        }
+        if request.uri().path().ends_with("/ack") {
+            self.1.acks.fetch_add(1, Ordering::SeqCst);
+        }
+        if let Some(path) = *self.1.refused.lock() {
+            let body = String::from_utf8_lossy(request.body()).replace(path, "not/linked");
+            *request.body_mut() = body.into();
         }
         if self.1.is_down.load(Ordering::SeqCst) {
             return Box::pin(async { Err(TransportError::not_sent("the network is down")) });
@@ -209,4 +220,46 @@ async fn a_worker_stops_during_an_outage() {
     let exit = queue.worker.clone().run_until(handle, sleep(SECOND)).await;
     assert!(matches!(exit, WorkerExit::Stopped), "{exit}");
     assert!(began.elapsed() < 7 * SECOND, "{:?}", began.elapsed());
+}
+
+/// Works on 20 streams with four handlers that take a second. Returns the second in which
+/// each call has begun.
+async fn work_concurrently(queue: &Queue) -> Vec<u64> {
+    for number in 10..30 {
+        queue.add(&format!("jobs/{number}")).await;
+    }
+    let starts = Arc::new(Mutex::new(Vec::new()));
+    let recorded = starts.clone();
+    let began = Instant::now();
+    let handle = async move |_: &_, _: &_| {
+        recorded.lock().push(began.elapsed().as_secs());
+        sleep(SECOND).await;
+        Ok(())
+    };
+    let four = NonZeroUsize::new(4).unwrap();
+    let stop = sleep(SECOND * 11 / 2);
+    spawn(queue.worker.clone().run_concurrently(four, handle, stop)).await.unwrap();
+    starts.lock().clone()
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_run_concurrently_and_share_acknowledgements() {
+    let queue = Queue::new().await;
+    let starts = work_concurrently(&queue).await;
+    assert_eq!(starts, (0..20).map(|call| call / 4).collect::<Vec<_>>());
+    for number in 10..30 {
+        assert!(queue.is_acknowledged(&format!("jobs/{number}")).await, "{number}");
+    }
+    let acks = queue.network.acks.load(Ordering::SeqCst);
+    assert!(acks <= 11, "{acks} requests for 20 streams");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_acknowledgement_holds_back_no_other_stream() {
+    let queue = Queue::new().await;
+    *queue.network.refused.lock() = Some("jobs/12");
+    assert_eq!(work_concurrently(&queue).await.len(), 20);
+    for number in 10..30 {
+        assert_eq!(queue.is_acknowledged(&format!("jobs/{number}")).await, number != 12);
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::io::{self, PipeWriter, Write};
 use std::process::{ExitStatus, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
@@ -15,18 +16,21 @@ const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Interval at which a terminated group is checked for remaining processes.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Reads one process group per line, and kills the last one when its input ends.
-const WATCHDOG_SCRIPT: &str =
-    r#"while read -r line; do group=$line; done; [ -z "$group" ] || kill -s KILL -- "-$group""#;
+/// Reads lines of process groups, and kills those of the last line when its input ends.
+const WATCHDOG_SCRIPT: &str = r#"while read -r line; do groups=$line; done
+for group in $groups; do kill -s KILL -- "-$group"; done"#;
 
-/// A shell that kills the running command if this process dies without a chance to do so. Signals
-/// for the worker's own process group reach neither the command nor this shell.
-pub(super) struct Watchdog(Option<PipeWriter>);
+/// A shell that kills the running commands if this process dies without a chance to do so. Signals
+/// for the worker's own process group reach neither the commands nor this shell.
+pub(super) struct Watchdog {
+    input: Option<PipeWriter>,
+    groups: Mutex<Vec<u32>>,
+}
 
 impl Watchdog {
     /// Starts the watchdog. It does nothing on a system without `/bin/sh`.
     pub(super) fn start() -> Self {
-        Self(Self::start_shell().ok())
+        Self { input: Self::start_shell().ok(), groups: Mutex::default() }
     }
 
     fn start_shell() -> io::Result<PipeWriter> {
@@ -37,11 +41,14 @@ impl Watchdog {
         Ok(writer)
     }
 
-    fn watch(&self, group: Option<Pid>) {
-        let Some(mut input) = self.0.as_ref() else { return };
-        let group = group.map(|group| group.as_raw_nonzero().to_string()).unwrap_or_default();
+    /// Changes the process groups that the shell would kill.
+    fn update(&self, change: impl FnOnce(&mut Vec<u32>)) {
+        let Some(mut input) = self.input.as_ref() else { return };
+        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut groups);
+        let line: String = groups.iter().map(|group| format!("{group} ")).collect();
         // The worker can continue without its watchdog.
-        let _ = input.write_all(format!("{group}\n").as_bytes());
+        let _ = input.write_all(format!("{line}\n").as_bytes());
     }
 }
 
@@ -51,14 +58,17 @@ pub(super) struct ProcessGroup<'a> {
     /// `None` once the group must not be signalled any more.
     id: Option<Pid>,
     watchdog: &'a Watchdog,
+    /// The group as the watchdog knows it.
+    watched: Option<u32>,
 }
 
 impl<'a> ProcessGroup<'a> {
     pub(super) fn start(command: &mut Command, watchdog: &'a Watchdog) -> io::Result<Self> {
         let leader = command.stdin(Stdio::piped()).process_group(0).spawn()?;
         let id = leader.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        watchdog.watch(id);
-        Ok(Self { leader, id, watchdog })
+        let watched = leader.id();
+        watchdog.update(|groups| groups.extend(watched));
+        Ok(Self { leader, id, watchdog, watched })
     }
 
     /// Writes the input of the command, and waits until it exits.
@@ -97,6 +107,6 @@ impl Drop for ProcessGroup<'_> {
         if let Some(id) = self.id {
             let _ = kill_process_group(id, Signal::KILL);
         }
-        self.watchdog.watch(None);
+        self.watchdog.update(|groups| groups.retain(|group| Some(*group) != self.watched));
     }
 }

@@ -2,12 +2,13 @@
 
 use std::future::pending;
 use std::io::{self, ErrorKind, IsTerminal};
+use std::num::NonZeroUsize;
 use std::process::ExitStatus;
 
 use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
 use streamkeeper_client::{Client, DataBatch, RequestError, StreamOffset, SubscriptionError};
 use tokio::process::Command;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{RwLock, watch};
 
 use super::process_group::{ProcessGroup, Watchdog};
 use crate::remote::nearest::or_other_url;
@@ -20,6 +21,7 @@ pub(super) async fn run(
     client: &Client,
     id: &str,
     worker: String,
+    concurrency: NonZeroUsize,
     command: &[String],
 ) -> Result<(), Failure> {
     let Some((program, arguments)) = command.split_first() else { return Ok(()) };
@@ -38,11 +40,11 @@ pub(super) async fn run(
         arguments,
         watchdog: Watchdog::start(),
         stop: watch::Sender::new(None),
-        running: Mutex::new(()),
+        running: RwLock::new(()),
     };
     let worker = subscription.worker(worker).on_event(report);
     let handle = async |item: &WorkItem, batch: &DataBatch| Ok(runner.handle(item, batch).await?);
-    let exit = worker.run_until(handle, runner.stopped()).await;
+    let exit = worker.run_concurrently(concurrency, handle, runner.stopped()).await;
     let stop = runner.stop.borrow().clone();
     match (exit, stop) {
         (_, Some(Stop::CannotStart(why))) => Err(Failure::usage(why)),
@@ -74,8 +76,8 @@ struct CommandRunner<'a> {
     arguments: &'a [String],
     watchdog: Watchdog,
     stop: watch::Sender<Option<Stop>>,
-    /// Locked while processes of the command are running.
-    running: Mutex<()>,
+    /// Locked for reading while processes of the command are running.
+    running: RwLock<()>,
 }
 
 impl CommandRunner<'_> {
@@ -97,7 +99,7 @@ impl CommandRunner<'_> {
         item: &WorkItem,
         batch: &DataBatch,
     ) -> Option<io::Result<ExitStatus>> {
-        let _running = self.running.lock().await;
+        let _running = self.running.read().await;
         if self.stop.borrow().is_some() {
             return None;
         }
@@ -137,7 +139,7 @@ impl CommandRunner<'_> {
             () = interrupted() => drop(self.stop.send_replace(Some(Stop::Signal))),
             () = terminated() => drop(self.stop.send_replace(Some(Stop::Signal))),
         }
-        drop(self.running.lock().await);
+        drop(self.running.write().await);
     }
 
     async fn stop_requested(&self) {

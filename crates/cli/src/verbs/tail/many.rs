@@ -250,6 +250,7 @@ fn print(printer: &mut Printer, update: &StreamUpdate, items: &[Item]) -> Result
         StreamStatus::Missing => "the stream does not exist yet",
         StreamStatus::Forbidden => "the token may not read the stream",
         StreamStatus::Trimmed => "messages were deleted before they could be printed",
+        StreamStatus::Replaced => "the server has lost data, so earlier messages may be undone",
         StreamStatus::Unavailable => "the stream cannot be read at the moment",
         status => &status.to_string(),
     };

@@ -81,6 +81,9 @@ pub enum StreamStatus {
     Forbidden,
     /// Data was removed before it could be returned. The next data is that at the offset.
     Trimmed,
+    /// A loss of data has undone messages that were returned, or the close. The next data is that at
+    /// the offset. If you keep a copy of the stream, discard it and read the stream again.
+    Replaced,
     /// The stream cannot be read at the moment.
     Unavailable,
     /// The stream is new, and one more than the server follows on one connection.
@@ -190,6 +193,7 @@ impl From<String> for StreamStatus {
             "missing" => Self::Missing,
             "forbidden" => Self::Forbidden,
             "trimmed" => Self::Trimmed,
+            "replaced" => Self::Replaced,
             "unavailable" => Self::Unavailable,
             "too_many_streams" => Self::TooManyStreams,
             _ => Self::Other(name.into()),
@@ -205,6 +209,7 @@ impl fmt::Display for StreamStatus {
             Self::Missing => "missing",
             Self::Forbidden => "forbidden",
             Self::Trimmed => "trimmed",
+            Self::Replaced => "replaced",
             Self::Unavailable => "unavailable",
             Self::TooManyStreams => "too many streams",
             Self::Other(name) => name,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::claim::Claim;
@@ -13,7 +14,7 @@ use super::{Worker, WorkerEvent, WorkerExit};
 use crate::retry::Backoff;
 use crate::subscriptions::{Ack, Lease, Subscription, SubscriptionError, WorkItem};
 use crate::transport::BoxError;
-use crate::{DataBatch, Live, RetryPolicy, StreamOffset};
+use crate::{DataBatch, Live, ReadError, RetryPolicy, StreamOffset};
 
 /// The first and the longest time for which a worker keeps a lease without working. The longest is
 /// also the time that new work can wait beside a failing stream.
@@ -33,8 +34,9 @@ pub(super) struct Run<F> {
     /// The subscription, with a client that does not retry. A hidden retry would leave the start of
     /// a lease unknown, or let one stream delay the others.
     without_retries: Subscription,
-    handle: F,
-    unfinished: UnfinishedStreams,
+    /// One handler for each stream that may run at the same time.
+    handlers: Vec<F>,
+    unfinished: Mutex<UnfinishedStreams>,
     lease: Option<Lease>,
     /// Number of consecutive claims in which no cursor has moved.
     idle_claims: u32,
@@ -46,19 +48,30 @@ impl<F> Run<F>
 where
     F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
 {
-    pub(super) fn new(worker: Worker, handle: F) -> Self {
+    pub(super) fn new(worker: Worker, handlers: Vec<F>) -> Self {
         Self {
             without_retries: worker.subscription.without_retries(),
-            unfinished: UnfinishedStreams::new(worker.retry_pause),
+            unfinished: Mutex::new(UnfinishedStreams::new(worker.retry_pause)),
             worker,
-            handle,
+            handlers,
             lease: None,
             idle_claims: 0,
             reconnects: Backoff::new(RetryPolicy::doubling(FIRST_RECONNECT, MAX_RECONNECT)),
         }
     }
 
-    pub(super) async fn until_exit(&mut self) -> WorkerExit {
+    /// Works until `stop` completes, and then releases the work.
+    pub(super) async fn until(mut self, stop: impl Future<Output = ()>) -> WorkerExit {
+        tokio::select! {
+            biased;
+            () = stop => {}
+            exit = self.until_exit() => return exit,
+        }
+        self.stop().await;
+        WorkerExit::Stopped
+    }
+
+    async fn until_exit(&mut self) -> WorkerExit {
         loop {
             let connected_at = Instant::now();
             match self.follow_wakes().await {
@@ -76,9 +89,9 @@ where
     }
 
     /// Acknowledges finished work and ends the lease, after the worker was stopped.
-    pub(super) async fn stop(&mut self) {
+    async fn stop(&mut self) {
         let Some(lease) = self.lease.take() else { return };
-        let acks = self.unfinished.missing_acks(lease.items());
+        let acks = self.unfinished.lock().missing_acks(lease.items());
         let reason = match timeout(STOP_TIMEOUT, end_lease(&lease, &acks)).await {
             Ok(Ok(_)) => return,
             Ok(Err(error)) => error.to_string(),
@@ -99,7 +112,13 @@ where
         let wakes = self.worker.subscription.stream(&path).follow(StreamOffset::now(), Live::Auto);
         let mut wakes = wakes.skip_ahead();
         while let Some(wake) = wakes.next().await {
-            wake.map_err(WorkerExit::WakeStream)?;
+            match wake {
+                // The server has lost some wakes. The first claim after the pause finds their work.
+                Err(lost @ ReadError::Replaced { .. }) => {
+                    return Err(Interruption::Temporary(lost.into()));
+                }
+                wake => drop(wake.map_err(WorkerExit::WakeStream)?),
+            }
             while self.claim_and_work().await? {}
         }
         Ok(())
@@ -116,20 +135,13 @@ where
             ) => return Ok(false),
             Err(error) => return Err(error.into()),
         };
-        let due = self.unfinished.plan(lease.items(), Instant::now());
-        let mut claim = Claim {
-            worker: &self.worker,
-            lease,
-            handle: &mut self.handle,
-            unfinished: &mut self.unfinished,
-            has_progressed: false,
-        };
+        let claim = Claim::new(&self.worker, lease, &self.unfinished);
         let hold = RetryPolicy::doubling(FIRST_HOLD, MAX_HOLD).backoff(self.idle_claims, 1.0);
         let work = async {
-            claim.work(due).await?;
-            if !claim.has_progressed {
+            claim.work(&mut self.handlers).await?;
+            if !claim.has_progressed() {
                 // The server wakes all workers as soon as the lease ends, so they would spin.
-                let next_retry = claim.unfinished.next_retry(lease.items(), Instant::now());
+                let next_retry = self.unfinished.lock().next_retry(lease.items(), Instant::now());
                 sleep(next_retry.map_or(hold, |next_retry| next_retry.min(hold))).await;
             }
             end_lease(lease, &[]).await
@@ -139,7 +151,7 @@ where
             reason = until_lease_ends(lease, claimed_at) => Err(reason),
             has_more = work => has_more.map_err(BoxError::from),
         };
-        if claim.has_progressed {
+        if claim.has_progressed() {
             self.idle_claims = 0;
             self.reconnects.reset();
         } else {
