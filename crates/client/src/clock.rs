@@ -3,9 +3,15 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The current time in seconds since the Unix epoch.
-#[expect(clippy::disallowed_methods, reason = "this is the seam")]
 pub(crate) fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+    unix_millis() / 1000
+}
+
+/// The current time in milliseconds since the Unix epoch.
+#[expect(clippy::disallowed_methods, reason = "this is the seam")]
+pub(crate) fn unix_millis() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    since.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// Parses an HTTP date into seconds since the Unix epoch.

@@ -9,6 +9,7 @@ mod epochs;
 mod error;
 mod item;
 mod machine;
+mod notes;
 mod open_batch;
 #[cfg(test)]
 mod tests;
@@ -50,8 +51,8 @@ use crate::{InvalidOption, Stream, StreamError, StreamOffset};
 pub struct Receipt {
     /// The end of the stream after the item's batch, if the server reported it.
     pub next_offset: Option<StreamOffset>,
-    /// Whether the server already had the batch. Either an earlier attempt was executed, or another
-    /// writer has used the same producer id, epoch and sequence number.
+    /// Whether the server already had the batch. An earlier attempt was executed, a replay has
+    /// skipped the item, or another writer has used the same producer id, epoch and sequence number.
     pub duplicate: bool,
 }
 
@@ -80,6 +81,8 @@ pub struct WriterStats {
     pub appended: u64,
     /// Items that the server confirmed.
     pub acknowledged: u64,
+    /// Items that a [replay](WriterBuilder::replay) has skipped. No other counter includes them.
+    pub skipped: u64,
     /// Batches that the server confirmed.
     pub batches: u64,
     /// Batches that the server already had.
@@ -252,6 +255,30 @@ impl Writer {
     pub async fn detach(&self) -> Result<(), WriterError> {
         self.shared.stop_taking();
         self.flush().await
+    }
+
+    /// Like [`detach`](Self::detach), and then marks the [run](WriterBuilder::replay_unfinished) as
+    /// finished, so that the next writer of the name stores all of its input.
+    ///
+    /// # Errors
+    ///
+    /// The writer has failed, or its input was shorter than that of the unfinished run.
+    pub async fn finish(&self) -> Result<(), WriterError> {
+        self.shared.finish().await
+    }
+
+    /// The number of items that writers of this name have stored in the stream, including this
+    /// writer's confirmed ones. A restarted job can continue there. The first call claims the name,
+    /// and so stops an earlier writer.
+    ///
+    /// `None` if the writer is temporary or has a chosen epoch, if the name has ever written without
+    /// a count, or if the server keeps none.
+    ///
+    /// # Errors
+    ///
+    /// The claim failed.
+    pub async fn count(&self) -> Result<Option<u64>, WriterError> {
+        self.shared.count().await
     }
 
     /// Sends all accepted items and closes the stream atomically with the last batch. Returns the

@@ -1,8 +1,7 @@
 //! `streamkeeper append --producer`: a second run writes its input, and a run that has failed can
-//! be repeated without writing anything twice.
+//! be repeated without writing anything twice. No run has a home folder.
 
 use std::io::Write;
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -25,7 +24,6 @@ const ALL: i64 = i64::MAX;
 struct Bench {
     client: Client,
     answered: Answered,
-    home: tempfile::TempDir,
 }
 
 impl Bench {
@@ -40,7 +38,7 @@ impl Bench {
         let url = format!("http://{}/v1/stream", listener.local_addr().unwrap());
         spawn(async move { axum::serve(listener, app).await });
         let client = Client::builder(url).no_proxy().build().unwrap();
-        Self { client, answered, home: tempfile::tempdir().unwrap() }
+        Self { client, answered }
     }
 
     async fn create(&self, stream: &str, content_type: &str) {
@@ -54,11 +52,10 @@ impl Bench {
     /// Runs `append` with this input. Only the first `answered` batches get a response.
     async fn append(&self, answered: i64, input: &str, arguments: &[&str]) -> Output {
         self.answered.store(answered, Ordering::SeqCst);
-        let home = self.home.path().to_owned();
         let url = self.client.url().to_owned();
         let input = input.to_owned();
         let arguments = arguments.join(" ");
-        let run = move || run(&home, &url, &input, &arguments);
+        let run = move || run(&url, &input, &arguments);
         tokio::task::spawn_blocking(run).await.unwrap()
     }
 }
@@ -68,9 +65,8 @@ async fn answer_or_lose(
     request: Request,
     next: Next,
 ) -> Response {
-    // The request that asks for the epoch has the last sequence number.
-    let seq = request.headers().get("producer-seq");
-    let is_batch = seq.is_some_and(|seq| seq.len() < 16);
+    let headers = request.headers();
+    let is_batch = headers.contains_key("producer-seq") && !headers.contains_key("producer-claim");
     let response = next.run(request).await;
     if is_batch && answered.fetch_sub(1, Ordering::SeqCst) <= 0 {
         StatusCode::BAD_GATEWAY.into_response()
@@ -79,10 +75,10 @@ async fn answer_or_lose(
     }
 }
 
-fn run(home: &Path, url: &str, input: &str, arguments: &str) -> Output {
+fn run(url: &str, input: &str, arguments: &str) -> Output {
     let mut command = Command::new(binary::path().unwrap());
     command.arg("append").args(arguments.split(' ')).args(["--retry-for", "50ms"]);
-    command.env_clear().env("HOME", home).env("STREAM_URL", url);
+    command.env_clear().env("STREAM_URL", url);
     let mut append = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -122,14 +118,8 @@ async fn a_run_that_has_failed_is_repeated_without_writing_twice() {
             let stream = format!("{content_type}/{answered}");
             bench.create(&stream, content_type).await;
             let arguments = [&stream, "--producer", "till", "--batch", "2", "--linger", "1h"];
-            // The second one fails while it repeats the first.
-            for answered in [answered, 0] {
-                let said = ended(&bench.append(answered, lines, &arguments).await, 6);
-                assert!(
-                    said.contains("run again with the same input, nothing is written twice"),
-                    "{said}"
-                );
-            }
+            let said = ended(&bench.append(answered, lines, &arguments).await, 6);
+            assert!(said.contains("with the same input, nothing is written twice"), "{said}");
             let said = ended(&bench.append(ALL, lines, &arguments).await, 0);
             let unit = if content_type == "text/plain" { "lines" } else { "messages" };
             assert!(said.contains(&format!("acknowledged: 5 of 5 {unit}")), "{said}");
@@ -142,14 +132,38 @@ async fn a_run_that_has_failed_is_repeated_without_writing_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_input_after_a_failure_is_appended() {
+async fn another_input_after_a_failure_is_refused() {
     let bench = Bench::start().await;
     bench.create("s", "text/plain").await;
     let arguments = ["s", "--producer", "till", "--batch", "2", "--linger", "1h"];
     ended(&bench.append(1, "a\nb\nc\nd\n", &arguments).await, 6);
     assert_eq!(bench.text("s").await, "a\nb\nc\nd\n", "the answer of the second batch was lost");
-    ended(&bench.append(ALL, "c\nx\n", &arguments).await, 0);
-    assert_eq!(bench.text("s").await, "a\nb\nc\nd\nc\nx\n");
+    for other in ["a\nb\nc\nx\ne\n", "a\nb\n", ""] {
+        let said = ended(&bench.append(ALL, other, &arguments).await, 4);
+        assert!(said.contains("has not finished") && said.contains("--producer"), "{said}");
+    }
+    ended(&bench.append(ALL, "a\nb\nc\nd\ne\n", &arguments).await, 0);
+    assert_eq!(bench.text("s").await, "a\nb\nc\nd\ne\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_whose_end_is_in_doubt_promises_no_safe_repetition() {
+    let bench = Bench::start().await;
+    bench.create("s", "text/plain").await;
+    let said = ended(&bench.append(1, "a\n", &["s", "--producer", "till"]).await, 6);
+    assert!(said.contains("all input is stored") && !said.contains("twice"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_run_with_an_epoch_file_is_repeated_without_writing_twice() {
+    let bench = Bench::start().await;
+    bench.create("s", "text/plain").await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("epoch");
+    let arguments = ["s", "--producer", "till", "--epoch-file", file.to_str().unwrap()];
+    ended(&bench.append(0, "a\n", &arguments).await, 6);
+    ended(&bench.append(ALL, "a\nb\n", &arguments).await, 0);
+    assert_eq!(bench.text("s").await, "a\nb\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 use std::fs;
+use std::future::ready;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use streamkeeper_client::{Client, RetryPolicy, Stream};
+use streamkeeper_client::{Client, RetryPolicy, Stream, Value};
 use streamkeeper_protocol::Prefix;
 
 use super::address::base;
@@ -227,42 +228,50 @@ impl Access {
         Ok(client)
     }
 
-    fn authorization(&self, target: &Target) -> Result<Option<String>, Failure> {
+    fn authorization(&self, target: &Target) -> Result<Option<Value>, Failure> {
         let Target { url, token_file, prefers_file, other } = target;
-        match (&self.token_file, token_file, other) {
-            (None, Some(file), _) if *prefers_file => authorization(Some(file), None),
-            (None, file, Some(other)) => {
-                if file.is_none() && variable().is_some() {
+        let file = match (&self.token_file, token_file, other) {
+            (Some(file), _, _) => file,
+            (None, Some(file), _) if *prefers_file || other.is_some() || variable().is_none() => {
+                file
+            }
+            (None, _, Some(other)) => {
+                if variable().is_some() {
                     note(not_sent(url, other));
                 }
-                file.as_ref().map_or(Ok(None), |file| authorization(Some(file), None))
+                return Ok(None);
             }
-            (file, of_context, _) => authorization(file.as_ref(), of_context.clone()),
-        }
+            (None, _, None) => return Ok(of_variable()?.map(Value::from)),
+        };
+        renewed_from(file).map(Some)
     }
+}
+
+/// The token that a file contains at the time of each request. A pipe is read only once.
+fn renewed_from(file: &Path) -> Result<Value, Failure> {
+    let first = of_file(file)?;
+    if !file.is_file() {
+        return Ok(first.into());
+    }
+    let file = file.to_owned();
+    // While another program writes the file, a request fails and is retried.
+    Ok(Value::computed(move || ready(of_file(&file).map_err(|failure| failure.to_string().into()))))
 }
 
 fn retry(limit: Option<Duration>) -> RetryPolicy {
     RetryPolicy::default().max_elapsed(limit).max_delay(Duration::from_secs(5))
 }
 
-/// The value of `Authorization`: from a file, from STREAM_AUTH, or from the file of a context.
-pub(crate) fn authorization(
-    token_file: Option<&PathBuf>,
-    of_context: Option<PathBuf>,
-) -> Result<Option<String>, Failure> {
-    let from_file = |path: &Path| {
-        let header = credential::header(&read("--token-file", path)?);
-        header.map_err(|error| Failure::usage(format!("--token-file {}: {error}", path.display())))
-    };
-    let header = match (token_file, variable(), of_context) {
-        (Some(path), _, _) => from_file(path)?,
-        (None, Some(token), _) => credential::header(token.as_bytes())
-            .map_err(|error| Failure::usage(format!("STREAM_AUTH: {error}")))?,
-        (None, None, Some(path)) => from_file(&path)?,
-        _ => return Ok(None),
-    };
-    Ok(Some(header))
+/// The value of `Authorization` from a token file.
+fn of_file(path: &Path) -> Result<String, Failure> {
+    let header = credential::header(&read("--token-file", path)?);
+    header.map_err(|error| Failure::usage(format!("--token-file {}: {error}", path.display())))
+}
+
+/// The value of `Authorization` from STREAM_AUTH.
+fn of_variable() -> Result<Option<String>, Failure> {
+    let header = variable().map(|token| credential::header(token.as_bytes())).transpose();
+    header.map_err(|error| Failure::usage(format!("STREAM_AUTH: {error}")))
 }
 
 /// The value of `Authorization` for the address for operators. Another port may be another program,
@@ -279,7 +288,7 @@ pub(crate) fn authorization_of_operator(
             }
             Ok(None)
         }
-        None => authorization(token_file, None),
+        None => token_file.map_or_else(of_variable, |file| of_file(file).map(Some)),
     }
 }
 

@@ -349,6 +349,14 @@ impl From<WriterError> for Failure {
                 Self::new(Code::Conflict, format!("{}: {why}", context.url)).then(next)
             }
             WriterError::Failed { error, .. } => Self::from(error),
+            WriterError::OtherInput { stored, .. } => {
+                let what = format!(
+                    "the last run of this producer has not finished, and the input does not begin \
+                     with what it has stored (lines or messages: {stored})"
+                );
+                let next = "Repeat its input, or choose another name with --producer, or none";
+                Self::new(Code::Conflict, what).with_outcome(Some(Outcome::Unchanged)).then(next)
+            }
             error => Self::general(error),
         };
         if doubt {

@@ -54,8 +54,7 @@ fn a_running_append_neither_writes_to_nor_closes_the_next_stream() {
         let server = Server::in_memory(&[]);
         server.does(&["create", "a"]);
         let mut append = server.command(&["append", "a"]);
-        let home = tempfile::tempdir().expect("a directory");
-        append.args(flags.split(' ')).env("XDG_STATE_HOME", home.path());
+        append.args(flags.split(' '));
         let mut append =
             append.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
         let mut input = append.stdin.take().expect("its input");

@@ -8,7 +8,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::Method;
 use streamkeeper_protocol::header_name::{
-    PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ, STREAM_CLOSED, STREAM_SEQ,
+    PRODUCER_CLAIM, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_NOTE, PRODUCER_SEQ, STREAM_CLOSED,
+    STREAM_SEQ,
 };
 
 use super::Stream;
@@ -86,6 +87,8 @@ pub(crate) struct Attempts {
     pub(crate) in_doubt: bool,
     /// The incarnation of the stream, if the response has it.
     pub(crate) incarnation: Option<String>,
+    /// The note of the producer, which only the response to a claim has.
+    pub(crate) note: Option<String>,
 }
 
 impl Append {
@@ -113,6 +116,16 @@ impl Append {
     /// Identifies the producer and the append, so that the server can drop duplicates.
     pub fn producer(self, id: impl Into<String>, epoch: u64, seq: u64) -> Self {
         self.with(PRODUCER_ID, id.into()).with(PRODUCER_EPOCH, epoch).with(PRODUCER_SEQ, seq)
+    }
+
+    /// Stores a note with the producer.
+    pub(crate) fn note(self, note: &str) -> Self {
+        self.with(PRODUCER_NOTE, note)
+    }
+
+    /// Makes an append without data a step of its producer's claim.
+    pub(crate) fn claim(self) -> Self {
+        self.with(PRODUCER_CLAIM, true)
     }
 
     /// Closes the stream after the data, in one step.
@@ -152,7 +165,11 @@ impl Append {
             attempts.in_doubt = retries.in_doubt();
             response?
         };
-        *attempts = Attempts { in_doubt: response.in_doubt, incarnation: response.incarnation() };
+        *attempts = Attempts {
+            in_doubt: response.in_doubt,
+            incarnation: response.incarnation(),
+            note: response.header(PRODUCER_NOTE).map(str::to_owned),
+        };
         self.outcome(&call, &response)
     }
 

@@ -8,6 +8,7 @@ use streamkeeper_protocol::ProducerId;
 
 use super::driver::{self, Options};
 use super::machine::{BatchLimits, MAX_NUMBER};
+use super::notes::Replay;
 use super::{Unwritten, Writer, WriterError, positive};
 use crate::random::Random;
 use crate::{InvalidOption, Stream};
@@ -41,8 +42,6 @@ use crate::{InvalidOption, Stream};
 #[must_use]
 pub struct WriterBuilder {
     options: Options,
-    /// Whether the epoch was chosen. Otherwise the writer claims one.
-    has_epoch: bool,
     /// The value of `auto_claim`, if it was called.
     auto_claim: Option<bool>,
 }
@@ -53,8 +52,9 @@ impl WriterBuilder {
             stream,
             producer_id,
             is_temporary: false,
-            epoch: 0,
+            epoch: None,
             auto_claim: false,
+            replay: Replay::Nothing,
             limits: BatchLimits { max_items: 10_000, max_bytes: 1 << 20, max_in_flight: 5 },
             max_item_bytes: usize::MAX,
             linger: Duration::from_millis(5),
@@ -62,7 +62,7 @@ impl WriterBuilder {
             on_send: None,
             on_error: None,
         };
-        Self { options, has_epoch: false, auto_claim: None }
+        Self { options, auto_claim: None }
     }
 
     pub(super) fn temporary(stream: Stream) -> Self {
@@ -84,17 +84,57 @@ impl WriterBuilder {
     /// A reuse can go unnoticed if the earlier writer sent only one batch, and the first response
     /// to the new writer is lost.
     ///
-    /// Default: the epoch after the last one that the server knows of the producer. The writer asks
-    /// for it with its first batch, which takes one more request.
+    /// Default: the writer claims a later epoch than the producer has used. That takes two requests
+    /// before its first batch.
     pub fn epoch(mut self, epoch: u64) -> Self {
-        (self.options.epoch, self.has_epoch) = (epoch, true);
+        self.options.epoch = Some(epoch);
         self
     }
 
-    /// If the server knows this epoch or a higher one, takes the one above it. Default: on without
+    /// If the server knows this epoch or a higher one, takes a later one. Default: on without
     /// an [`epoch`](Self::epoch), off with one. If you turn it off without one, the epoch is 0.
     pub fn auto_claim(mut self, claim: bool) -> Self {
         self.auto_claim = Some(claim);
+        self
+    }
+
+    /// Skips the first [`count`](Writer::count) items, which the name has stored before. A job that
+    /// repeats its items can so start again after a crash, or after its end, on any machine.
+    ///
+    /// If the count is unknown, the first item fails with [`WriterError::UnknownCount`].
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
+    /// # let client =
+    /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
+    /// let log = client.stream("log");
+    /// log.create().content_type("text/plain").await?;
+    /// for run in [&["a"][..], &["a", "b"]] {
+    ///     let writer = log.writer("job").replay().start()?;
+    ///     for item in run {
+    ///         writer.append(*item).await?;
+    ///     }
+    ///     writer.detach().await?;
+    /// }
+    /// assert_eq!(log.read_all("-1").await?.text()?, "ab");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn replay(mut self) -> Self {
+        self.options.replay = Replay::Everything;
+        self
+    }
+
+    /// Like [`replay`](Self::replay), for a name whose runs have different input. The writer skips
+    /// only the items of a last run that has not called [`finish`](Writer::finish), and
+    /// [`count`](Writer::count) refers to that run. If its input does not begin with those items,
+    /// it fails with [`WriterError::OtherInput`].
+    ///
+    /// With a server that keeps no count, it skips nothing.
+    pub fn replay_unfinished(mut self) -> Self {
+        self.options.replay = Replay::UnfinishedRun;
         self
     }
 
@@ -235,7 +275,10 @@ impl WriterBuilder {
         if self.options.producer_id.is_empty() {
             return Err(InvalidOption::new("producer_id", "must not be empty"));
         }
-        if self.options.epoch > MAX_NUMBER {
+        if self.options.is_temporary && self.options.replay != Replay::Nothing {
+            return Err(InvalidOption::new("replay", "needs a writer with a name"));
+        }
+        if self.options.epoch > Some(MAX_NUMBER) {
             return Err(InvalidOption::new("epoch", "must be at most 2^53 - 1"));
         }
         positive("max_batch_items", self.options.limits.max_items)?;
@@ -243,7 +286,7 @@ impl WriterBuilder {
         positive("max_item_bytes", self.options.max_item_bytes)?;
         positive("max_in_flight", self.options.limits.max_in_flight)?;
         positive("max_unacknowledged_bytes", self.options.max_unacknowledged_bytes)?;
-        let auto_claim = self.auto_claim.unwrap_or(!self.has_epoch);
+        let auto_claim = self.auto_claim.unwrap_or(self.options.epoch.is_none());
         Ok(Options { auto_claim, ..self.options })
     }
 }
@@ -253,7 +296,7 @@ impl std::fmt::Debug for WriterBuilder {
         f.debug_struct("WriterBuilder")
             .field("stream", &self.options.stream)
             .field("producer_id", &self.options.producer_id)
-            .field("epoch", &self.has_epoch.then_some(self.options.epoch))
+            .field("epoch", &self.options.epoch)
             .finish_non_exhaustive()
     }
 }

@@ -1,7 +1,9 @@
 //! Executes the decisions of the state machine. Holds the state that the handles and the task of a
 //! writer share.
 
+mod claim;
 mod failure;
+mod replay;
 #[cfg(feature = "ractor")]
 mod supervised;
 mod task;
@@ -15,13 +17,15 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::time::Instant;
 
+use self::claim::Claim;
 #[cfg(feature = "ractor")]
 pub(super) use self::supervised::child_spec;
 use super::machine::{BatchLimits, BatchResult, Machine, Outcome};
+use super::notes::Replay;
 use super::open_batch::{Encoding, SealedBatch};
 use super::{Receipt, Unwritten, Writer, WriterError, WriterStats, item};
 use crate::error::is_json;
-use crate::{Appended, Stream, StreamError, StreamOffset};
+use crate::{AppendError, Appended, Stream, StreamError, StreamOffset};
 
 type ReceiptSender = oneshot::Sender<Result<Receipt, WriterError>>;
 
@@ -37,9 +41,11 @@ pub(super) struct Options {
     pub(super) producer_id: String,
     /// Whether the id is that of a temporary producer.
     pub(super) is_temporary: bool,
-    pub(super) epoch: u64,
+    /// The epoch that the caller has chosen.
+    pub(super) epoch: Option<u64>,
     /// Whether the writer takes a later epoch if the server already knows `epoch`.
     pub(super) auto_claim: bool,
+    pub(super) replay: Replay,
     pub(super) limits: BatchLimits,
     pub(super) max_item_bytes: usize,
     pub(super) linger: Duration,
@@ -55,6 +61,7 @@ pub(super) struct Shared {
     stream: OnceCell<Stream>,
     /// The encoding of batches, and the content type for which it was chosen.
     encoding: OnceCell<(Encoding, Arc<str>)>,
+    claim: OnceCell<Claim>,
     core: Mutex<Core>,
     /// Wakes the task when there is data to send, or when the writer stops.
     work: Notify,
@@ -78,7 +85,7 @@ struct Core {
     /// The end of the stream before the first batch, if the writer has requested it.
     found_offset: Option<StreamOffset>,
     last_offset: Option<StreamOffset>,
-    /// The first incarnation that a response to a batch has reported.
+    /// The first incarnation that a response to a claim or a batch has reported.
     incarnation: Option<String>,
     stats: WriterStats,
     /// `close` was called, so that calling it again is no error.
@@ -99,14 +106,12 @@ pub(super) fn start(options: Options) -> Writer {
 
 fn new_shared(options: Options) -> Arc<Shared> {
     let bound = options.max_unacknowledged_bytes.min(u32::MAX as usize >> 3);
-    let mut machine = Machine::new(options.limits, options.epoch, options.auto_claim);
-    if options.is_temporary {
-        machine.set_temporary();
-    }
+    let machine = Machine::new(options.limits, options.epoch.unwrap_or(0), options.replay);
     Arc::new(Shared {
         options,
         stream: OnceCell::new(),
         encoding: OnceCell::new(),
+        claim: OnceCell::new(),
         core: Mutex::new(Core {
             machine,
             linger_until: None,
@@ -143,6 +148,7 @@ impl Shared {
             None => Box::pin(self.learn_encoding()).await?,
         };
         let item = item::prepare(item, encoding, self.options.max_item_bytes)?;
+        let replayed = self.replayed().await?;
         if self.completed.load(Ordering::Relaxed) && self.completed.swap(false, Ordering::Relaxed) {
             // A loop of appends can run without ever waiting. Yielding once a batch lets other
             // tasks run, including the one that sends.
@@ -157,6 +163,14 @@ impl Shared {
         let mut core = self.core.lock();
         if let Some(failure) = &core.failure {
             return Err(failure.clone());
+        }
+        if !core.stopped && core.machine.received().items < replayed.items {
+            core.skip(&item, replayed)?;
+            if let Some(sender) = receipt {
+                // The caller may have dropped the receipt.
+                let _ = sender.send(Ok(Receipt { next_offset: None, duplicate: true }));
+            }
+            return Ok(());
         }
         core.machine.encode_as(encoding);
         if core.stopped || !core.machine.push(&item, receipt) {
@@ -218,7 +232,7 @@ impl Shared {
                 None => self.bind().await?.content_type().await?,
             };
             let encoding = if is_json(&content_type) { Encoding::Json } else { Encoding::Bytes };
-            Ok((encoding, content_type))
+            Ok::<_, StreamError>((encoding, content_type))
         });
         tokio::select! {
             biased;
@@ -265,6 +279,7 @@ impl Shared {
         if let Some(item) = last.clone().filter(|_| !self.core.lock().closing) {
             self.append(item, None).await?;
         }
+        self.expect_whole_run().await?;
         {
             let mut core = self.core.lock();
             if let Some(failure) = &core.failure {
@@ -326,7 +341,7 @@ impl Shared {
         match core.machine.complete(result) {
             Outcome::Nothing => true,
             Outcome::Written(batch) => {
-                // A close without data is answered like a duplicate.
+                // A request without data is answered like a duplicate.
                 receipt.duplicate &= batch.items() > 0;
                 core.confirm(&batch, &receipt);
                 drop(core);
@@ -359,7 +374,7 @@ impl Core {
     }
 }
 
-/// The failure of the request that precedes the first batch.
-fn not_sent(error: StreamError) -> WriterError {
+/// The failure of a request that precedes a batch.
+fn not_sent(error: impl Into<AppendError>) -> WriterError {
     WriterError::Failed { error: error.into(), outcome_unknown: false }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::AppendError;
+use crate::{AppendError, RequestError};
 
 /// The reason why an item was not written, or may not have been.
 ///
@@ -38,6 +38,20 @@ pub enum WriterError {
     /// The item is invalid. The writer still works.
     #[error("the item cannot be appended: {0}")]
     InvalidItem(String),
+    /// The writer cannot [replay](crate::WriterBuilder::replay), and has stored nothing.
+    #[error(
+        "the writer cannot replay, because the number of its name's stored items is unknown: the \
+         name has written without a count, or the server keeps none. Choose another name"
+    )]
+    UnknownCount,
+    /// The items differ from those of an [unfinished run](crate::WriterBuilder::replay_unfinished).
+    /// The writer has stored nothing.
+    #[error("an unfinished run of this name has stored {stored} items, and the input differs")]
+    #[non_exhaustive]
+    OtherInput {
+        /// The number of items that the run has stored.
+        stored: u64,
+    },
     /// The task of the writer panicked, perhaps in a function of the caller, such as one that
     /// computes a header.
     #[error("the task of the writer panicked: {panic}{}", doubt(*outcome_unknown))]
@@ -65,13 +79,18 @@ fn doubt(outcome_unknown: bool) -> &'static str {
 }
 
 fn advice(error: &AppendError) -> &'static str {
+    const LOST: &str = ". The server lacks what it has confirmed to this writer; it may have been \
+        restored, or the stream may have been deleted and created again";
     match error {
         AppendError::StaleEpoch { .. } => {
             ". Another writer of this name has used this epoch or a later one. Start a writer without an epoch, which \
              takes the next one, or with a later one"
         }
-        AppendError::SequenceGap { expected: 0, .. } => {
-            ". The server no longer knows this writer; the stream may have been deleted and created again"
+        AppendError::SequenceGap { .. } => LOST,
+        AppendError::Request(RequestError::Server { code: Some(code), .. })
+            if code == "epoch_not_at_zero" =>
+        {
+            LOST
         }
         _ => "",
     }

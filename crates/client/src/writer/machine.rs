@@ -5,19 +5,16 @@
 //! sent at a time, but only one until the server has confirmed the epoch. A batch that arrived
 //! before an earlier one is sent again when those before it are done. Anything that cannot be
 //! repaired by sending the same batches again ends the writer.
-//!
-//! A writer without an epoch of its own asks for one: it sends its first batch with the last
-//! sequence number, which no server takes, and the rejection reports the epoch in force. So a lost
-//! response leaves no doubt.
 
+mod epoch;
 mod failure;
-mod renewal;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-pub(crate) use self::renewal::CHECK_EPOCH_AFTER;
+pub(crate) use self::epoch::Epoch;
+use super::notes::{Progress, Replay};
 use super::open_batch::{Encoding, OpenBatch, SealedBatch};
 
 /// The largest epoch and sequence number (PROTOCOL.md section 5.2.1).
@@ -38,6 +35,14 @@ pub(crate) struct SendOrder {
     pub(crate) seq: u64,
     pub(crate) body: Bytes,
     pub(crate) close: bool,
+    /// The input up to the end of the batch.
+    pub(crate) received: Progress,
+}
+
+impl SendOrder {
+    fn of<R>(epoch: u64, seq: u64, batch: &SealedBatch<R>) -> Self {
+        Self { epoch, seq, body: batch.body.clone(), close: batch.close, received: batch.received }
+    }
 }
 
 /// The outcome of an order. The driver repeats an attempt with an unknown outcome; `in_doubt`
@@ -104,21 +109,17 @@ enum Status {
 #[derive(Debug)]
 pub(crate) struct Machine<R> {
     limits: BatchLimits,
-    /// The first batch asks for the epoch, which is to be at least this one.
-    claim_from: Option<u64>,
-    /// While a batch asks whether the epoch is still valid: its sequence number in that epoch.
-    resume_at: Option<u64>,
-    /// The server may forget the producer.
-    is_temporary: bool,
-    epoch: u64,
+    epoch: Epoch,
     next_seq: u64,
-    /// The server has confirmed a batch of this epoch.
+    /// The server has confirmed the claim or a batch of this epoch.
     claimed: bool,
     open: OpenBatch<R>,
     /// The open batch is to be sent as soon as there is room.
     due: bool,
     sealed: VecDeque<SealedBatch<R>>,
     in_flight: VecDeque<InFlight<R>>,
+    /// All items so far, including the skipped ones.
+    received: Progress,
     appended: u64,
     /// Items confirmed, without a gap.
     settled: u64,
@@ -127,16 +128,13 @@ pub(crate) struct Machine<R> {
 }
 
 impl<R> Machine<R> {
-    /// `auto_claim`: takes the epoch after the last one that the server knows, and at least
-    /// `epoch`.
-    pub(crate) fn new(limits: BatchLimits, epoch: u64, auto_claim: bool) -> Self {
+    /// Creates a machine with a chosen epoch, which [`begin`](Self::begin) may replace.
+    pub(crate) fn new(limits: BatchLimits, epoch: u64, replay: Replay) -> Self {
         Self {
             limits,
-            claim_from: auto_claim.then_some(epoch),
-            resume_at: None,
-            is_temporary: false,
-            epoch: if auto_claim { 0 } else { epoch },
-            next_seq: if auto_claim { MAX_NUMBER } else { 0 },
+            epoch: Epoch::Chosen(epoch),
+            next_seq: 0,
+            received: replay.start(),
             claimed: false,
             open: OpenBatch::new(Encoding::Bytes),
             due: false,
@@ -164,6 +162,7 @@ impl<R> Machine<R> {
             self.seal();
         }
         self.open.push(item, receipt);
+        self.received.add(item);
         self.appended += 1;
         if self.open.items() >= self.limits.max_items
             || self.open.body_bytes_with(1) > self.limits.max_bytes
@@ -173,9 +172,26 @@ impl<R> Machine<R> {
         true
     }
 
+    /// Counts an item that is stored already.
+    pub(crate) fn skip(&mut self, item: &[u8]) {
+        self.received.add(item);
+    }
+
     fn seal(&mut self) {
         self.due = false;
-        self.sealed.push_back(self.open.seal());
+        self.sealed.push_back(self.open.seal(self.received));
+    }
+
+    /// Ends a run that has items with a batch that has none, unless the writer is stopped.
+    pub(crate) fn mark_finished(&mut self) {
+        if self.stopping || self.received.items == 0 {
+            return;
+        }
+        if self.open.items() > 0 {
+            self.seal();
+        }
+        self.sealed.push_back(SealedBatch::empty());
+        self.stopping = true;
     }
 
     /// Ends the linger time: the open batch is sent without more items.
@@ -216,10 +232,7 @@ impl<R> Machine<R> {
         if let Some(batch) = again {
             batch.status = Status::Sent;
             batch.sent_in_front = Some(batch.seq) == front;
-            let sealed = batch.batch.as_ref()?;
-            let body = sealed.body.clone();
-            let close = sealed.close;
-            return Some(SendOrder { epoch: self.epoch, seq: batch.seq, body, close });
+            return Some(SendOrder::of(self.epoch.number(), batch.seq, batch.batch.as_ref()?));
         }
         let capacity = if self.claimed { self.limits.max_in_flight } else { 1 };
         // While the server misses batches, more of them would only come too early as well.
@@ -233,8 +246,7 @@ impl<R> Machine<R> {
         let batch = self.sealed.pop_front()?;
         let seq = self.next_seq;
         self.next_seq += 1;
-        let order =
-            SendOrder { epoch: self.epoch, seq, body: batch.body.clone(), close: batch.close };
+        let order = SendOrder::of(self.epoch.number(), seq, &batch);
         self.in_flight.push_back(InFlight {
             seq,
             items: batch.items(),
@@ -246,10 +258,9 @@ impl<R> Machine<R> {
         Some(order)
     }
 
-    /// The items of an order; `None` of one that only asks for the epoch.
+    /// The items of an order; `None` if it is confirmed.
     pub(crate) fn items_of(&self, order: &SendOrder) -> Option<Vec<Bytes>> {
-        let sent = self.in_flight.iter().find(|batch| batch.seq == order.seq);
-        let sent = sent.filter(|_| self.claim_from.is_none())?;
+        let sent = self.in_flight.iter().find(|batch| batch.seq == order.seq)?;
         sent.batch.as_ref().map(SealedBatch::items_in_order)
     }
 
@@ -259,12 +270,8 @@ impl<R> Machine<R> {
         let Some(at) = self.in_flight.iter().position(|batch| batch.seq == seq) else {
             return Outcome::Nothing;
         };
-        if self.failed || epoch != self.epoch {
+        if self.failed || epoch != self.epoch.number() {
             return Outcome::Nothing;
-        }
-        if let Some(least) = self.claim_from {
-            let was_in_doubt = std::mem::take(&mut self.in_flight[at].in_doubt);
-            return self.take_epoch(at, least, kind, in_doubt || was_in_doubt);
         }
         self.in_flight[at].in_doubt |= in_doubt;
         if let BatchOutcome::Stale { current, .. } = kind
@@ -272,13 +279,14 @@ impl<R> Machine<R> {
         {
             return self.renew(at, current);
         }
+        let is_own = self.claimed || matches!(self.epoch, Epoch::Offered(_));
         let batch = &mut self.in_flight[at];
         match kind {
             // Another writer has used the epoch: the server has batches that this one has not sent.
             // Only in a stream where the epoch is this writer's own can a duplicate of a batch that
             // was sent once come from a proxy that repeats requests.
             BatchOutcome::Repeated { last_seq, is_bound, error }
-                if last_seq >= self.next_seq || !(batch.in_doubt || (self.claimed && is_bound)) =>
+                if last_seq >= self.next_seq || !(batch.in_doubt || (is_own && is_bound)) =>
             {
                 batch.status = Status::ToSend;
                 self.fail(error)
@@ -298,42 +306,6 @@ impl<R> Machine<R> {
                 self.fail(error)
             }
         }
-    }
-
-    /// Takes the epoch from the response to the batch that asked for it. That batch is then sent as
-    /// the first one of the next epoch.
-    fn take_epoch<E>(
-        &mut self,
-        at: usize,
-        least: u64,
-        kind: BatchOutcome<E>,
-        in_doubt: bool,
-    ) -> Outcome<R, E> {
-        if let (Some(seq), BatchOutcome::Gap { .. }) = (self.resume_at.take(), &kind) {
-            return self.resume(seq);
-        }
-        let batch = &mut self.in_flight[at];
-        let next = match kind {
-            BatchOutcome::Gap { expected: 0, .. } => 0,
-            BatchOutcome::Gap { .. } => 1,
-            // An earlier writer has asked in the same way, and the server has written its batch.
-            BatchOutcome::Repeated { .. } if !in_doubt => 1,
-            BatchOutcome::Stale { current, .. } if current < MAX_NUMBER => current + 1,
-            BatchOutcome::Stale { error, .. } | BatchOutcome::Failed(error) => {
-                batch.status = Status::ToSend;
-                return self.fail(error);
-            }
-            // The server accepts any sequence number of a new producer, and has written the batch.
-            BatchOutcome::Written | BatchOutcome::Repeated { .. } => {
-                (self.claim_from, self.epoch, self.next_seq) = (None, least.max(1), 0);
-                let written = self.written(at);
-                self.claimed = false;
-                return written;
-            }
-        };
-        (batch.seq, batch.status) = (0, Status::ToSend);
-        (self.claim_from, self.epoch, self.next_seq) = (None, least.max(next), 1);
-        Outcome::Nothing
     }
 
     fn written<E>(&mut self, at: usize) -> Outcome<R, E> {
@@ -364,7 +336,16 @@ impl<R> Machine<R> {
     }
 
     pub(crate) fn epoch(&self) -> u64 {
-        self.epoch
+        self.epoch.number()
+    }
+
+    pub(crate) fn received(&self) -> Progress {
+        self.received
+    }
+
+    /// Whether there is something to send, and no batch has a sequence number yet.
+    pub(crate) fn waits_for_first_order(&self) -> bool {
+        self.in_flight.is_empty() && !self.is_idle()
     }
 
     /// Items taken so far.

@@ -2,6 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use super::notes::Progress;
+
 /// The encoding of items in a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Encoding {
@@ -19,15 +21,19 @@ pub(crate) struct SealedBatch<R> {
     ends: Vec<(usize, usize)>,
     pub(crate) receipts: Vec<R>,
     pub(crate) close: bool,
+    /// The input of the writer up to the end of the batch.
+    pub(crate) received: Progress,
 }
 
 impl<R> SealedBatch<R> {
+    /// A batch without items.
+    pub(crate) fn empty() -> Self {
+        OpenBatch::new(Encoding::Bytes).seal(Progress::default())
+    }
+
     /// A batch that only closes the stream.
     pub(crate) fn closing() -> Self {
-        let body = Bytes::new();
-        let ends = Vec::new();
-        let receipts = Vec::new();
-        Self { body, ends, receipts, close: true }
+        Self { close: true, ..Self::empty() }
     }
 
     pub(crate) fn items(&self) -> usize {
@@ -37,7 +43,7 @@ impl<R> SealedBatch<R> {
     /// Returns a copy, and moves the receipts to it.
     pub(crate) fn copy_with_receipts(&mut self) -> Self {
         let receipts = std::mem::take(&mut self.receipts);
-        Self { body: self.body.clone(), ends: self.ends.clone(), receipts, close: self.close }
+        Self { body: self.body.clone(), ends: self.ends.clone(), receipts, ..*self }
     }
 
     /// The sum of `of(size)` over all items.
@@ -104,14 +110,14 @@ impl<R> OpenBatch<R> {
     }
 
     /// Completes the batch and begins the next.
-    pub(crate) fn seal(&mut self) -> SealedBatch<R> {
+    pub(crate) fn seal(&mut self, received: Progress) -> SealedBatch<R> {
         let expected = (self.body.len() + 1, self.ends.len());
         let next = Self { expected, ..Self::new(self.encoding) };
         let Self { mut body, ends, receipts, .. } = std::mem::replace(self, next);
         if self.encoding == Encoding::Json && !ends.is_empty() {
             body.put_u8(b']');
         }
-        SealedBatch { body: body.freeze(), ends, receipts, close: false }
+        SealedBatch { body: body.freeze(), ends, receipts, close: false, received }
     }
 }
 
@@ -127,7 +133,7 @@ mod tests {
             ["1", "[2]"].iter().for_each(|item| open.push(item.as_bytes(), Some(())));
             assert_eq!(open.body_bytes_with(3), body.len());
             open.push(b"\"3\"", Some(()));
-            let sealed = open.seal();
+            let sealed = open.seal(Progress::default());
             assert_eq!((sealed.body.as_ref(), sealed.receipts.len()), (body.as_bytes(), 3));
             assert_eq!(sealed.items_in_order(), ["1", "[2]", "\"3\""]);
             assert_eq!(open.items(), 0);

@@ -7,9 +7,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::machine::{
-    BatchLimits, BatchOutcome, BatchResult, MAX_NUMBER, Machine, Outcome, SendOrder,
-};
+use super::machine::{BatchLimits, BatchOutcome, BatchResult, Epoch, Machine, Outcome, SendOrder};
+use super::notes::Replay;
 
 /// A minimal model of the protocol's rules for producers.
 #[derive(Debug, Default)]
@@ -54,6 +53,10 @@ impl ModelServer {
         }
         self.state = Some((epoch, seq));
         self.stream.extend_from_slice(&order.body);
+        if !order.body.is_empty() {
+            let stored = self.stream.len() / item(0).len();
+            assert_eq!(order.received.items, stored as u64, "the note counts the stored items");
+        }
         if order.close {
             self.closed_by = Some((epoch, seq));
         }
@@ -110,8 +113,11 @@ fn item(number: u64) -> Bytes {
 }
 
 impl WriterSimulation {
-    fn new(limits: BatchLimits, server: ModelServer, auto_claim: bool) -> Self {
-        let machine = Machine::new(limits, 0, auto_claim);
+    fn new(limits: BatchLimits, server: ModelServer) -> Self {
+        let mut machine = Machine::new(limits, 0, Replay::Nothing);
+        if let Some((epoch, seq)) = server.state {
+            machine.begin(Epoch::Taken { epoch, seq });
+        }
         let carried = BTreeMap::new();
         let ghosts = Vec::new();
         let confirmed = Vec::new();
@@ -227,12 +233,10 @@ fn limits() -> impl Strategy<Value = BatchLimits> {
 proptest! {
     #[test]
     fn every_item_is_in_the_stream_once_and_in_order(
-        steps in steps(), limits in limits(), close: bool, auto_claim: bool, known in earlier_run(),
+        steps in steps(), limits in limits(), close: bool, claim in claim(),
     ) {
-        // A writer that asks for its epoch works with any state that earlier instances have left.
-        let known = known.filter(|_| auto_claim);
-        let server = ModelServer { state: known, ..ModelServer::default() };
-        let mut sim = WriterSimulation::new(limits, server, auto_claim);
+        let server = ModelServer { state: claim, ..ModelServer::default() };
+        let mut sim = WriterSimulation::new(limits, server);
         sim.run(&steps, limits);
         if close {
             prop_assert!(sim.machine.close());
@@ -247,14 +251,11 @@ proptest! {
         prop_assert_eq!(&sim.confirmed, &(0..sim.appended).collect::<Vec<_>>());
         prop_assert_eq!(sim.machine.settled(), sim.appended);
         prop_assert_eq!(sim.server.closed_by.is_some(), close);
-        if sim.appended > 0 {
-            prop_assert_eq!(sim.machine.epoch(), known.map_or(0, |(epoch, _)| epoch + 1));
-        }
     }
 }
 
-/// The epoch and the last sequence number that the server knows of the producer.
-fn earlier_run() -> impl Strategy<Value = Option<(u64, u64)>> {
+/// The epoch and the sequence number of the writer's claim, if it has made one.
+fn claim() -> impl Strategy<Value = Option<(u64, u64)>> {
     prop::option::of((0_u64..3, 0_u64..3))
 }
 
@@ -266,7 +267,7 @@ fn result(seq: u64, kind: BatchOutcome<&'static str>, in_doubt: bool) -> BatchRe
 
 #[test]
 fn nothing_is_pipelined_before_the_first_confirmation() {
-    let mut machine = Machine::<()>::new(ONE_EACH, 0, false);
+    let mut machine = Machine::<()>::new(ONE_EACH, 0, Replay::Nothing);
     (0..5).for_each(|number| assert!(machine.push(&item(number), None)));
     assert_eq!(machine.next_order().map(|order| order.seq), Some(0));
     assert_eq!(machine.next_order(), None);
@@ -277,7 +278,7 @@ fn nothing_is_pipelined_before_the_first_confirmation() {
 
 /// The outcome of a result for a writer of epoch 0 that has sent one batch.
 fn first_result(kind: BatchOutcome<&'static str>, in_doubt: bool) -> Outcome<(), &'static str> {
-    let mut machine = Machine::new(ONE_EACH, 0, false);
+    let mut machine = Machine::new(ONE_EACH, 0, Replay::Nothing);
     machine.push(&item(0), None);
     machine.next_order();
     machine.complete(result(0, kind, in_doubt))
@@ -301,7 +302,7 @@ fn a_duplicate_of_a_batch_that_was_sent_once_needs_a_binding() {
     for (is_bound, in_doubt, is_written) in
         [(false, false, false), (false, true, true), (true, false, true)]
     {
-        let mut machine = Machine::<()>::new(ONE_EACH, 0, false);
+        let mut machine = Machine::<()>::new(ONE_EACH, 0, Replay::Nothing);
         (0..2).for_each(|number| assert!(machine.push(&item(number), None)));
         machine.next_order();
         machine.complete(result(0, BatchOutcome::Written, false));
@@ -313,39 +314,26 @@ fn a_duplicate_of_a_batch_that_was_sent_once_needs_a_binding() {
 }
 
 #[test]
-fn a_duplicate_of_the_request_for_the_epoch_is_sent_again_in_the_next_epoch() {
-    let mut machine = Machine::<()>::new(ONE_EACH, 0, true);
-    machine.push(&item(0), None);
-    machine.next_order();
-    let repeated = BatchOutcome::Repeated { last_seq: MAX_NUMBER, is_bound: false, error: "used" };
-    assert!(matches!(machine.complete(result(MAX_NUMBER, repeated, false)), Outcome::Nothing));
-    let first = machine.next_order().unwrap();
-    assert_eq!((first.epoch, first.seq, first.body), (1, 0, item(0)));
-}
-
-#[test]
-fn a_claimed_epoch_is_at_least_the_configured_one() {
-    for (least, kind, epoch) in [
-        (0, BatchOutcome::Gap { expected: 0, error: "gap" }, 0),
-        (0, BatchOutcome::Gap { expected: 3, error: "gap" }, 1),
-        (9, BatchOutcome::Gap { expected: 3, error: "gap" }, 9),
-        (2, BatchOutcome::Stale { current: 4, error: "stale" }, 5),
-        (9, BatchOutcome::Stale { current: 4, error: "stale" }, 9),
-    ] {
-        let mut machine = Machine::<()>::new(ONE_EACH, least, true);
-        machine.push(&item(0), None);
-        let asking = machine.next_order().unwrap();
-        assert_eq!((asking.epoch, asking.seq), (0, MAX_NUMBER));
-        // Doubt does not matter: no server has taken it.
-        assert!(matches!(machine.complete(result(MAX_NUMBER, kind, true)), Outcome::Nothing));
-        let first = machine.next_order().unwrap();
-        assert_eq!((first.epoch, first.seq, first.body), (epoch, 0, asking.body));
+fn a_guessed_epoch_rises_only_until_a_batch_may_be_stored() {
+    let stale = |current| BatchOutcome::Stale { current, error: "stale" };
+    for (has_written, in_doubt) in [(false, false), (false, true), (true, false)] {
+        let mut machine = Machine::<()>::new(ONE_EACH, 0, Replay::Nothing);
+        machine.begin(Epoch::Guessed(0));
+        (0..2).for_each(|number| assert!(machine.push(&item(number), None)));
+        if has_written {
+            machine.next_order();
+            machine.complete(result(0, BatchOutcome::Written, false));
+        }
+        let seq = machine.next_order().unwrap().seq;
+        machine.complete(result(seq, stale(4), in_doubt));
+        let next = machine.next_order().map(|order| (order.epoch, order.seq, order.body));
+        assert_eq!(next, (!has_written && !in_doubt).then(|| (5, 0, item(0))));
     }
 }
 
 #[test]
 fn a_gap_in_front_is_a_loss_of_the_server() {
-    let mut machine = Machine::<()>::new(ONE_EACH, 0, false);
+    let mut machine = Machine::<()>::new(ONE_EACH, 0, Replay::Nothing);
     (0..2).for_each(|number| assert!(machine.push(&item(number), None)));
     machine.next_order();
     machine.complete(result(0, BatchOutcome::Written, false));
@@ -359,7 +347,7 @@ fn a_gap_in_front_is_a_loss_of_the_server() {
 
 #[test]
 fn batches_after_a_rejected_one_were_not_written() {
-    let mut machine = Machine::<u64>::new(ONE_EACH, 0, false);
+    let mut machine = Machine::<u64>::new(ONE_EACH, 0, Replay::Nothing);
     (0..5).for_each(|number| assert!(machine.push(&item(number), Some(number))));
     machine.next_order();
     machine.complete(result(0, BatchOutcome::Written, false));
@@ -375,12 +363,13 @@ fn batches_after_a_rejected_one_were_not_written() {
 
 #[test]
 fn closing_takes_the_last_batch_along() {
-    let mut machine = Machine::<()>::new(BatchLimits { max_items: 10, ..ONE_EACH }, 0, false);
+    let mut machine =
+        Machine::<()>::new(BatchLimits { max_items: 10, ..ONE_EACH }, 0, Replay::Nothing);
     machine.push(&item(0), None);
     assert!(machine.close() && !machine.push(&item(1), None) && !machine.close());
     let order = machine.next_order().unwrap();
     assert!(order.close && order.body == item(0));
-    let mut empty = Machine::<()>::new(ONE_EACH, 0, false);
+    let mut empty = Machine::<()>::new(ONE_EACH, 0, Replay::Nothing);
     assert!(empty.close());
     let order = empty.next_order().unwrap();
     assert!(order.close && order.body.is_empty());

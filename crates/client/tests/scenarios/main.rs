@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed test panics with the reason")]
 
 mod appending_many;
+mod claiming;
 mod consumer_recovery;
 mod consuming;
 mod credentials;

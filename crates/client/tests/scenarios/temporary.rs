@@ -30,7 +30,7 @@ async fn others_append(server: &InProcess, count: u64) {
     let stream = direct.stream("a").with_content_type("text/plain");
     let ids = (0..count).map(ProducerId::temporary);
     let appends = ids.map(|id| stream.append(".").producer(id.as_str(), epoch, 0));
-    assert!(direct.append_many(appends).await.unwrap().iter().all(Result::is_ok));
+    assert!(count == 0 || direct.append_many(appends).await.unwrap().iter().all(Result::is_ok));
 }
 
 async fn without_dots(stream: &Stream) -> String {
@@ -69,5 +69,26 @@ async fn a_first_batch_whose_response_was_lost_is_never_written_twice() {
         let flushed = writer.flush().await.map_err(|error| error.outcome_unknown());
         assert_eq!(flushed, if is_forgotten { Err(true) } else { Ok(()) });
         assert_eq!(without_dots(&stream).await, "once");
+    }
+}
+
+#[tokio::test]
+async fn after_a_pause_a_lost_response_leaves_no_doubt() {
+    for others in [0, 1_000] {
+        let (server, proxy, stream) = start().await;
+        let writer = stream.temporary_writer().start().unwrap();
+        writer.append("0").await.unwrap();
+        writer.flush().await.unwrap();
+        let epoch = writer.epoch();
+        others_append(&server, others).await;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(11 * 60)).await;
+        tokio::time::resume();
+        proxy.script("POST", &[Fault::DropAnswer, Fault::Pass, Fault::DropAnswer]);
+        writer.append("1").await.unwrap();
+        writer.flush().await.unwrap();
+        assert_eq!(without_dots(&stream).await, "01");
+        // A writer that is remembered keeps its epoch, and so notices a restore.
+        assert_eq!(writer.epoch() == epoch, others == 0);
     }
 }

@@ -128,7 +128,8 @@ async fn a_writer_that_was_fenced_fails_with_everything_it_has() {
     let writer = writer.start().unwrap();
     writer.append("1").await.unwrap();
     writer.flush().await.unwrap();
-    let other = stream.writer("w").epoch(1).start().unwrap();
+    let later = writer.epoch() + 1;
+    let other = stream.writer("w").epoch(later).start().unwrap();
     other.append("2").await.unwrap();
     other.flush().await.unwrap();
     let receipt = writer.append_acked("3").await.unwrap();
@@ -136,7 +137,10 @@ async fn a_writer_that_was_fenced_fails_with_everything_it_has() {
         let WriterError::Failed { error, outcome_unknown: false } = error else {
             panic!("{error}")
         };
-        assert!(matches!(error, AppendError::StaleEpoch { current: 1, .. }), "{error}");
+        assert!(
+            matches!(error, AppendError::StaleEpoch { current, .. } if current == later),
+            "{error}"
+        );
     }
     let lists = unwritten.lock().clone();
     assert!(lists.len() == 1 && lists[0].items == ["3"] && !lists[0].outcome_unknown);
@@ -168,7 +172,8 @@ async fn a_claim_raises_the_epoch() {
         writer.append(text).await.unwrap();
     }
     writer.flush().await.unwrap();
-    assert_eq!((writer.epoch(), bench.content("a").await.as_str()), (8, "1234"));
+    assert!(writer.epoch() > 7);
+    assert_eq!(bench.content("a").await, "1234");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -9,11 +10,16 @@ use futures::{FutureExt, StreamExt};
 use http::Method;
 use tokio::time::{Instant, sleep_until};
 
+use super::claim::Claim;
 use super::{Options, Shared, not_sent};
 use crate::stream::Attempts;
 use crate::writer::WriterError;
-use crate::writer::machine::{BatchOutcome, BatchResult, CHECK_EPOCH_AFTER, SendOrder};
+use crate::writer::machine::{BatchOutcome, BatchResult, SendOrder};
+use crate::writer::notes;
 use crate::{AppendError, Appended, RequestContext, Stream, hurry, task};
+
+/// Pause after which a temporary producer checks its epoch. The server remembers it for an hour.
+const CHECK_EPOCH_AFTER: Duration = Duration::from_secs(10 * 60);
 
 /// The result of a batch, its confirmation, and the incarnation that the response reports.
 type Sent = (BatchResult<WriterError>, Option<Appended>, Option<String>);
@@ -67,21 +73,30 @@ async fn send_batches(shared: &Arc<Shared>) -> ControlFlow<()> {
     if !has_work(shared).await {
         return ControlFlow::Break(());
     }
-    let mut stream = match shared.bind().await {
-        Ok(stream) => stream.bound_to(shared.core.lock().incarnation.clone()),
+    let begun =
+        async { Ok((shared.claim().await?, shared.bound_stream().await.map_err(not_sent)?)) };
+    let (claim, mut stream) = match begun.await {
+        Ok(begun) => begun,
         Err(error) => {
-            shared.abort(not_sent(error));
+            shared.abort(error);
             return ControlFlow::Continue(());
         }
     };
     let mut sending: FuturesUnordered<BoxFuture<'static, Sent>> = FuturesUnordered::new();
     let mut answered_at = Instant::now();
     loop {
-        if shared.options.is_temporary && answered_at.elapsed() >= CHECK_EPOCH_AFTER {
-            shared.core.lock().machine.check_epoch();
+        let may_be_forgotten = shared.options.is_temporary
+            && answered_at.elapsed() >= CHECK_EPOCH_AFTER
+            && shared.core.lock().machine.waits_for_first_order();
+        if may_be_forgotten {
+            if let Err(error) = shared.renew_if_forgotten().await {
+                shared.abort(error);
+                return ControlFlow::Continue(());
+            }
+            answered_at = Instant::now();
         }
         while let Some(order) = next_order(shared) {
-            sending.push(send(shared.clone(), stream.clone(), order).boxed());
+            sending.push(send(shared.clone(), stream.clone(), claim, order).boxed());
         }
         let (done, exhausted, linger_until) = {
             let core = shared.core.lock();
@@ -130,16 +145,26 @@ fn next_order(shared: &Shared) -> Option<SendOrder> {
     order
 }
 
-async fn send(shared: Arc<Shared>, stream: Stream, order: SendOrder) -> Sent {
+async fn send(shared: Arc<Shared>, stream: Stream, claim: Claim, order: SendOrder) -> Sent {
     let options = &shared.options;
-    let SendOrder { epoch, seq, body, close } = order;
+    let SendOrder { epoch, seq, body, close, received } = order;
     let has_items = !body.is_empty();
+    if claim.is_closed {
+        let closed = AppendError::Closed { context: context(options), next_offset: None };
+        let kind = if has_items { failed(closed, false) } else { BatchOutcome::Written };
+        return (BatchResult { epoch, seq, kind, in_doubt: false }, None, None);
+    }
     let mut append = stream.append(body).producer(&options.producer_id, epoch, seq);
     if let Some((_, content_type)) = shared.encoding.get() {
         append = append.content_type(&**content_type);
     }
     if close {
         append = append.close();
+    }
+    match claim.stored {
+        Some(stored) if has_items => append = append.note(&options.replay.note(stored, received)),
+        Some(_) if !close => append = append.note(notes::FINISHED),
+        _ => {}
     }
     let confirmed = shared.core.lock().last_offset.clone();
     let mut attempts = Attempts::default();
@@ -159,11 +184,11 @@ async fn send(shared: Arc<Shared>, stream: Stream, order: SendOrder) -> Sent {
             if has_items && seq == 0 && end <= shared.core.lock().found_offset =>
         {
             in_doubt = false;
-            (BatchOutcome::Failed(used(options, epoch)), None)
+            (BatchOutcome::Stale { current: epoch, error: used(options, epoch) }, None)
         }
         Ok(appended) => {
-            // A close without data is answered like a duplicate.
-            let repeats = appended.duplicate && (has_items || !appended.closed);
+            // A request without data is answered like a duplicate.
+            let repeats = appended.duplicate && (has_items || close && !appended.closed);
             let is_bound = stream.incarnation().is_some();
             let kind = match appended.producer_seq.filter(|_| repeats) {
                 Some(last_seq) => {

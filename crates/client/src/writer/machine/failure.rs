@@ -35,10 +35,8 @@ impl<R> Machine<R> {
 
     /// Orders all unconfirmed batches again, because the driver has dropped their requests.
     pub(crate) fn resend(&mut self) {
-        // The doubt of a request for the epoch is not recorded when that request fails.
-        let is_claiming = self.claim_from.is_some();
         for batch in self.in_flight.iter_mut().filter(|batch| batch.status != Status::Done) {
-            batch.in_doubt |= batch.status == Status::Sent || is_claiming;
+            batch.in_doubt |= batch.status == Status::Sent;
             batch.status = Status::ToSend;
         }
     }

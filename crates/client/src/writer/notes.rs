@@ -1,0 +1,116 @@
+//! The notes in which a named writer keeps its progress at the server. Pure.
+//!
+//! The server cannot count items, because the lines of one batch are one message. So each batch
+//! carries a note, which the next writer of the name receives with its claim. Notes are stored data:
+//!
+//! | note | written by | meaning |
+//! |---|---|---|
+//! | `200` | a writer in any language | the name has stored 200 items |
+//! | `200:1c291ca3` | [`Replay::UnfinishedRun`] | a run has stored 200 items with this [digest](Progress::add) |
+//! | `finished` | the same | the last run has stored all of its items |
+
+/// The note of a name that has stored nothing.
+pub(super) const FIRST: &str = "0";
+
+/// The note after a run that is complete.
+pub(super) const FINISHED: &str = "finished";
+
+/// The items that a writer receives again, and skips.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Replay {
+    Nothing,
+    /// All that its name has stored.
+    Everything,
+    /// Those of the name's last run, unless that has finished.
+    UnfinishedRun,
+}
+
+/// A number of items, and their digest if the writer compares them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub(crate) items: u64,
+    pub(crate) digest: Option<u32>,
+}
+
+impl Progress {
+    /// Adds an item. The digest is the CRC-32C of all items, each preceded by its length in 8 bytes,
+    /// little-endian.
+    pub(super) fn add(&mut self, item: &[u8]) {
+        self.items += 1;
+        if let Some(digest) = &mut self.digest {
+            let length = (item.len() as u64).to_le_bytes();
+            *digest = crc32c::crc32c_append(crc32c::crc32c_append(*digest, &length), item);
+        }
+    }
+}
+
+impl Replay {
+    /// The progress of a writer that has received no item.
+    pub(super) fn start(self) -> Progress {
+        Progress { items: 0, digest: (self == Self::UnfinishedRun).then_some(0) }
+    }
+
+    /// Reads the note that a claim has returned. `None` if the count is unknown.
+    pub(super) fn stored(self, note: Option<&str>) -> Option<Progress> {
+        let count = |text: &str| text.parse().ok().filter(|_| !text.starts_with('+'));
+        if self != Self::UnfinishedRun {
+            return Some(Progress { items: count(note?)?, digest: None });
+        }
+        let unfinished = note.and_then(|note| {
+            let (items, digest) = note.split_once(':')?;
+            Some(Progress {
+                items: count(items)?,
+                digest: Some(u32::from_str_radix(digest, 16).ok()?),
+            })
+        });
+        Some(unfinished.unwrap_or(self.start()))
+    }
+
+    /// The note of a batch. `stored` is the progress of earlier writers, and `received` that of
+    /// this one's input up to the end of the batch.
+    pub(super) fn note(self, stored: Progress, received: Progress) -> String {
+        match (self, received.digest) {
+            (Self::Nothing, _) => stored.items.saturating_add(received.items).to_string(),
+            (_, None) => received.items.to_string(),
+            (_, Some(digest)) => format!("{}:{digest:08x}", received.items),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(replay: Replay, items: &[&str]) -> Progress {
+        let mut progress = replay.start();
+        items.iter().for_each(|item| progress.add(item.as_bytes()));
+        progress
+    }
+
+    #[test]
+    fn a_stored_note_is_read_by_its_own_kind_of_writer() {
+        let run = Replay::UnfinishedRun;
+        for (note, count, unfinished) in [
+            (Some("200"), Some(200), run.start()),
+            (Some("2:aa900a53"), None, after(run, &["1", "23"])),
+            (Some(FINISHED), None, run.start()),
+            (Some("+2"), None, run.start()),
+            (None, None, run.start()),
+        ] {
+            assert_eq!(Replay::Everything.stored(note).map(|it| it.items), count, "{note:?}");
+            assert_eq!(run.stored(note), Some(unfinished), "{note:?}");
+        }
+        assert_ne!(after(run, &["1", "23"]), after(run, &["12", "3"]));
+    }
+
+    #[test]
+    fn a_note_counts_each_item_of_the_name_once() {
+        for (replay, note) in [
+            (Replay::Nothing, "3"),
+            (Replay::Everything, "2"),
+            (Replay::UnfinishedRun, "2:aa900a53"),
+        ] {
+            assert_eq!(replay.note(after(replay, &["1"]), after(replay, &["1", "23"])), note);
+        }
+    }
+}
