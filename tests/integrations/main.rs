@@ -10,3 +10,4 @@ mod login;
 mod proxies;
 mod readers;
 mod restarts;
+mod writers;

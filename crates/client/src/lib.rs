@@ -22,7 +22,8 @@
 //!
 //! A response that a proxy sends in the server's place, such as a 404 or a portal's page, is a
 //! [network error](RequestError::Network) with an unknown outcome. Refusals of the credential, the
-//! size or the rate keep their meaning, except that a follower also outlasts a proxy's 401 and 403.
+//! size or the rate keep their meaning, except that a follower or a running writer also
+//! outlasts a proxy's 401 and 403.
 //!
 //! # Features
 //!

@@ -173,7 +173,11 @@ impl Admin {
         let done = self.send(Method::DELETE, &named_route(route, name)?).await;
         let status = done.map_err(|failure| failure.after(name.escape_debug()))?.status();
         // A portal responds with 200 to everything.
-        if status == StatusCode::NO_CONTENT { Ok(()) } else { Err(self.foreign(status)) }
+        if status != StatusCode::NO_CONTENT {
+            return Err(self.foreign(status));
+        }
+        // The admin API has no header of its own, so only a body shows that it responds.
+        self.having("streams", self.get("quarantine").await?).map(drop)
     }
 
     async fn send(&self, method: Method, route: &str) -> Result<Response<TransportBody>, Failure> {

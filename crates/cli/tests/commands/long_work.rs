@@ -27,6 +27,7 @@ fn next_request(listener: &TcpListener) -> (TcpStream, String) {
 }
 
 fn answer(mut connection: TcpStream, status: &str, body: &str) {
+    let status = format!("{status}\r\nStream-Server: streamkeeper");
     let head = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}", body.len());
     write!(connection, "{head}\r\n\r\n{body}").unwrap();
 }
@@ -39,7 +40,7 @@ fn slow_eraser(seconds: usize, last: &str) -> String {
     scripted(move |listener| {
         let (mut erasure, head) = next_request(listener);
         assert!(head.contains("progress=true"), "{head}");
-        erasure.write_all(b"HTTP/1.1 202 Accepted\r\n\r\n").unwrap();
+        erasure.write_all(b"HTTP/1.1 202 Accepted\r\nStream-Server: streamkeeper\r\n\r\n").unwrap();
         for _ in 0..seconds {
             writeln!(erasure, r#"{{"done":0,"total":0}}"#).unwrap();
             thread::sleep(Duration::from_secs(1));

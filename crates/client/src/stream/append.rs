@@ -46,6 +46,8 @@ pub struct Append {
     /// The other options, as the headers that they are sent in.
     headers: BTreeMap<&'static str, String>,
     repeat: bool,
+    /// Whether a 401 or 403 from a proxy counts as an outage.
+    pub(crate) is_endless: bool,
 }
 
 /// An append that the server confirmed.
@@ -93,7 +95,14 @@ pub(crate) struct Attempts {
 
 impl Append {
     pub(super) fn new(stream: Stream, data: Bytes) -> Self {
-        Self { stream, data, content_type: None, headers: BTreeMap::new(), repeat: false }
+        Self {
+            stream,
+            data,
+            content_type: None,
+            headers: BTreeMap::new(),
+            repeat: false,
+            is_endless: false,
+        }
     }
 
     fn with(mut self, name: &'static str, value: impl ToString) -> Self {
@@ -188,6 +197,7 @@ impl Append {
         };
         let mut call = self.stream.call(Method::POST);
         call.body = self.data.clone();
+        call.expected.is_endless = self.is_endless;
         // Closing without data is idempotent. A conditional append cannot succeed twice.
         if !(self.headers.contains_key(PRODUCER_ID) || self.is_plain_close() || self.repeat) {
             call.repeatable = Repeatable::IfNotExecuted;

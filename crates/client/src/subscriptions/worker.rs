@@ -157,9 +157,9 @@ impl Worker {
         stop: impl Future<Output = ()>,
     ) -> WorkerExit
     where
-        F: AsyncFn(&WorkItem, &DataBatch) -> Result<(), BoxError>,
+        F: AsyncFn(&WorkItem, &DataBatch) -> Result<(), BoxError> + Clone,
     {
-        let handlers = vec![&handle; concurrency.get().min(MAX_WAKE_STREAMS)];
+        let handlers = vec![handle; concurrency.get().min(MAX_WAKE_STREAMS)];
         Run::new(self, handlers).until(stop).await
     }
 

@@ -66,7 +66,7 @@ impl CheckedTransport {
         expected: &Expected,
         response: Response<TransportBody>,
     ) -> Result<(Verdict, Response<TransportBody>), TransportError> {
-        if expected.accepts_head(response.status(), response.headers()) {
+        if expected.accepts_head(method, response.status(), response.headers()) {
             return Ok((Verdict::Server, response));
         }
         let (head, rest) = response.into_parts();

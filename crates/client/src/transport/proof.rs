@@ -8,6 +8,7 @@
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::Value;
+use streamkeeper_protocol::header_name::STREAM_NEXT_OFFSET;
 
 /// The sentences by which other servers report a missing stream, in lower case.
 const SAYS_MISSING: [&str; 5] = [
@@ -31,7 +32,7 @@ pub(crate) struct Expected {
     pub(crate) member: Option<&'static str>,
     /// Whether the body of a success arrives over time.
     pub(crate) is_live: bool,
-    /// Whether the request is a follower's, which outlasts a proxy's 401, 403 or 405 too.
+    /// Whether the request is a follower's or a running writer's, which outlasts a proxy's 401, 403 or 405 too.
     pub(crate) is_endless: bool,
     /// The URL of the subscription that the request changes, if its success has no body.
     pub(crate) subscription: Option<String>,
@@ -49,9 +50,25 @@ pub(super) enum Verdict {
 
 impl Expected {
     /// Whether the head of a response is proof enough, so that its body can pass unread.
-    pub(super) fn accepts_head(&self, status: StatusCode, headers: &HeaderMap) -> bool {
-        let is_live = || LIVE_TYPES.iter().any(|live| has_type(headers, live));
-        has_protocol_header(headers) || (self.is_live && status.is_success() && is_live())
+    pub(super) fn accepts_head(
+        &self,
+        method: &Method,
+        status: StatusCode,
+        headers: &HeaderMap,
+    ) -> bool {
+        if !status.is_success() {
+            return has_protocol_header(headers);
+        }
+        if self.is_live && LIVE_TYPES.iter().any(|live| has_type(headers, live)) {
+            return true;
+        }
+        // A page is of no use if a proxy has removed its offset.
+        let is_page = method == Method::GET && !self.is_live && self.member.is_none();
+        if is_page {
+            headers.contains_key(STREAM_NEXT_OFFSET)
+        } else {
+            has_protocol_header(headers)
+        }
     }
 
     /// Decides who has sent a response.
@@ -62,7 +79,7 @@ impl Expected {
         headers: &HeaderMap,
         body: &[u8],
     ) -> Verdict {
-        if self.accepts_head(status, headers) {
+        if self.accepts_head(method, status, headers) {
             return Verdict::Server;
         }
         let json: Value = serde_json::from_slice(body).unwrap_or_default();

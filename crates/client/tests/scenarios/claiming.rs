@@ -19,7 +19,7 @@ async fn a_successor_counts_the_items_of_its_name_and_stops_the_predecessor() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;
     let old = write(stream.writer("w"), &["a", "b", "c"]).await.unwrap();
-    write(stream.writer("other"), &["-"]).await.unwrap();
+    drop(write(stream.writer("other"), &["-"]).await.unwrap());
     let new = stream.writer("w").start().unwrap();
     assert_eq!(new.count().await.unwrap(), Some(3));
     old.append("late").await.unwrap();
@@ -36,7 +36,7 @@ async fn a_replay_stores_each_item_once_whatever_its_claim_meets() {
     for fault in [Fault::Pass, Fault::Drop, Fault::DropAnswer, Fault::Repeat] {
         let bench = Bench::start().await;
         let stream = bench.stream("a", "text/plain").await;
-        write(stream.writer("w"), &["a", "b", "c"]).await.unwrap();
+        drop(write(stream.writer("w"), &["a", "b", "c"]).await.unwrap());
         bench
             .proxy
             .script("POST", &[fault.clone(), Fault::Pass, fault.clone(), Fault::Pass, fault]);

@@ -207,10 +207,10 @@ async fn on_a_plain_server_an_offset_that_moves_back_is_an_error() {
     let bench = Bench::start().await;
     bench.stream("a", "text/plain").await;
     let stream = on_a_plain_server(&bench);
-    let old = stream.writer("w").start().unwrap();
+    let old = stream.writer("w").epoch(0).start().unwrap();
     write(&old, "a long first item").await.unwrap();
     bench.replace("a", "").await;
-    write(&stream.writer("w").start().unwrap(), "0").await.unwrap();
+    write(&stream.writer("w").epoch(0).start().unwrap(), "0").await.unwrap();
     let written = write(&old, "1").await;
     assert!(written.as_ref().is_err_and(WriterError::outcome_unknown), "{written:?}");
     assert!(matches!(cause(written), AppendError::Replaced { .. }));
