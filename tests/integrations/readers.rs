@@ -1,5 +1,5 @@
-//! Takes the Rust client through the trials of `sdk/cases/readers.json`, as the tests of the npm and
-//! Python packages take theirs. `sdk/cases/README.md` describes the lines that are exchanged.
+//! Takes the Rust client through the trials of `sdk/cases/readers.json`, as the tests of the npm
+//! and Python packages take theirs. `sdk/cases/README.md` describes the lines that are exchanged.
 
 use std::convert::Infallible;
 use std::io;

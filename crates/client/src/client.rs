@@ -159,8 +159,8 @@ impl Client {
         }
     }
 
-    /// Notes that a request that was sent at `sent` has met silence, so that the next one uses a new
-    /// connection.
+    /// Notes that a request that was sent at `sent` has met silence, so that the next one uses a
+    /// new connection.
     pub(crate) fn note_silence(&self, sent: Instant) {
         if let Some(connections) = &self.0.connections {
             connections.renew_connections(sent);

@@ -52,7 +52,8 @@ impl Client {
     /// Erases the deleted and expired streams and the trimmed messages below a prefix from the
     /// server's disk. Nothing that can be read changes. `None` covers all names; an empty prefix
     /// is refused. A `*` is an ordinary character, and causes a
-    /// [warning](ErasePrefixReport::warning). The client of a [folder](Self::folder) takes no prefix.
+    /// [warning](ErasePrefixReport::warning). The client of a [folder](Self::folder) takes no
+    /// prefix.
     ///
     /// Waits for as long as the server reports progress, which it does each second. Cancel safe:
     /// a repeated call continues with the files that are left.

@@ -52,7 +52,8 @@ pub struct Receipt {
     /// The end of the stream after the item's batch, if the server reported it.
     pub next_offset: Option<StreamOffset>,
     /// Whether the server already had the batch. An earlier attempt was executed, a replay has
-    /// skipped the item, or another writer has used the same producer id, epoch and sequence number.
+    /// skipped the item, or another writer has used the same producer id, epoch and sequence
+    /// number.
     pub duplicate: bool,
 }
 
@@ -271,8 +272,8 @@ impl Writer {
     /// writer's confirmed ones. A restarted job can continue there. The first call claims the name,
     /// and so stops an earlier writer.
     ///
-    /// `None` if the writer is temporary or has a chosen epoch, if the name has ever written without
-    /// a count, or if the server keeps none.
+    /// `None` if the writer is temporary or has a chosen epoch, if the name has ever written
+    /// without a count, or if the server keeps none.
     ///
     /// # Errors
     ///

@@ -82,9 +82,9 @@ struct KeptOffsets {
 }
 
 impl<H> ConsumerStart<H> {
-    /// `make` returns the options and a new handler. While it returns the same stream, all starts of
-    /// this value and its clones use the first offset store, so offsets in memory survive a restart.
-    /// After the stream was deleted, the next start uses the store that `make` returns.
+    /// `make` returns the options and a new handler. While it returns the same stream, all starts
+    /// of this value and its clones use the first offset store, so offsets in memory survive a
+    /// restart. After the stream was deleted, the next start uses the store that `make` returns.
     pub fn new<O: HasOffsets>(
         make: impl Fn() -> (ConsumerBuilder<O>, H) + Send + Sync + 'static,
     ) -> Self {

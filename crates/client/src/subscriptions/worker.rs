@@ -120,8 +120,8 @@ impl Worker {
     }
 
     /// Runs until the subscription is gone. `handle` receives the batches of each stream in order,
-    /// one at a time. A batch is acknowledged when `handle` returns `Ok`. The next stream does not wait
-    /// for that, so several streams share one request.
+    /// one at a time. A batch is acknowledged when `handle` returns `Ok`. The next stream does not
+    /// wait for that, so several streams share one request.
     ///
     /// After an `Err`, the worker continues with other streams. This or another worker later reads
     /// again from the same [`start_offset`](DataBatch::start_offset), so the repeated batch may

@@ -57,9 +57,9 @@ impl HttpTransport {
         Ok(Self { pool: Mutex::new(settings.new_pool()?), settings })
     }
 
-    /// Lets later requests use new connections, because one that was sent at `sent` has met silence.
-    /// What has broken its connection has probably broken the idle ones too, and HTTP/2 would use
-    /// the same one again. Running requests keep their connections.
+    /// Lets later requests use new connections, because one that was sent at `sent` has met
+    /// silence. What has broken its connection has probably broken the idle ones too, and HTTP/2
+    /// would use the same one again. Running requests keep their connections.
     pub(crate) fn renew_connections(&self, sent: Instant) {
         let mut pool = self.pool.lock();
         // Many requests meet the same silence. The settings have built a pool before.

@@ -32,7 +32,8 @@ pub(crate) struct Expected {
     pub(crate) member: Option<&'static str>,
     /// Whether the body of a success arrives over time.
     pub(crate) is_live: bool,
-    /// Whether the request is a follower's or a running writer's, which outlasts a proxy's 401, 403 or 405 too.
+    /// Whether the request is a follower's or a running writer's, which outlasts a proxy's 401, 403
+    /// or 405 too.
     pub(crate) is_endless: bool,
     /// The URL of the subscription that the request changes, if its success has no body.
     pub(crate) subscription: Option<String>,

@@ -1,7 +1,8 @@
 //! The notes in which a named writer keeps its progress at the server. Pure.
 //!
 //! The server cannot count items, because the lines of one batch are one message. So each batch
-//! carries a note, which the next writer of the name receives with its claim. Notes are stored data:
+//! carries a note, which the next writer of the name receives with its claim. Notes are stored
+//! data:
 //!
 //! | note | written by | meaning |
 //! |---|---|---|
@@ -33,8 +34,8 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Adds an item. The digest is the CRC-32C of all items, each preceded by its length in 8 bytes,
-    /// little-endian.
+    /// Adds an item. The digest is the CRC-32C of all items, each preceded by its length in 8
+    /// bytes, little-endian.
     pub(super) fn add(&mut self, item: &[u8]) {
         self.items += 1;
         if let Some(digest) = &mut self.digest {

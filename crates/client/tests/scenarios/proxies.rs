@@ -1,4 +1,5 @@
-//! A proxy responds in the server's place. Only the server can say that something is gone or stored.
+//! A proxy responds in the server's place. Only the server can say that something is gone or
+//! stored.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -183,7 +183,9 @@ export class Trial {
     this.#network.route = before
   }
 
-  answeredAtMost(limit) {
+  /** The limit applies to each of the requests that the writer sends at once. */
+  answeredAtMost(each) {
+    const limit = each * this.#row.requestsInFlight
     assert.ok(this.#answered <= limit, `the proxy has refused ${this.#answered} requests`)
   }
 

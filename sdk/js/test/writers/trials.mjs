@@ -20,6 +20,7 @@ const rows = Object.entries(TYPES)
       name: `${label}: ${row.name}`,
       type,
       printsCodes: kind === "package",
+      requestsInFlight: kind === "package" ? 1 : 5,
     })),
   )
   .filter((row) => !row.skip && selected.test(row.name))

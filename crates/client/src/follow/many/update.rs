@@ -81,8 +81,8 @@ pub enum StreamStatus {
     Forbidden,
     /// Data was removed before it could be returned. The next data is that at the offset.
     Trimmed,
-    /// A loss of data has undone messages that were returned, or the close. The next data is that at
-    /// the offset. If you keep a copy of the stream, discard it and read the stream again.
+    /// A loss of data has undone messages that were returned, or the close. The next data is that
+    /// at the offset. If you keep a copy of the stream, discard it and read the stream again.
     Replaced,
     /// The stream cannot be read at the moment.
     Unavailable,

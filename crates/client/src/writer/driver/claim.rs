@@ -126,7 +126,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Sends one request of a claim. `None` if the server has no claims, and refuses the empty body.
+    /// Sends one request of a claim. `None` if the server has no claims, and refuses the empty
+    /// body.
     async fn send_claim(&self, epoch: u64, seq: u64) -> Result<Option<Reply>, AppendError> {
         let claim = self.bound_stream().await?.append("");
         let claim =

@@ -167,8 +167,8 @@ async fn send(shared: Arc<Shared>, stream: Stream, claim: Claim, order: SendOrde
         _ => {}
     }
     let confirmed = shared.core.lock().last_offset.clone();
-    // A proxy that has let earlier batches pass is not refusing the credential for good.
-    append.is_endless = confirmed.is_some();
+    // A proxy that has let the claim or a batch pass is not refusing the credential for good.
+    append.is_endless = options.auto_claim || confirmed.is_some();
     let mut attempts = Attempts::default();
     let result = append.send_recording(&mut attempts).await;
     let mut in_doubt =

@@ -1,8 +1,8 @@
 //! The epoch of a writer, and the cases in which it takes a later one.
 //!
 //! The server rejects the epoch of a temporary producer that it has forgotten. No other writer has
-//! that id, so the writer takes the next epoch and numbers its unconfirmed batches from zero. That is
-//! safe only if no attempt can have written them.
+//! that id, so the writer takes the next epoch and numbers its unconfirmed batches from zero. That
+//! is safe only if no attempt can have written them.
 
 use super::{MAX_NUMBER, Machine, Outcome, Status};
 
