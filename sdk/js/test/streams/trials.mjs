@@ -11,11 +11,11 @@ const table = JSON.parse(readFileSync(new URL("../../../cases/readers.json", imp
 const selected = new RegExp(process.env.STREAMKEEPER_TRIALS ?? "")
 
 /** The Rust client delivers text as bytes, and has no callback for its status. */
-const forRust = (row) => ({ ...row, ...row.rust, hasOnlyBytes: true, reports: undefined })
+const forRust = (row) => ({ ...row, hasOnlyBytes: true, reports: undefined })
 
 const rows = table
   .map((row) => (process.argv[2] === "rust" ? forRust(row) : row))
-  .filter((row) => !row.skip && selected.test(row.name))
+  .filter((row) => selected.test(row.name))
 
 const listeners = []
 function startReader(job, listener) {
