@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use streamkeeper::server::{NumberedOffset, ServerExt};
-use streamkeeper::{CreateRequest, MemoryStorage, ReadError, ReadFrom, Streamkeeper};
+use streamkeeper::{CreateRequest, EraseRequest, MemoryStorage, ReadError, ReadFrom, Streamkeeper};
 use streamkeeper_testkit_embedded::faulty::Method;
 
 use crate::kit::*;
@@ -149,4 +149,17 @@ async fn many_numbers_in_one_append_share_their_reads() {
     assert!(found.iter().all(|(number, offset)| offset.position() == 7 * number));
     let bytes = storage.take_read_bytes();
     assert!(bytes < 3 * 1_400_000, "{bytes} bytes");
+
+    let reads = Arc::new(AtomicU64::new(0));
+    let counted = reads.clone();
+    storage.script_calls(move |method| {
+        counted.fetch_add(u64::from(matches!(method, Method::Read(_))), Ordering::Relaxed);
+        CallFault::None
+    });
+    let request = found.into_values().fold(EraseRequest::new(), EraseRequest::message);
+    assert_eq!(keeper.erase("bulk", request).await.unwrap().messages, 4_000);
+    assert!(reads.load(Ordering::Relaxed) < 200, "{reads:?} reads");
+    let left = keeper.read_all("bulk").await.unwrap();
+    let erased = left.iter().map(|message| message.value::<u64>().unwrap().is_none());
+    assert!(erased.enumerate().all(|(number, is_erased)| is_erased == (number % 50 == 0)));
 }

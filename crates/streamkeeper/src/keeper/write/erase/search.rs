@@ -51,9 +51,11 @@ impl<'a> Search<'a> {
             live.check(*from).and(live.check(until.unwrap_or(*from))).map_err(ReadError::from)?;
         }
         let counted = Self::count_back(keeper, live, request).await?;
+        let begins = Self::find_beginnings(keeper, live, request).await?;
         let position = async |from| match (from, distance(live, from)) {
             (ReadFrom::Since(_), _) => Err(EraseError::InexactPosition),
             (_, Some(distance)) => Ok(counted[&distance]),
+            (ReadFrom::At(_), None) => Ok(begins[&live.start(from).map_err(ReadError::from)?]),
             (from, None) => Ok(keeper.beginning(live, from).await?),
         };
         let mut parts = Vec::with_capacity(request.parts.len());
@@ -81,6 +83,32 @@ impl<'a> Search<'a> {
             part.start < part.end
         });
         Ok(Self { keeper, live, filter: request.filter.as_ref(), parts })
+    }
+
+    /// Finds the beginning of the message at each offset of a request, by the offset's position.
+    /// Offsets that are near each other share a read.
+    async fn find_beginnings(
+        keeper: &Streamkeeper,
+        live: &Live,
+        request: &EraseRequest,
+    ) -> Result<BTreeMap<u64, u64>, ReadError> {
+        let named = request.parts.iter().flat_map(|(from, until)| until.iter().chain([from]));
+        let mut open = BTreeMap::new();
+        for from in named.filter(|from| matches!(from, ReadFrom::At(_))) {
+            open.insert(live.start(*from)?, *from);
+        }
+        let mut begins = BTreeMap::new();
+        while let Some((first, from)) = open.pop_first() {
+            let is_shared = open.range(..first.saturating_add(PAGE_BYTES)).next().is_some();
+            let page = keeper.page(live, from, if is_shared { PAGE_BYTES } else { 1 }).await?;
+            begins.insert(first, page.start.position());
+            for (begin, end) in page.chunks.iter().flat_map(|shared| shared.chunk.messages()) {
+                while let Some(inside) = open.first_entry().filter(|next| *next.key() < end) {
+                    begins.insert(inside.remove_entry().0, begin);
+                }
+            }
+        }
+        Ok(begins)
     }
 
     /// Finds the position of each [`distance`] in a request, and of the message after it. All that
