@@ -53,7 +53,12 @@ impl Stored {
         let mut recorded = self.answers(answers);
         if directory == "imported" {
             // An export does not have the revision that entity tags get after an erasure.
-            recorded = recorded.to_string().replace(":r2\\\"", "\\\"").parse().unwrap();
+            let text = recorded.to_string();
+            let after = text.split(":r").skip(1);
+            let mut numbers = after.filter_map(|rest| Some(rest.split_once("\\\"")?.0));
+            if let Some(number) = numbers.find(|number| number.parse::<u64>().is_ok()) {
+                recorded = text.replace(&format!(":r{number}\\\""), "\\\"").parse().unwrap();
+            }
         }
         let looked_at = check(&dir, Repair::Nothing, &mut |_, _| {}).unwrap();
         assert!(looked_at.is_clean(), "{directory}: {:#?}", looked_at.findings);
@@ -272,4 +277,14 @@ async fn streams_with_invisible_characters_in_their_names_are_served() {
     }
     let deleted = server.send(&Request::new("DELETE", "/v1/stream/__ds/subscriptions/odd")).await;
     assert_eq!(deleted.status, 204, "{deleted:?}");
+}
+
+#[tokio::test]
+async fn a_directory_of_format_5_opens_completely() {
+    let stored = Stored::unpack("format-5");
+    let format = fs::read_to_string(stored.dir.join("ordered/FORMAT")).unwrap();
+    assert_eq!(format, "streamkeeper-log 5\n");
+    import_of(&stored);
+    stored.holds("ordered", "ordered").await;
+    stored.holds("imported", "ordered").await;
 }
