@@ -104,10 +104,11 @@ async fn each_erasure_of_a_folded_table_changes_the_revision_for_good() {
     for _ in 0..3 {
         let before = log.revision();
         log.erase(Written::ID, Vec::new(), Vec::new()).await.unwrap();
+        let after = log.revision();
         env.crash();
         drop(log);
         log = open(&env);
-        assert!(log.revision().get() > before.get());
+        assert!(log.revision() == after && after != before);
         assert_eq!(kept(&log, "").await, [0]);
     }
 }
