@@ -16,6 +16,7 @@ use streamkeeper_protocol::subscription::SubscriptionId;
 use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 
 use crate::connect::{self, Connected, Purpose};
+use crate::format::journal::random;
 use crate::format::label::{Kind, Label};
 use crate::format::limits::SMALL_BYTES;
 use crate::format::names::parse_subject;
@@ -276,8 +277,8 @@ impl JetStreamImport {
     ///
     /// Another import has begun, or JetStream does not answer.
     pub async fn finish(mut self) -> Result<(), Failure> {
-        let (_, random) = uuid::Uuid::now_v7().as_u64_pair();
-        self.set_value(RESTORE_KEY, random.to_string().into()).await?;
+        let run = u64::from_le_bytes(random().ok_or("the system has no random numbers")?);
+        self.set_value(RESTORE_KEY, run.to_string().into()).await?;
         // Nodes that need an earlier format would report wrong offsets to workers.
         self.set_format(&LATEST.to_string()).await
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::task::JoinHandle;
 
+use crate::token::position;
 use crate::{Connection, EventReader, OffsetToken, Request, Response, within};
 
 /// The base path of streams, in the binary and in process.
@@ -149,7 +150,10 @@ impl Stream {
             let page = self.read(&format!("offset={at}")).await.expect(200);
             let next = page.next_offset();
             let done = page.up_to_date();
-            assert!(done || (next > at && !page.closed()), "a page leads on: {page:?}");
+            assert!(
+                done || (position(&next) > position(&at) && !page.closed()),
+                "a page leads on: {page:?}"
+            );
             pages.push(page);
             if done {
                 return pages;

@@ -161,8 +161,8 @@ async fn a_reader_begins_where_it_asks_to() {
         let (data, control) = stream.sse(&stream.with_epoch(&at).await).await.catch_up().await;
         assert_eq!((data.concat().as_str(), &control.next_offset), (expected, &tail), "{at}");
     }
-    for at in ["now", &tail, &stream.offset(9999).await] {
-        let mut reader = stream.sse(at).await;
+    for at in ["now", &offset(9), &offset(9999)] {
+        let mut reader = stream.sse(&stream.with_epoch(at).await).await;
         let (data, control) = reader.step().await.unwrap();
         assert_eq!((data, control.up_to_date), (None, true), "{at}");
         assert_eq!(control.next_offset, stream.tail().await, "the tail, not what was asked for");

@@ -134,7 +134,7 @@ fn decode(encoded: &Bytes) -> Result<Vec<JournalEntry>, Malformed> {
     Ok(entries)
 }
 
-fn random<const N: usize>() -> Option<[u8; N]>
+pub(crate) fn random<const N: usize>() -> Option<[u8; N]>
 where
     [u8; N]: ring::rand::RandomlyConstructable,
 {

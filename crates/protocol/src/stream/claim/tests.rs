@@ -1,3 +1,5 @@
+//! Claims, and the notes that they return.
+
 use uuid::Uuid;
 
 use super::*;
