@@ -349,6 +349,12 @@ impl From<WriterError> for Failure {
                 Self::new(Code::Conflict, format!("{}: {why}", context.url)).then(next)
             }
             WriterError::Failed { error, .. } => Self::from(error),
+            WriterError::UnknownCount => {
+                let what = "this server cannot keep the progress of --producer, so a second run \
+                            would write duplicates";
+                let next = "Omit --producer, or upgrade the server or all of its nodes";
+                Self::general(what).with_outcome(Some(Outcome::Unchanged)).then(next)
+            }
             WriterError::OtherInput { stored, .. } => {
                 let what = format!(
                     "the last run of this producer has not finished, and the input does not begin \

@@ -132,7 +132,7 @@ impl WriterBuilder {
     /// [`count`](Writer::count) refers to that run. If its input does not begin with those items,
     /// it fails with [`WriterError::OtherInput`].
     ///
-    /// With a server that keeps no count, it skips nothing.
+    /// With a server that keeps no count, it fails with [`WriterError::UnknownCount`].
     pub fn replay_unfinished(mut self) -> Self {
         self.options.replay = Replay::UnfinishedRun;
         self

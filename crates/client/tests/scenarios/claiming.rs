@@ -80,8 +80,10 @@ async fn a_writer_works_with_a_server_without_claims() {
     stream.append("c").producer("w", 1 << 50, 0).await.unwrap();
     bench.proxy.script("POST", &[NO_CLAIMS]);
     assert_eq!(write(stream.writer("w"), &["d"]).await.unwrap().epoch(), (1 << 50) + 1);
-    bench.proxy.script("POST", &[NO_CLAIMS]);
-    let refused = write(stream.writer("w").replay(), &["e"]).await;
-    assert!(matches!(refused, Err(WriterError::UnknownCount)), "{refused:?}");
+    for replaying in [stream.writer("w").replay(), stream.writer("w").replay_unfinished()] {
+        bench.proxy.script("POST", &[NO_CLAIMS]);
+        let refused = write(replaying, &["e"]).await;
+        assert!(matches!(refused, Err(WriterError::UnknownCount)), "{refused:?}");
+    }
     assert_eq!(bench.content("a").await, "abcd");
 }

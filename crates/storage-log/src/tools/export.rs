@@ -55,8 +55,7 @@
 //! of JSON streams end with a comma.
 //!
 //! The same streams always produce the same bytes, regardless of how they are stored, except
-//! that messages are omitted only once compaction has dropped them. The export of a backup differs
-//! each time, because it adds a restore point to each stream.
+//! that messages are omitted only once compaction has dropped them.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};

@@ -102,7 +102,7 @@ impl Shared {
     /// Begins with a server that has no claims. The time is an epoch that no earlier writer has
     /// used, so a lost response leaves no doubt about whose batch the server has.
     fn without_claims(&self) -> Result<Claim, WriterError> {
-        if self.options.replay == Replay::Everything {
+        if self.options.replay != Replay::Nothing {
             return Err(WriterError::UnknownCount);
         }
         if self.options.auto_claim {
