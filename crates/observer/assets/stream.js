@@ -309,6 +309,9 @@ const view = views[mode]()
 /** `failure` is the error of the current outage, and `end` the status after the last request. */
 const state = { isPaused: false, isFull: false, isUpToDate: false, isOffline: false, failure: undefined, end: undefined }
 let onChange = () => {}
+let updatedAt = new Date()
+const age = element("span", "muted", "")
+by("status").after(age)
 
 /** @returns {[text: string, kind: string]} */
 function describe({ isPaused, isFull, isUpToDate, isOffline, failure, end }) {
@@ -326,6 +329,8 @@ function update(changes) {
   // Screen readers announce each change.
   if (by("status").textContent !== text) by("status").textContent = text
   by("status").dataset.kind = kind
+  age.hidden = kind !== "down" && (kind !== "ended" || text === "Closed")
+  age.textContent = `Last update: ${updatedAt.toLocaleTimeString()}`
   onChange()
 }
 
@@ -357,6 +362,7 @@ async function showBatch(batch) {
   by("offset").textContent = offset
   measure(target)
   rolls ||= batch.upToDate
+  updatedAt = new Date()
   update({ isUpToDate: state.isUpToDate || batch.upToDate, isOffline: false })
 }
 
@@ -444,7 +450,8 @@ function showClosed() {
 /** @param {Error & { code?: string }} error */
 function showRefusal({ code, message }) {
   const isDeleted = code === "deleted" || code === "not_found"
-  update({ end: isDeleted ? "Deleted" : message })
+  const cause = code === "unauthorized" ? "Your key or link is no longer valid. Reload to sign in" : message
+  update({ end: isDeleted ? "Deleted" : cause })
   if (isDeleted) reloadWhenCreated(target).catch(showRefusal)
   // A newer answer, for example, has the name now.
   if (code === "replaced" && isRecent) location.reload()

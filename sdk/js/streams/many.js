@@ -53,6 +53,8 @@ class ManyStreams {
    * @type {Set<string>}
    */
   #known = new Set()
+  /** The streams whose last update was `closed`. */
+  #closed = new Set()
   /**
    * The bytes of each stream's incomplete last character, as in "226.130". An offset is the id of an
    * event, followed by "~" and these entries if there are any, so that a later loop can complete them.
@@ -114,6 +116,8 @@ class ManyStreams {
     }
     const begun = String(this.#begun)
     this.offset = begun ? `${id}~${begun}` : id
+    const { prefix, names: named } = this.#selection
+    this.isFinished = upToDate && prefix === undefined && this.#closed.size === named.size
     if (!updates.length && !deleted && (!upToDate || this.#hasToldUpToDate)) return undefined
     this.#hasToldUpToDate = upToDate
     return { updates, json: data, offset: this.offset, upToDate, deletedExcept: deleted?.except }
@@ -147,6 +151,8 @@ class ManyStreams {
     const bytes = base64 ? fromBase64(base64) : NO_BYTES
     if (status === "deleted") this.#known.delete(stream)
     else if (offset) this.#known.add(stream)
+    if (status !== "closed") this.#closed.delete(stream)
+    else if (this.#selection.prefix === undefined) this.#closed.add(stream)
     return { stream, messages, text: this.#textOf(update, bytes), bytes, offset, status }
   }
 

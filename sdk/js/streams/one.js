@@ -123,8 +123,7 @@ class OneStream {
     const data = this.#decode(bytes, position)
     const hasData = content.isJson ? !isEmpty(data) : bytes.length > 0
     // The server names the start of a page only if it has read from the beginning.
-    const start = headers.get("stream-earliest-offset")
-    const isFromEarlier = start && start < this.offset && !RELATIVE_OFFSET.test(this.offset)
+    const isFromEarlier = headers.has("stream-earliest-offset") && this.offset !== "-1"
     if (hasData && (position.offset === this.offset || isFromEarlier))
       throw new StreamError("refused", `the response repeats earlier data. ${QUERY_ADVICE}`)
     const batch = this.#advance(data, position)

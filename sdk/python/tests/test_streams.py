@@ -288,8 +288,9 @@ def test_a_proxy_that_drops_the_query_causes_an_error_and_no_repetition(server, 
             next(batches)
         offset = send("POST", url, "3")
         send("POST", url, "4")
-        with pytest.raises(StreamError, match="forwards the query"):
-            next(iter(follow(f"{gateway.url}/{name}", offset=offset)))
+        for start in [offset, "now"]:
+            with pytest.raises(StreamError, match="forwards the query"):
+                next(iter(follow(f"{gateway.url}/{name}", offset=start)))
 
 
 def test_a_long_integer_is_delivered(server, url, name):

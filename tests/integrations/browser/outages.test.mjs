@@ -30,6 +30,7 @@ test("a quiet stream is live soon after a restart, and Pause and Resume in betwe
   await hasStatus(page, "Live")
   await server.kill()
   await hasStatus(page, "Disconnected, trying again: the server does not answer")
+  await page.getByText(/^Last update: /).waitFor()
   await page.getByRole("button", { name: "Pause" }).click()
   await page.getByRole("button", { name: "Resume" }).click()
   await server.start()

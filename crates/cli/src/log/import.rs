@@ -30,8 +30,8 @@ use crate::terminal::notes::{counted, note};
 /// not changed. The whole file is checked before anything is written. It needs an export of a URL,
 /// or of a directory without forks.
 ///
-/// If the connection is lost, repeat the command. Input from a pipe needs room for a copy in
-/// TMPDIR.
+/// If the connection is lost, repeat the command, for a URL with --replace. Input from a pipe needs
+/// room for a copy in TMPDIR.
 ///
 /// An import into nats://HOST fills an empty cluster whose nodes are stopped, and keeps offsets,
 /// producers, forks and subscriptions. No node starts until it is complete; repeat it if it was

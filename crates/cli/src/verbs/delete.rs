@@ -54,7 +54,9 @@ impl Delete {
         }
         let mut done = Ok(());
         let mut has_deleted = false;
+        let mut untried = found.len();
         for group in found.chunks(AT_ONCE) {
+            untried -= group.len();
             let results =
                 join_all(group.iter().map(|(client, path)| self.delete(client, path))).await;
             has_deleted |= results.iter().any(Result::is_ok);
@@ -68,6 +70,9 @@ impl Delete {
                     Err(failure) if has_deleted => stop = Err(failure.after_changes().reported()),
                     Err(failure) => stop = Err(failure.reported()),
                 }
+            }
+            if stop.is_err() && untried > 0 {
+                note(format_args!("the last {untried} of the names were not tried"));
             }
             stop?;
         }

@@ -254,9 +254,9 @@ fn a_read_ends_at_the_offset_that_was_asked_for() {
         assert_eq!(server.does(&["read", name, "--until", "now-2"]), lines[..58].concat());
         assert_eq!(server.does(&["read", name, "--until", "@2001-01-01T00:00:00Z"]), "");
         assert_eq!(server.does(&["read", name, "--until", "@2100-01-01T00:00:00Z"]), all);
-        // As a server writes it that has lost the beginning of the token.
+        // The offset of another server.
         let plain = format!("{}_{}", "0".repeat(16), ends[2].split('_').nth(1).expect("a half"));
-        assert_eq!(server.does(&["read", name, "--until", &plain]), lines[..2].concat());
+        assert!(!server.run(&["read", name, "--until", &plain]).status.success());
         let wrong = server.run(&["read", name, "--until", "noon"]);
         assert_eq!(wrong.status.code(), Some(2), "{}", text(&wrong.stderr));
         assert!(text(&wrong.stderr).contains("--until noon: expected"), "{}", text(&wrong.stderr));

@@ -246,7 +246,8 @@ test("a proxy that drops the query causes an error, and no repetition", async (c
   await assert.rejects(batches.next(), refusal)
   const offset = await stream.append("3")
   await stream.append("4")
-  await assert.rejects(follow(front.url + stream.path, { offset }).next(), refusal)
+  for (const start of [offset, "now"])
+    await assert.rejects(follow(front.url + stream.path, { offset: start }).next(), refusal)
 })
 
 test("a `fetch` without `body` and a signal without methods work", async (context) => {

@@ -45,6 +45,8 @@ class ManyStreams:
         """The time after which a first event suggests a proxy that buffers."""
         self._known: dict[str, None] = {}
         """The streams that were delivered, in order."""
+        self._closed: set[str] = set()
+        """The streams whose last update was `closed`."""
         self._begun: dict[str, str] = {}
         """The bytes of each stream's incomplete last character, as in "226.130". An offset is the
         id of an event, followed by "~" and these entries if there are any, so that a later loop can
@@ -95,6 +97,8 @@ class ManyStreams:
         updates += map(self._take, sent["updates"], _messages_of(sent["updates"], event.data))
         self.offset = event.id.decode() + (f"~{urlencode(self._begun)}" if self._begun else "")
         is_up_to_date = sent.get("upToDate") is True
+        is_named = self._selection.prefix is None
+        self.is_finished = is_up_to_date and is_named and self._closed == self._selection.names
         if not updates and remaining is None and (not is_up_to_date or self._has_told_up_to_date):
             return None
         self._has_told_up_to_date = is_up_to_date
@@ -120,6 +124,10 @@ class ManyStreams:
             self._known.pop(stream, None)
         elif "offset" in sent:
             self._known[stream] = None
+        if status != "closed":
+            self._closed.discard(stream)
+        elif self._selection.prefix is None:
+            self._closed.add(stream)
         return Update(stream, sent.get("offset"), status, messages, self._text_of(sent, data), data)
 
     def _text_of(self, sent: dict[str, Any], data: bytes) -> str:

@@ -113,8 +113,7 @@ class OneStream:
         data = self._decode(body, position)
         has_data = bool(data.messages if self._content.is_json else body)
         # The server names the start of a page only if it has read from the beginning.
-        start = headers.get("stream-earliest-offset")
-        is_from_earlier = start and start < self.offset and not _is_relative(self.offset)
+        is_from_earlier = "stream-earliest-offset" in headers and self.offset != "-1"
         if has_data and (position.offset == self.offset or is_from_earlier):
             raise StreamError("refused", f"the response repeats earlier data. {QUERY_ADVICE}")
         batch = self._advance(data, position)

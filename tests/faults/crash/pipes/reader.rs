@@ -11,17 +11,12 @@ use super::script::Kind;
 
 /// Reads the whole stream, with as many programs as it takes.
 pub(super) async fn read(pipe: &Pipe<'_>, rng: &mut SmallRng) {
-    let mut tail = pipe.tail().await;
-    while tail.is_none() {
-        tail = pipe.tail().await;
-    }
-    // Its first half names the incarnation of the stream.
-    let incarnation = tail.map(|tail| tail.offset).unwrap_or_default();
-    let incarnation = incarnation.split('_').next().unwrap_or_default();
+    while pipe.tail().await.is_none() {}
     let mut end = 0;
     loop {
-        pipe.server.until_up().await;
-        let (from, mut command) = resume(pipe, incarnation, end, rng);
+        // The epoch of the tail is valid for all earlier positions.
+        let tail = pipe.tail().await.expect("the stream").offset;
+        let (from, mut command) = resume(pipe, &tail[..16], end, rng);
         let (program, Pipes { mut output, mut errors, input }) =
             pipe.server.programs.start(Role::Reader, &mut command);
         drop(input);
@@ -51,7 +46,7 @@ pub(super) async fn read(pipe: &Pipe<'_>, rng: &mut SmallRng) {
 }
 
 /// Chooses a way to continue after so many bytes. Returns where it begins.
-fn resume(pipe: &Pipe<'_>, incarnation: &str, end: usize, rng: &mut SmallRng) -> (usize, Command) {
+fn resume(pipe: &Pipe<'_>, epoch: &str, end: usize, rng: &mut SmallRng) -> (usize, Command) {
     let url = pipe.url();
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--fail", "--no-buffer", "--noproxy", "*"]);
@@ -69,7 +64,7 @@ fn resume(pipe: &Pipe<'_>, incarnation: &str, end: usize, rng: &mut SmallRng) ->
         // Only whole messages have an offset.
         6..9 if matches!(pipe.script.kind, Kind::Events | Kind::Json) => {
             let from = pipe.script.message_end(end);
-            curl.arg(format!("{url}?offset={incarnation}_{from:016}&live=raw"));
+            curl.arg(format!("{url}?offset={epoch}_{from:016}&live=raw"));
             (from, curl)
         }
         _ => {

@@ -65,6 +65,10 @@ impl Shared {
             let Some(offered) = offer.appended.producer_epoch else { return Ok(claim) };
             let least = options.epoch.unwrap_or(0);
             let epoch = if options.auto_claim { offered.max(least) } else { least };
+            // A claim of this epoch would only ask. The first batch begins it.
+            if epoch == 0 {
+                return Ok(claim);
+            }
             if options.is_temporary {
                 self.core.lock().machine.begin(Epoch::Offered(epoch));
                 return Ok(claim);
