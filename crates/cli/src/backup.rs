@@ -34,9 +34,7 @@ use crate::terminal::notes::{counted, note};
 /// The copy contains everything that was acknowledged before the backup started. The command
 /// verifies the copy, as `log check` does.
 ///
-/// TARGET is a normal data directory. To restore it, run `restore TARGET DIR`. Never start a
-/// server on TARGET itself. Readers that have seen newer messages could then skip messages without
-/// an error.
+/// TARGET is a normal data directory. To restore it, run `restore TARGET DIR`.
 ///
 /// If the source is a directory on the same file system, immutable files are shared by hard links.
 /// To protect against disk failures, copy TARGET to another disk, or run the backup from the URL on

@@ -15,7 +15,7 @@ use streamkeeper_archive::testing::S3Server;
 use streamkeeper_testkit::rig::Signal;
 use streamkeeper_testkit::{Client, Request, Response};
 
-use crate::archive::place::{Place, send, succeeds};
+use crate::archive::place::{Place, program, send, succeeds};
 use crate::crash::server::CheckedServer;
 
 const JSON: &str = "application/json";
@@ -335,6 +335,12 @@ async fn a_restart_changes_no_tag_and_keeps_a_lease() {
         let after = format!("{}{:016}", &page.next_offset()[..17], page.body.len() + 1);
         let read = send(&server, Request::stream("GET", &format!("a?offset={after}"))).await;
         assert_eq!(read.expect(200).text(), "more;");
+        let back = Request::stream("GET", &format!("a?offset={after}-0"));
+        send(&server, back).await.expect_problem(410, "offset_stale");
+        let mut command = program(&store);
+        command.args(["read", &format!("http://{}/v1/stream/a", server.address), "--from", &after]);
+        let read = command.output().expect("a command");
+        assert!(!read.status.success() && read.stdout.is_empty(), "{read:?}");
         for (header, count) in [("stream-erase", "+1"), ("stream-earliest-offset", "")] {
             let removal = Request::stream("PATCH", "a").header(header, format!("{after}{count}"));
             send(&server, removal).await.expect_problem(410, "offset_stale");

@@ -110,7 +110,10 @@ impl Run {
         let from = if self.chance(40) { first } else { self.random.random_range(first..=end) };
         if from < end && self.chance(10) {
             let inside = self.model.bytes(id, 0..from) + 1;
-            return (from, format!("{ANY_EPOCH}_{inside:016}"));
+            return (
+                from,
+                streamkeeper_testkit::token::moved(&self.model.offset(id, from + 1), inside),
+            );
         }
         // A read that counts back begins later if the messages exceed a page.
         if self.model.bytes(id, from..end) > self.server.page_bytes() {

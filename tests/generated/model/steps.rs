@@ -400,9 +400,7 @@ impl Run {
         if !restarts.is_empty() && self.chance(70) {
             let restart = *self.pick(restarts);
             self.server.restart(restart).await;
-            if matches!(restart, super::server::Restart::Backup) {
-                self.model.restore();
-            }
+            self.model.restart();
         } else {
             self.server.note("pause".to_owned());
             tokio::time::sleep(Duration::from_millis(80)).await;

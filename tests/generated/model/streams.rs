@@ -35,7 +35,7 @@ pub(super) struct Stream {
     pub(super) retention: Option<Retention>,
     /// The first half of the offsets after its own messages. Zeros until the server has shown it.
     pub(super) epoch: String,
-    /// The epoch before each restore, with the number of messages that the model had then.
+    /// The epoch before each restart, with the number of messages that the model had then.
     pub(super) former_epochs: Vec<(usize, String)>,
     pub(super) source: Option<Id>,
     /// Indexes of all its messages in the model, including the trimmed ones.
@@ -69,7 +69,7 @@ pub(super) struct Model {
 }
 
 impl Stream {
-    /// The epoch of one of its own messages, if that is older than a restore.
+    /// The epoch of one of its own messages, if that is older than a restart.
     pub(super) fn former_epoch(&self, index: usize) -> Option<&str> {
         self.former_epochs.iter().find(|(until, _)| index < *until).map(|(_, epoch)| &epoch[..])
     }
@@ -144,8 +144,8 @@ impl Model {
         format!("{epoch}_{position:016}").as_str().into()
     }
 
-    /// Later messages get offsets with another first half.
-    pub(super) fn restore(&mut self) {
+    /// Later messages may get offsets with another first half.
+    pub(super) fn restart(&mut self) {
         for stream in &mut self.streams {
             let epoch = std::mem::replace(&mut stream.epoch, ANY_EPOCH.to_owned());
             stream.former_epochs.push((self.messages.len(), epoch));

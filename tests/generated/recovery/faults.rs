@@ -15,7 +15,8 @@ const LONG_OUTAGE: Duration = Duration::from_secs(200);
 /// The duration of a step before its effect, and again after it.
 const HALF_STEP: Duration = Duration::from_millis(10);
 /// A subject spins if it takes more steps than this within [`SPIN_PERIOD`].
-const SPIN_STEPS: usize = 150;
+/// A stopping writer repeats each of its five batches four times a second, which makes 200.
+const SPIN_STEPS: usize = 250;
 const SPIN_PERIOD: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

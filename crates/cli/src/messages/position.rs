@@ -158,11 +158,19 @@ pub(crate) async fn search(
 
 /// Removes the data before an offset from the first batch of a text stream: a server begins with
 /// the append that the offset is in.
-pub(crate) fn without_beginning(mut batch: DataBatch, from: &str) -> DataBatch {
-    if let Some(left) = distance(from, &batch.next_offset).filter(|left| *left < batch.data.len()) {
-        batch.data = batch.data.slice(batch.data.len() - left..);
+pub(crate) async fn without_beginning(
+    stream: &Stream,
+    mut batch: DataBatch,
+    from: &StreamOffset,
+) -> Result<DataBatch, Failure> {
+    let left = distance(from.as_str(), &batch.next_offset);
+    let before = left.map_or(0, |left| batch.data.len().saturating_sub(left));
+    if before == 1 {
+        // A read also begins one byte early after the loss of that byte. Counting back refuses that.
+        stream.read(from.back(0)).await?;
     }
-    batch
+    batch.data = batch.data.slice(before..);
+    Ok(batch)
 }
 
 /// The part of a batch that lies before `end`, for a batch that extends beyond it. `from` is the

@@ -152,7 +152,7 @@ impl StreamReader {
                 && run.items.counts_bytes
                 && run.items.split != Split::Values
             {
-                batch = position::without_beginning(batch, from.as_str());
+                batch = position::without_beginning(&whole, batch, &from).await?;
             }
             transferred += batch.data.len() as u64;
             bar.iter().for_each(|bar| progress::show(bar, transferred, transferred));

@@ -30,8 +30,8 @@ const NO_LISTING_HINT: &str = "Check the URL. Listing may be disabled, and other
     command.";
 const REPLACED: &str = "the stream was deleted and created again (stream_replaced), and this \
     command belongs to the earlier one. `streamkeeper head` shows the new one.";
-const OFFSET_LOST: &str = "the offset belongs to an earlier stream with this name, or to data that \
-    was lost when the server was restored from a backup or an archive. Without an offset, the \
+const OFFSET_LOST: &str = "the offset belongs to an earlier stream with this name, to another stream \
+    or server, or to data that was lost when the server was restored. Without an offset, the \
     stream is read from its beginning.";
 const PROXY_HINT: &str = "Check --url or STREAM_URL, and that the proxy reaches the server";
 

@@ -173,7 +173,7 @@ impl Incarnation {
         self.epochs.offset(position)
     }
 
-    /// Refuses a stale offset at which data is to be removed. A read is more lenient.
+    /// Refuses a stale offset. A read from it is more lenient, because Yjs needs that.
     pub(crate) fn check(&self, from: ReadFrom) -> Result<(), stream::Misplaced> {
         match from {
             ReadFrom::At(offset) | ReadFrom::Before(offset, _) if !self.epochs.has(offset) => {

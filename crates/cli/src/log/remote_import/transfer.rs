@@ -78,8 +78,11 @@ impl Transfer {
             _ => client.stream(name),
         };
         if let Pass::Try | Pass::Replace = pass {
-            expect_no_forks(&stream).await?;
-            delete(&stream).await.inspect_err(|it| self.is_incomplete |= it.may_have_changed())?;
+            // The deletion of a stream that is not known cannot be repeated after an outage.
+            if exists_without_forks(&stream).await? {
+                let deleted = delete(&stream).await;
+                deleted.inspect_err(|it| self.is_incomplete |= it.may_have_changed())?;
+            }
             self.is_incomplete = true;
         }
         let created = create(&stream, &self.line).await;
@@ -89,7 +92,7 @@ impl Transfer {
         match (created, pass) {
             (Creation::Done, _) => self.is_incomplete = true,
             (Creation::Exists, Pass::Create { replace: true }) => {
-                return expect_no_forks(&stream).await.map(|()| Outcome::ToReplace);
+                return exists_without_forks(&stream).await.map(|_| Outcome::ToReplace);
             }
             (Creation::Exists, Pass::Create { .. }) => {
                 return exists("choose another server, or replace streams with --replace");
@@ -200,10 +203,11 @@ async fn create(stream: &Stream, line: &StreamLine) -> Result<Creation, Failure>
     }
 }
 
-/// Fails if the name of a stream would stay in use after a deletion.
-async fn expect_no_forks(stream: &Stream) -> Result<(), Failure> {
+/// Whether a stream exists. Fails if its name would stay in use after a deletion.
+async fn exists_without_forks(stream: &Stream) -> Result<bool, Failure> {
     match stream.head().await {
-        Ok(Metadata { fork_count: 0, .. }) | Err(StreamError::NotFound { .. }) => Ok(()),
+        Ok(Metadata { fork_count: 0, .. }) => Ok(true),
+        Err(StreamError::NotFound { .. }) => Ok(false),
         Ok(_) | Err(StreamError::Deleted { .. }) => {
             let name = stream.path();
             let message = format!(

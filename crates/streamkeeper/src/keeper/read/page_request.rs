@@ -57,7 +57,10 @@ impl Streamkeeper {
                 return Ok(PageRequest { from, max_bytes: Some(max_bytes), end: None });
             }
             ReadFrom::Last(count) => (live.tail, count),
-            ReadFrom::Before(end, count) => (live.start(ReadFrom::At(end))?, count),
+            ReadFrom::Before(end, count) => {
+                live.check(from)?;
+                (live.start(ReadFrom::At(end))?, count)
+            }
         };
         let most = max_bytes.min(MOST_BYTES_BACK);
         let start = self.count_back(live, end, count, most).await?;
