@@ -357,8 +357,8 @@ impl From<WriterError> for Failure {
             }
             WriterError::OtherInput { stored, .. } => {
                 let what = format!(
-                    "the last run of this producer has not finished, and the input does not begin \
-                     with what it has stored (lines or messages: {stored})"
+                    "the last run of this producer has not finished or has closed the stream, and \
+                     the input does not begin with what it has stored (lines or messages: {stored})"
                 );
                 let next = "Repeat its input, or choose another name with --producer, or none";
                 Self::new(Code::Conflict, what).with_outcome(Some(Outcome::Unchanged)).then(next)
