@@ -100,7 +100,8 @@ async fn a_busy_cluster_with_mixed_sizes_is_restored_with_no_cursor_ahead() {
         sized.send(&sized.put().body(message.clone())).await.expect(201);
         sized.append(message.clone()).await;
     }
-    let mut subscription = Subscription::pull_wake(node.address(), 600_000).await;
+    // The backup may contain a lease, which the restored cluster waits for.
+    let mut subscription = Subscription::pull_wake(node.address(), 20_000).await;
     let mut name = "streamkeeper".to_owned();
     for round in 0..rig::setting("STREAMKEEPER_CLUSTER_RESTORES").unwrap_or(1) {
         let dir = tempfile::tempdir().unwrap();
