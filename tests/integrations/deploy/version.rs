@@ -37,6 +37,7 @@ fn one_command_sets_the_version_everywhere() {
     for mistyped in ["9.8", "9.08.7", "9.8.7-rc.01"] {
         assert!(set_version(copy, mistyped).unwrap_err().contains("expected a version"));
     }
+    changelog(&format!("# Changelog\n\n## {PRESENT}\n\n## 0.1.8\n"));
     assert!(set_version(copy, "0.1.8").unwrap_err().contains("0.1.8 is an earlier release"));
     assert_eq!(read("Cargo.toml"), manifest);
 

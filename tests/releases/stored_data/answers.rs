@@ -88,7 +88,7 @@ fn is_of_stream(header: &str) -> bool {
 
 /// Repeats all recorded requests, and returns the differences between the responses.
 pub(super) async fn compare(server: &mut Connection, recorded: &Value) -> Vec<String> {
-    let mut wrong = repeat(server, recorded["answers"].as_array().unwrap()).await;
+    let mut wrong = repeat(server, recorded["answers"].as_array().unwrap(), false).await;
     for (id, before) in recorded["subscriptions"].as_object().into_iter().flatten() {
         match subscription(server, id).await {
             Ok(now) if subscribed(&now) == subscribed(before) => {}
@@ -96,12 +96,12 @@ pub(super) async fn compare(server: &mut Connection, recorded: &Value) -> Vec<St
         }
     }
     if let Some(writes) = recorded["writes"].as_array() {
-        wrong.extend(repeat(server, writes).await);
+        wrong.extend(repeat(server, writes, true).await);
     }
     wrong
 }
 
-async fn repeat(server: &mut Connection, answers: &[Value]) -> Vec<String> {
+async fn repeat(server: &mut Connection, answers: &[Value], are_writes: bool) -> Vec<String> {
     let mut wrong = Vec::new();
     for asked in answers {
         let method = asked["method"].as_str().unwrap();
@@ -119,10 +119,34 @@ async fn repeat(server: &mut Connection, answers: &[Value]) -> Vec<String> {
         };
         let headers = asked["headers"].as_object().cloned().unwrap_or_default();
         let body = asked["send"].as_str().unwrap_or_default();
-        let answer = server.send(&request(method, &target, &headers).body(body)).await;
+        let target = with_epoch(server, target).await;
+        let mut answer = server.send(&request(method, &target, &headers).body(body)).await;
+        if are_writes {
+            use_recorded_epoch(&mut answer, asked);
+        }
         wrong.extend(difference(asked, &answer).map(|what| format!("{method} {target}: {what}")));
     }
     wrong
+}
+
+/// The offsets of 853dfe1 have no epoch, so they count as those of another server. Adds one.
+async fn with_epoch(server: &mut Connection, target: String) -> String {
+    let Some((path, query)) = target.split_once("?offset=0000000000000000") else { return target };
+    let head = server.send(&Request::new("HEAD", path)).await;
+    let tail = head.header("stream-next-offset");
+    tail.map_or(target.clone(), |tail| format!("{path}?offset={}{query}", &tail[..16]))
+}
+
+/// Each start gives new messages another epoch. Replaces it by the recorded one.
+fn use_recorded_epoch(answer: &mut Response, asked: &Value) {
+    let offsets =
+        (answer.header("stream-next-offset"), asked["head"]["stream-next-offset"].as_str());
+    let (Some(now), Some(before)) = offsets else { return };
+    let (now, before) = (now[..17].to_owned(), &before[..17]);
+    answer.headers.iter_mut().for_each(|(_, value)| *value = value.replace(&now, before));
+    if let Ok(text) = str::from_utf8(&answer.body) {
+        answer.body = text.replace(&now, before).into();
+    }
 }
 
 fn difference(asked: &Value, answer: &Response) -> Option<String> {

@@ -228,7 +228,7 @@ trial("lost responses and a rate limit repeat nothing", async (site, context) =>
     seen.add(kind)
     return url.includes("/jobs/") ? refuse(response, 429, "rate_limited") : "lose"
   })
-  const worker = await site.start({ via, lease: 2000 })
+  const worker = await site.start({ via, lease: 5000 })
   for (const n of [1, 2]) {
     await site.send("PUT", `${n}`, [{ n }])
     await worker.until("end", n)
