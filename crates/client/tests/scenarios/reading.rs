@@ -117,7 +117,7 @@ async fn a_fork_begins_with_its_source() {
 #[tokio::test]
 async fn reading_data_removed_by_retention_is_an_error_with_the_earliest_offset() {
     const REMOVED: Fault =
-        Fault::Answer(410, "stream-earliest-offset: 0000000000000000_0000000000000004\r\n");
+        Fault::Answer(410, "stream-earliest-offset: 0000000000000000_0000000000000000\r\n");
     let bench = Bench::start().await;
     let stream = bench.client.stream("a");
     let limits = RetentionLimits { max_messages: Some(1), ..RetentionLimits::default() };
