@@ -82,7 +82,7 @@ function shell(commands) {
   return promisify(execFile)("bash", ["-e", "-c", script], { env })
 }
 
-test("the commands copy all data, but a saved offset then skips messages", async () => {
+test("the commands copy all data, and a saved offset is refused", async () => {
   const orders = [...Array.from({ length: 20 }, (_, id) => ({ id })), [1, [2]], [], null]
   const log = "one\r\n\n 😀 without a line ending"
   await fetch(`${reference}/build-log`, { method: "PUT", headers: TEXT_TYPE, body: log })
@@ -100,8 +100,8 @@ test("the commands copy all data, but a saved offset then skips messages", async
   assert.deepEqual(await (await fetch(`${ours}/orders`)).json(), [...orders, "Great \ufffd"])
   assert.equal(await (await fetch(`${ours}/build-log`)).text(), log)
   assert.deepEqual(await (await fetch(`${ours}/todos?message-offsets=false`)).json(), [row, row])
-  const [next] = await (await fetch(`${ours}/orders?offset=${offsets[9]}`)).json()
-  assert.ok(next.id > 10, `continued at ${next.id}`)
+  const saved = await fetch(`${ours}/orders?offset=${offsets[9]}`)
+  assert.equal((await saved.json()).code, "offset_stale")
 })
 
 test("an export of the reference server names the commands that work", async () => {

@@ -41,7 +41,7 @@ impl Busy {
             let at = Timestamp::from_millis(seq as i64);
             // Notes appear, change and disappear.
             let note = ProducerNote::parse(seq.to_string().as_bytes()).ok();
-            let note = note.filter(|_| (number + seq) % 3 > 0);
+            let note = note.filter(|_| !(number + seq).is_multiple_of(3));
             let record = Record::Appended { batch, producer, note, seq: None, closes: false, at };
             self.commit(log, record).await;
         }
