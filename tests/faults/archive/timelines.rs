@@ -129,9 +129,10 @@ impl Trial {
             return drop(client.send(&request).await.expect("a response").expect(404));
         };
         let count = seen.messages.len();
-        let error = match stream.messages.starts_with(&seen.messages) {
-            true => (count < stream.trimmed).then_some("offset_trimmed"),
-            false => Some("offset_stale"),
+        let error = if stream.messages.starts_with(&seen.messages) {
+            (count < stream.trimmed).then_some("offset_trimmed")
+        } else {
+            Some("offset_stale")
         };
         if let Some(code) = error {
             return drop(

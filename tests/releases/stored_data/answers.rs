@@ -130,7 +130,7 @@ async fn repeat(server: &mut Connection, answers: &[Value], are_writes: bool) ->
 }
 
 /// The offsets of 853dfe1 have no epoch, so they count as those of another server. Adds one.
-async fn with_epoch(server: &mut Connection, target: String) -> String {
+pub(super) async fn with_epoch(server: &mut Connection, target: String) -> String {
     let Some((path, query)) = target.split_once("?offset=0000000000000000") else { return target };
     let head = server.send(&Request::new("HEAD", path)).await;
     let tail = head.header("stream-next-offset");

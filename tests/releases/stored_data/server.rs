@@ -61,6 +61,7 @@ impl Server {
         let mut offset = offset.to_owned();
         loop {
             let target = format!("{}?offset={offset}", path_of(name));
+            let target = super::answers::with_epoch(&mut self.connection, target).await;
             let page = self.send(&Request::new("GET", target)).await.expect(200);
             text += &page.text();
             offset = page.next_offset().to_string();
