@@ -207,7 +207,8 @@ async fn creating_a_fork_again_confirms_it() {
     let other = Stream::create(server.address(), "text/plain").await;
     other.append("one").await;
     let fork = Stream::fresh(server.address(), "text/plain");
-    let (start, end) = (offset(0), source.tail().await);
+    let start = offset(0);
+    let end = source.tail().await;
     let put = |source: &Stream, at: &str, sub: &str| {
         let put = fork.put_fork(source).header("Stream-Fork-Offset", at);
         put.header("Stream-Fork-Sub-Offset", sub)

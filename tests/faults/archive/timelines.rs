@@ -111,8 +111,10 @@ impl Trial {
         } else {
             self.directory = name;
         }
-        let (from, to) = (self.place.text(&snapshot), self.place.text(&self.directory));
-        let (export, archive) = (format!("{to}.jsonl"), format!("file://{to}.archive"));
+        let from = self.place.text(&snapshot);
+        let to = self.place.text(&self.directory);
+        let export = format!("{to}.jsonl");
+        let archive = format!("file://{to}.archive");
         let commands: [&[&str]; 2] = match way {
             0 | 1 => return self.copy(&snapshot, &self.directory),
             2 => [&["log", "export", &from, "-o", &export], &["log", "import", &export, &to]],
@@ -307,7 +309,8 @@ async fn a_saved_offset_gives_the_next_messages_or_a_true_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_changes_no_tag_and_keeps_a_lease() {
-    let (store, place) = (S3Server::start(), Place::new());
+    let store = S3Server::start();
+    let place = Place::new();
     let start = || place.start_plain("data", &store, &[]).expect("a server");
     let mut server = start();
     send(&server, Request::stream("PUT", "wakes").content(JSON, "")).await.expect(201);

@@ -276,7 +276,8 @@ mod tests {
     fn a_fork_has_the_offsets_of_its_source_up_to_where_it_left() {
         let source = Epochs::of(id(5, 9));
         let fork = |own| Epochs::stored(own, &[Ancestor { id: id(5, 9), until: 10 }], &[]).unwrap();
-        let (first, again) = (fork(id(5, 1)), fork(id(7, 1)));
+        let first = fork(id(5, 1));
+        let again = fork(id(7, 1));
         for position in [0, 5, 10] {
             assert!(first.has(source.offset(position)) && source.has(first.offset(position)));
         }
