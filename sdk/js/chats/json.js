@@ -11,6 +11,20 @@
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value)
 
 /**
+ * A deep copy of parsed JSON. It shares the strings, so their length costs nothing.
+ * @param {any} value
+ * @returns {any}
+ */
+function copyOf(value) {
+  if (Array.isArray(value)) return value.map(copyOf)
+  if (!isObject(value)) return value
+  // The spread defines each member, so that assigning to `__proto__` cannot set the prototype.
+  const copy = { ...value }
+  for (const name of Object.keys(copy)) copy[name] = copyOf(copy[name])
+  return copy
+}
+
+/**
  * Equality that ignores the order of members.
  * @param {any} a
  * @param {any} b
@@ -73,4 +87,4 @@ function merge(base, change) {
   }
 }
 
-module.exports = { isDeeper, isEqual, isObject, merge, omit, pick }
+module.exports = { copyOf, isDeeper, isEqual, isObject, merge, omit, pick }

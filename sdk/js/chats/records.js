@@ -2,8 +2,8 @@
 // The records of a chat's log, and the state that they add up to. FORMAT.md describes them.
 "use strict"
 
+const { Entry } = require("./entries.js")
 const { isObject } = require("./json.js")
-const { withQuotes } = require("./quotes.js")
 
 /** @typedef {import("./types").ChatMessage} Message */
 /** @typedef {import("./json.js").Members} Answer An approval or a tool result of a browser. */
@@ -75,6 +75,7 @@ const { withQuotes } = require("./quotes.js")
 /**
  * @typedef {object} Chat
  * @property {Message[]} messages
+ * @property {Entry[]} entries one for each message
  * @property {LogRecord} last
  * @property {Map<string, KnownClaim>} claims by key
  * @property {Set<string>} ids of all messages that the chat contains or has contained
@@ -132,8 +133,9 @@ const idsOf = (messages) =>
 
 /**
  * Changes a list in place.
- * @param {Message[]} messages
- * @param {Change} change
+ * @template Item
+ * @param {Item[]} messages
+ * @param {{ from: number, messages: Item[] }} change
  */
 function apply(messages, change) {
   messages.splice(change.from)
@@ -150,6 +152,7 @@ function replay(records, base) {
   /** @type {Chat} */
   const chat = {
     messages: [...(base?.messages ?? [])],
+    entries: [...(base?.entries ?? [])],
     last: base?.last ?? EMPTY,
     claims: new Map(base?.claims),
     ids: new Set(base?.ids),
@@ -161,6 +164,7 @@ function replay(records, base) {
     const before = chat.messages.at(-1)
     chat.gap = gapAfter(chat, record, records[index - 1] === null)
     apply(chat.messages, record)
+    apply(chat.entries, { from: record.from, messages: record.messages.map((it) => new Entry(it)) })
     for (const id of [...(record.dropped ?? []), ...idsOf(record.messages)]) chat.ids.add(id)
     for (const id of record.unexplained ?? []) chat.unexplained.add(id)
     if (record.claims) chat.claims = new Map(record.claims.map((claim) => [claim.key, claim]))
@@ -196,13 +200,12 @@ function gapAfter({ messages, last, gap }, record, followsErased) {
 /**
  * The messages that the model receives.
  * @param {Format} format
- * @param {Message[]} messages after the turn
+ * @param {Chat} chat after the turn
  * @param {Turn} turn
  */
-function promptOf({ forModel }, messages, turn) {
-  const visible = turn.kind === "continue" ? messages : messages.slice(0, turn.place)
-  const prompt = visible.flatMap(withQuotes)
-  return forModel ? prompt.flatMap(forModel) : prompt
+function promptOf(format, { entries }, turn) {
+  const visible = turn.kind === "continue" ? entries : entries.slice(0, turn.place)
+  return visible.flatMap((entry) => entry.prompt(format))
 }
 
 /**
@@ -213,6 +216,7 @@ function promptOf({ forModel }, messages, turn) {
  * @returns {Message[]}
  */
 function markUnexplained(prompt, { unexplained }) {
+  if (!unexplained.size) return prompt
   return prompt.map((message, index) => {
     if (!unexplained.has(message?.id) || prompt[index + 1]?.role !== "user") return message
     const metadata = message.metadata ?? {}

@@ -112,11 +112,11 @@ function continuation(format, chat, { id, answers }) {
  * @param {Exclude<TurnRequest, { kind: "continue" }>} request
  * @param {unknown[]} given answers for the last message
  */
-function newAnswer(format, { messages: old, last }, request, given) {
+function newAnswer(format, chat, request, given) {
+  const { messages: old, entries, last } = chat
   const question = placeOfQuestion(old, request)
-  const earlier = withAnswers(format, old, [...(last.answers ?? []), ...given])
-    .slice(0, question)
-    .map((message) => format.repair(message))
+  const earlier = entries.slice(0, question).map((entry) => entry.repaired(format))
+  if (question === old.length) earlier.splice(-1, 1, ...closedEnd(format, chat, given))
   const changed = earlier.findIndex((message, index) => !isEqual(message, old[index]))
   const place = question + 1
   if (request.kind !== "regenerate") {
@@ -127,6 +127,17 @@ function newAnswer(format, { messages: old, last }, request, given) {
   const from = changed < 0 ? old.length : changed
   const messages = [...earlier, ...old.slice(question)].slice(from)
   return { from, messages, place, ...pick(last, "answers") }
+}
+
+/**
+ * The last message, if any, with the pending and the given answers, and no open parts.
+ * @param {Format} format
+ * @param {Chat} chat
+ * @param {unknown[]} given
+ */
+function closedEnd(format, { messages, last }, given = []) {
+  const answers = [...(last.answers ?? []), ...given]
+  return withAnswers(format, messages.slice(-1), answers).map((it) => format.repair(it))
 }
 
 /**
@@ -186,7 +197,8 @@ function decideAnswers(format, chat, { id, seen, answers: given }, browserTools 
  * @param {Message[]} given
  * @returns {LogRecord | null}
  */
-function decideAddition(format, { messages: old, last, ids }, given) {
+function decideAddition(format, chat, given) {
+  const { messages: old, last, ids } = chat
   // A message without an id is new if the one before it is. The first ones follow the first id.
   let [nearestId] = idsOf(given)
   const added = []
@@ -197,7 +209,7 @@ function decideAddition(format, { messages: old, last, ids }, given) {
   if (!added.length) return null
   if (isTurn(last)) throw busy()
   // Only the last message can be continued, so its open calls are closed.
-  const closed = withAnswers(format, old.slice(-1), last.answers).map((it) => format.repair(it))
+  const closed = closedEnd(format, chat)
   const changed = isEqual(closed, old.slice(-1)) ? [] : closed
   return { ...endOf(last), from: old.length - changed.length, messages: [...changed, ...added] }
 }

@@ -61,7 +61,9 @@ RULES = {
     "orders": lambda _, case: sorted_rows(case.rows, case.first, case.stride),
     "starts": lambda _, case: start_of(case.order, case.after),
     "pages": lambda _, case: asdict(page_of(case.rows, case.limit, case.after)),
-    "prompts": lambda format, case: prompt_of(format, case.messages, {"kind": "continue"}),
+    "prompts": lambda format, case: prompt_of(
+        format, replay([{"from": 0, "messages": case.messages}]), {"kind": "continue"}
+    ),
     "titles": lambda format, case: title_of(format, case.messages),
     "repairs": lambda format, case: format.repair(case.message),
     "folds": fold,

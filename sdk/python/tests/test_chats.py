@@ -1,6 +1,7 @@
 """The parts of chats that only Python has. tests/chats checks their behaviour from outside."""
 
 import asyncio
+import copy
 import json
 import subprocess
 import sys
@@ -17,7 +18,7 @@ import streamkeeper
 from gateway import Gateway
 from kit import HERE, create_key
 from streamkeeper import AnswerError, Answers
-from streamkeeper.chats import Chats, PlainText
+from streamkeeper.chats import AiSdk, Chats, PlainText
 from streamkeeper.chats._server.cache import Cache, History
 
 SCOPE = {
@@ -69,6 +70,48 @@ def test_a_job_that_one_process_gets_twice_is_written_once(chats, name, job, err
 
     assert asyncio.run(main()) == {"done", None}
     assert (contents(chats, name), errors) == (["Hi", "Hello 😀"], [])
+
+
+def test_turns_repair_an_earlier_message_once_and_give_callbacks_copies_of_it(server, name):
+    repaired = []
+    prompts = []
+    old = {"id": "old", "role": "assistant", "parts": [{"type": "data-x", "data": {"list": [1]}}]}
+
+    class Counting(AiSdk):
+        def repair(self, message):
+            repaired.append(message["id"])
+            return super().repair(message)
+
+    def question(id):
+        return {"id": id, "role": "user", "parts": [{"type": "text", "text": "Hi"}]}
+
+    def change(turn):
+        prompts.append(copy.deepcopy(turn.messages[0]))
+        turn.messages[0]["parts"][0]["data"]["list"].append(2)
+
+    async def answer(turn):
+        change(turn)
+        yield {"type": "start"}
+
+    async def main():
+        ends = asyncio.Queue()
+        chats = Chats(Answers(server.url, auth=""), format=Counting(), on_end=ends.put)
+        await chats.add(name, [old, question("first")])
+        repaired.clear()
+        for id in ("q1", "q2", "q3"):
+            await chats.handle(post(message=question(id)), name, answer, admit=change)
+            await asyncio.wait_for(ends.get(), 30)
+
+    asyncio.run(main())
+    assert prompts == [old] * 6
+    assert repaired.count("old") == 1
+
+
+def test_a_callback_receives_no_half_of_a_surrogate_pair(chats, name):
+    turns = []
+    request = post(message={"id": "q", "role": "user", "content": "Hi \ud83d"})
+    asyncio.run(chats.handle(request, name, enqueue=lambda _: None, admit=turns.append))
+    assert [turns[0].messages[0]["content"]] == contents(chats, name) == ["Hi \ufffd"]
 
 
 @pytest.mark.parametrize("cause", ["stop", "shutdown", "cancel"])

@@ -27,7 +27,7 @@ from kit import LONG, ROOT, SEED
 from streamkeeper import AnswerError
 from streamkeeper._answers.values import as_json
 from streamkeeper.chats import AiSdk, Turn
-from streamkeeper.chats._records import prompt_of
+from streamkeeper.chats._records import prompt_of, replay
 from streamkeeper.convert import (
     langgraph_answer,
     openai_answer,
@@ -115,7 +115,8 @@ class Chat:
             async for chunk in answer(Turn(kind, history, {}, browser_tools=self.browser_tools)):
                 assert draft.push(as_json(chunk)), chunk
 
-        history = prompt_of(FORMAT, self.messages, {"kind": "continue"})
+        chat = replay([{"from": 0, "messages": self.messages}])
+        history = prompt_of(FORMAT, chat, {"kind": "continue"})
         place = len(self.messages) - bool(base)
         draft = FORMAT.draft(f"a{place}", base)
         try:

@@ -8,7 +8,7 @@ import { createGoogleGenerativeAI } from "@ai-sdk/google"
 import { createOpenAI } from "@ai-sdk/openai"
 import * as ai from "ai"
 import { aiSdk } from "streamkeeper/chats"
-import { promptOf } from "../../../sdk/js/chats/records.js"
+import { promptOf, replay } from "../../../sdk/js/chats/records.js"
 import { decideEnd } from "../../../sdk/js/chats/rules.js"
 import { serveHttp } from "../../../sdk/js/test/kit/index.mjs"
 import { question } from "../kit/app.mjs"
@@ -226,7 +226,8 @@ for (const [name, provider] of Object.entries({
       for (; count <= available; count++) {
         const end = decideEnd(aiSdk, turn, whole.slice(0, count), "stopped")
         const messages = [first, ...end.messages, question("q2", "two")]
-        const prompt = promptOf(aiSdk, messages, { kind: "ask", place: messages.length })
+        const stored = replay([{ from: 0, messages }])
+        const prompt = promptOf(aiSdk, stored, { kind: "ask", place: messages.length })
         mock.requests = []
         await chunksOf(provider, prompt, [])
         assert.doesNotThrow(

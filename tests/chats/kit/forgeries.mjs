@@ -168,8 +168,8 @@ function inChat({ format: name, stored, body, browserTools }) {
     request = { ...request, kind: "continue", answers: [] }
   }
   const turn = decideTurn(format, chat, request, fresh, browserTools).append
-  const { messages } = replay([turn], chat)
-  return { messages, prompt: promptOf(format, messages, turn) }
+  chat = replay([turn], chat)
+  return { messages: chat.messages, prompt: promptOf(format, chat, turn) }
 }
 
 function inMerge({ stored, body, browserTools }) {

@@ -20,8 +20,8 @@ def in_chat(format, stored, body, browser_tools):
         chat = replay([decide_answers(format, chat, request, browser_tools)], chat)
         request = replace(request, kind="continue", answers=[])
     turn = decide_turn(format, chat, request, fresh, browser_tools)["append"]
-    messages = replay([turn], chat).messages
-    return {"messages": messages, "prompt": prompt_of(format, messages, turn)}
+    chat = replay([turn], chat)
+    return {"messages": chat.messages, "prompt": prompt_of(format, chat, turn)}
 
 
 def outcome_of(request):

@@ -86,7 +86,21 @@ const sizeOf = (record) => byteLength(JSON.stringify(record))
 const stepOf = (bytes) => Math.floor(Math.log(Math.max(bytes, 1)) / Math.log(GROWTH))
 
 /**
- * Measuring serializes the whole chat, so it needs growth, or a turn that drops messages.
+ * @param {number} logBytes
+ * @param {number} checkpointBytes
+ */
+const isTooLong = (logBytes, checkpointBytes) => logBytes > 2 * checkpointBytes + SLACK
+
+/**
+ * The bytes of the messages that a record leaves in place. Its checkpoint is larger.
+ * @param {History} history
+ * @param {LogRecord} record
+ */
+const keptSize = ({ entries }, record) =>
+  entries.slice(0, record.from).reduce((sum, entry) => sum + entry.size(), 0)
+
+/**
+ * Measuring may serialize the whole chat, so it needs growth, or a turn that drops messages.
  * @param {History} history
  * @param {number} bytes the size of the log with the next record
  */
@@ -109,9 +123,10 @@ async function commit(chat, log, record) {
   if (!("messages" in log)) return store(log, withOverlap(record, log.last))
   const known = { from: 0, messages: log.messages }
   const bytes = log.bytes + sizeOf(record)
-  const checkpoint = isWorthMeasuring(log, bytes) ? checkpointOf(log, record) : undefined
+  const mayBeDue = isWorthMeasuring(log, bytes) && isTooLong(bytes, keptSize(log, record))
+  const checkpoint = mayBeDue ? checkpointOf(log, record) : undefined
   const size = checkpoint ? sizeOf(checkpoint) : Infinity
-  if (checkpoint && bytes > 2 * size + SLACK && size < chat.cache.refusedBytes) {
+  if (checkpoint && isTooLong(bytes, size) && size < chat.cache.refusedBytes) {
     try {
       return await appendCheckpoint(chat, log, withOverlap(checkpoint, known))
     } catch (error) {

@@ -6,7 +6,7 @@ const { checkedTools } = require("../../answers/untrusted.js")
 const { track } = require("../../client/running.js")
 const { toJson } = require("../../client/text.js")
 const { ChatError } = require("../error.js")
-const { isObject } = require("../json.js")
+const { copyOf, isObject } = require("../json.js")
 const { parsePosition, parseRequest } = require("../requests.js")
 const { Feed } = require("./feed.js")
 const { readHistory } = require("./history.js")
@@ -110,7 +110,7 @@ const admission =
   (chat, { body, message: question }, { admit }) =>
   async (turn, prompt) => {
     if (!admit) return undefined
-    const messages = structuredClone(prompt)
+    const messages = copyOf(prompt)
     /** @type {any} */
     const result = await admit({ kind: turn.kind, messages, body, ...idsOf(chat, turn) })
     if (result === undefined || result === null) return undefined

@@ -5,6 +5,7 @@
 
 const { hasStatus } = require("../../client/error.js")
 const { find, uniqueId } = require("../../client/lives.js")
+const { toJson } = require("../../client/text.js")
 const { withOverlap } = require("../deltas.js")
 const { ChatError } = require("../error.js")
 const { withAnswers } = require("../pending.js")
@@ -112,7 +113,8 @@ class Claim {
     const decision = this.#decide(history ?? replay([]), unsaved?.refusal)
     if ("join" in decision) return history && { ...decision.join, history }
 
-    const turn = await this.#admitted(decision.append, history)
+    // The model must receive the same messages as a worker that reads this turn from the log.
+    const turn = await this.#admitted(JSON.parse(toJson(decision.append)), history)
     const state = replay([turn], history)
     this.#mayHaveRun = true
     await allOf([creation ?? this.#createRun(), history && deleteRun(chat, runOf(history.last))])
@@ -147,8 +149,8 @@ class Claim {
    */
   async #admitted(turn, history) {
     if (this.#admit) {
-      const { messages } = replay([turn], history)
-      this.#question = await this.#admit(turn, promptOf(this.#chat.format, messages, turn))
+      const prompt = promptOf(this.#chat.format, replay([turn], history), turn)
+      this.#question = await this.#admit(turn, prompt)
       this.#admit = undefined
     }
     if (!this.#question) return turn

@@ -5,7 +5,7 @@
 const { Recording } = require("../../answers/recording.js")
 const { hasStatus } = require("../../client/error.js")
 const { find } = require("../../client/lives.js")
-const { isEqual } = require("../json.js")
+const { copyOf, isEqual } = require("../json.js")
 const { metadataOf } = require("../metadata.js")
 const { isTurn, markUnexplained, promptOf } = require("../records.js")
 const { readHistory } = require("./history.js")
@@ -58,8 +58,8 @@ async function write(address, history, incarnation, body, answer, opening) {
   if (!(await recording.begin(stream, { isOpened: Boolean(opened) }))) return null
 
   // The application may change its messages.
-  const prompt = promptOf(chat.format, history.messages, turn)
-  const messages = structuredClone(markUnexplained(prompt, history))
+  const prompt = promptOf(chat.format, history, turn)
+  const messages = copyOf(markUnexplained(prompt, history))
   const { signal } = recording
   Promise.resolve({ kind: turn.kind, messages, body, signal, ...idsOf(chat, turn) })
     .then(answer)

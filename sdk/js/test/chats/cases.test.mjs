@@ -37,7 +37,8 @@ const RULES = {
   orders: (_, { rows, first, stride }) => sortedRows(rows, first, stride),
   starts: (_, { order, after }) => startOf(order, after),
   pages: (_, { rows, limit, after }) => pageOf(rows, limit, after),
-  prompts: (format, { messages }) => promptOf(format, messages, { kind: "continue" }),
+  prompts: (format, { messages }) =>
+    promptOf(format, replay([{ from: 0, messages }]), { kind: "continue" }),
   titles: (format, { messages }) => titleOf(format, messages),
   repairs: (format, { message }) => format.repair(message),
   folds(format, { id, base, events }) {

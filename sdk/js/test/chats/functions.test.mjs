@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { connectChat } from "../../chats/client.js"
-import { createChats, plainText, shutdown } from "../../chats/index.js"
+import { aiSdk, createChats, plainText, shutdown } from "../../chats/index.js"
 import { Cache } from "../../chats/server/cache.js"
 import { Program, eventually, newFolder } from "../kit/index.mjs"
 
@@ -174,6 +174,32 @@ function question(id, text = "Hi") {
     body: { kind: "ask", tab: "t", message },
   }
 }
+
+test("turns repair an earlier message once, and give `admit` and `answer` copies of it", async () => {
+  const repaired = []
+  const prompts = []
+  const writes = []
+  const format = {
+    ...aiSdk,
+    repair: (message) => (repaired.push(message.id), aiSdk.repair(message)),
+  }
+  const { add, handle } = createChats({ url, format, waitUntil: (write) => writes.push(write) })
+  const parts = [JSON.parse('{ "type": "data-x", "data": { "__proto__": { "list": [1] } } }')]
+  const old = { id: "old", role: "assistant", parts }
+  function change({ messages }) {
+    prompts.push(structuredClone(messages[0]))
+    messages[0].parts[0].data.__proto__.list.push(2)
+  }
+  const answer = (turn) => (change(turn), ReadableStream.from([]))
+  await add("copies", [old, question("first").body.message])
+  repaired.length = 0
+  for (const id of ["q1", "q2", "q3"]) {
+    await handle("copies", question(id), { admit: change, answer })
+    await Promise.all(writes)
+  }
+  assert.deepEqual(prompts, Array(6).fill(old))
+  assert.equal(repaired.filter((id) => id === "old").length, 1)
+})
 
 const throwing = {
   ...plainText,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import builtins
-import json
 import math
 import re
 from dataclasses import replace
@@ -20,7 +19,7 @@ from .._client.options import require, require_seconds
 from ._errors import ChatError, invalid
 from ._extensions import with_stored_files
 from ._formats.ai_sdk import AiSdk
-from ._json import member, serialize
+from ._json import as_stored, copy_of, member
 from ._requests import Request, parse_messages, parse_position, parse_request, parse_title
 from ._server import manage, rows, turns
 from ._server.address import Address, Settings, rows_of
@@ -193,7 +192,7 @@ class Chats:
         """The messages, with the answer that is being written."""
         # The cache shares the stored messages, and the caller may change the result.
         messages = await manage.load(self._address(name))
-        return builtins.list(json.loads(serialize(messages)))
+        return builtins.list(copy_of(messages))
 
     async def list(self, owner: Name, *, limit: int = 50, after: str | None = None) -> ChatPage:
         """The chats of an owner, such as `["users", user]`, newest first. `after` is `next` of the
@@ -269,7 +268,7 @@ class Chats:
         both in these messages and in the one before them. A call without messages creates no chat.
         """
         try:
-            copy = json.loads(serialize(messages))
+            copy = as_stored(messages)
         except (TypeError, ValueError) as error:
             raise invalid(f"the messages must be JSON values ({error})") from None
         checked = parse_messages(self._format, copy)

@@ -30,6 +30,20 @@ def serialize(value: object) -> bytes:
     return as_bytes(_encode(value))
 
 
+def as_stored(value: object) -> Any:
+    """A copy that equals the value after it is written to a stream and read again."""
+    return json.loads(serialize(value))
+
+
+def copy_of(value: Members | list[Any]) -> Any:
+    """A deep copy of parsed JSON. It shares the strings, so their length costs nothing."""
+    copy: Any = value.copy()
+    for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+        if isinstance(item, (dict, list)):
+            copy[key] = copy_of(item)
+    return copy
+
+
 def member(value: object, name: str, default: object = None) -> Any:
     """A member that is not null. Saved messages were never validated, so the value may have any
     type.

@@ -6,9 +6,8 @@ from __future__ import annotations
 
 from typing import AbstractSet, Any, Dict, NamedTuple, Sequence
 
-from ._extensions import for_model
+from ._entries import Entry
 from ._json import Members, are_texts, member, pick
-from ._quotes import with_quotes
 from ._types import ChatFormat, Draft, Message
 
 Record = Dict[str, Any]
@@ -21,6 +20,8 @@ class State(NamedTuple):
     """A chat after its last record. The cache shares states, so they are never changed."""
 
     messages: list[Message]
+    entries: list[Entry]
+    """One for each message."""
     last: Record
     claims: dict[str, Members]
     """By key. Until a checkpoint, they contain the last message `before` and `after` the turn."""
@@ -32,7 +33,7 @@ class State(NamedTuple):
     """The ids of the questions whose run has ended without output, for an unknown cause."""
 
 
-NO_CHAT = State([], EMPTY, {}, frozenset())
+NO_CHAT = State([], [], EMPTY, {}, frozenset())
 
 
 def names_run(record: Record) -> bool:
@@ -75,6 +76,7 @@ def ids_of(messages: Sequence[Message]) -> list[str]:
 def replay(records: Sequence[Record | None], base: State = NO_CHAT) -> State:
     """Adds up records, from the start of a log or from an earlier state. `None` is erased."""
     messages = list(base.messages)
+    entries = list(base.entries)
     claims = dict(base.claims)
     ids = set(base.ids)
     unexplained = set(base.unexplained)
@@ -87,6 +89,7 @@ def replay(records: Sequence[Record | None], base: State = NO_CHAT) -> State:
         follows_erased = index > 0 and records[index - 1] is None
         gap = _gap_after(len(messages) if gap is None else gap, last, record, follows_erased)
         messages[record["from"] :] = record["messages"]
+        entries[record["from"] :] = map(Entry, record["messages"])
         ids.update(record.get("dropped", ()), ids_of(record["messages"]))
         unexplained.update(record.get("unexplained", ()))
         if "claims" in record:
@@ -101,7 +104,7 @@ def replay(records: Sequence[Record | None], base: State = NO_CHAT) -> State:
             if record.get("place") == len(messages):
                 unexplained.discard(subject_of(record))
         last = record
-    return State(messages, last, claims, ids, gap, unexplained)
+    return State(messages, entries, last, claims, ids, gap, unexplained)
 
 
 def _gap_after(known: int, last: Record, record: Record, follows_erased: bool) -> int | None:
@@ -112,10 +115,10 @@ def _gap_after(known: int, last: Record, record: Record, follows_erased: bool) -
     return known if record["from"] > known else None
 
 
-def prompt_of(format: ChatFormat, messages: list[Message], turn: Record) -> list[Message]:
-    """The messages that the model receives, of those after the turn."""
-    prompt = messages if turn["kind"] == "continue" else messages[: turn["place"]]
-    return [kept for message in with_quotes(prompt) for kept in for_model(format, message)]
+def prompt_of(format: ChatFormat, chat: State, turn: Record) -> list[Message]:
+    """The messages that the model receives. `chat` is the state after the turn."""
+    entries = chat.entries if turn["kind"] == "continue" else chat.entries[: turn["place"]]
+    return [message for entry in entries for message in entry.prompt(format)]
 
 
 def mark_unexplained(prompt: list[Message], chat: State) -> list[Message]:
@@ -124,6 +127,8 @@ def mark_unexplained(prompt: list[Message], chat: State) -> list[Message]:
     An empty answer could carry that mark too, but pages would show it, and providers would refuse
     it without `to_prompt`.
     """
+    if not chat.unexplained:
+        return prompt
     marked = list(prompt)
     for index, (message, following) in enumerate(zip(prompt, prompt[1:])):
         has_failed = str(member(message, "id")) in chat.unexplained

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Collection
+from typing import Any, Collection, Sequence
 
 from .._answers.untrusted import is_unverified
 from ._errors import ChatError, busy, invalid, stale
@@ -96,8 +96,9 @@ def _continuation(format: ChatFormat, chat: State, request: Request) -> Members:
 def _new_answer(format: ChatFormat, chat: State, request: Request, given: list[Any]) -> Members:
     old = chat.messages
     question = _place_of_question(old, request)
-    answered = with_answers(format, old, [*chat.last.get("answers", ()), *given])
-    earlier = [format.repair(message) for message in answered[:question]]
+    earlier = [entry.repaired(format) for entry in chat.entries[:question]]
+    if question == len(old):
+        earlier[-1:] = _closed_end(format, chat, given)
     changed = (index for index, message in enumerate(earlier) if message != old[index])
     place = question + 1
     if request.kind != "regenerate":
@@ -107,6 +108,12 @@ def _new_answer(format: ChatFormat, chat: State, request: Request, given: list[A
     start = next(changed, len(old))
     messages = (earlier + old[question:])[start:]
     return {"from": start, "messages": messages, "place": place, **pick(chat.last, "answers")}
+
+
+def _closed_end(format: ChatFormat, chat: State, given: Sequence[Any] = ()) -> list[Message]:
+    """The last message, if any, with the pending and the given answers, and no open parts."""
+    answers = [*chat.last.get("answers", ()), *given]
+    return [format.repair(it) for it in with_answers(format, chat.messages[-1:], answers)]
 
 
 def _place_of_question(messages: list[Message], request: Request) -> int:
@@ -169,9 +176,8 @@ def decide_addition(format: ChatFormat, chat: State, given: list[Message]) -> Re
     if is_turn(chat.last):
         raise busy()
     # Only the last message can be continued, so its open calls are closed.
-    last = chat.messages[-1:]
-    closed = [format.repair(it) for it in with_answers(format, last, chat.last.get("answers", []))]
-    changed = [] if is_equal(closed, last) else closed
+    closed = _closed_end(format, chat)
+    changed = [] if is_equal(closed, chat.messages[-1:]) else closed
     start = len(chat.messages) - len(changed)
     return {**_end_of(chat.last), "from": start, "messages": changed + added}
 

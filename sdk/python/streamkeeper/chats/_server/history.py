@@ -76,10 +76,10 @@ async def commit(chat: Address, log: History | Log, record: Record) -> bool:
         return await store(log.tail, with_overlap(record, log.last))
     known = known_messages(log)
     log_size = log.size + len(serialize(record))
-    if _is_worth_measuring(log, log_size):
+    if _is_worth_measuring(log, log_size) and _is_too_long(log_size, _kept_size(log, record)):
         checkpoint = checkpoint_of(log.state, record)
         size = len(serialize(checkpoint))
-        if log_size > 2 * size + _SLACK and size < chat.cache.refused_bytes:
+        if _is_too_long(log_size, size) and size < chat.cache.refused_bytes:
             try:
                 return await _append_checkpoint(chat, log.tail, with_overlap(checkpoint, known))
             except AnswerError as error:
@@ -89,8 +89,17 @@ async def commit(chat: Address, log: History | Log, record: Record) -> bool:
     return await store(log.tail, with_overlap(record, known))
 
 
+def _is_too_long(log_size: int, checkpoint_size: int) -> bool:
+    return log_size > 2 * checkpoint_size + _SLACK
+
+
+def _kept_size(history: History, record: Record) -> int:
+    """The bytes of the messages that a record leaves in place. Its checkpoint is larger."""
+    return sum(entry.size() for entry in history.state.entries[: record["from"]])
+
+
 def _is_worth_measuring(history: History, log_size: int) -> bool:
-    """Measuring serializes the whole chat, so it needs growth, or a turn that drops messages."""
+    """Measuring may serialize the whole chat, so it needs growth, or a turn that drops messages."""
     if log_size <= _SLACK:
         return False
     if history.last.get("kind") in ("edit", "regenerate"):

@@ -13,7 +13,7 @@ from typing import Any, Awaitable, Callable, NamedTuple, TypeVar
 from ..._client.errors import AnswerError
 from ..._client.responses import Reply
 from ..._client.stream import MISSING, START, Incarnation, Page, Stream
-from .._json import is_equal, serialize
+from .._json import as_stored, is_equal, serialize
 from .._records import EMPTY, Record
 
 T = TypeVar("T")
@@ -138,7 +138,7 @@ async def store(tail: Incarnation, record: Record) -> bool:
     if await append(tail, record):
         return True
     log = await read_log(tail.stream, tail.offset) if tail.stream.retries > retries else None
-    return bool(log and log.records and is_equal(log.records[0], json.loads(serialize(record))))
+    return bool(log and log.records and is_equal(log.records[0], as_stored(record)))
 
 
 async def trim(tail: Incarnation, position: str) -> None:

@@ -7,6 +7,7 @@ from typing import Awaitable, Callable
 from ..._client.errors import AnswerError
 from .._deltas import with_overlap
 from .._extensions import with_answers
+from .._json import as_stored
 from .._records import NO_CHAT, Record, State, draft_of, is_turn, replay, run_of
 from .._rules import decide_addition, decide_partial_removal, decide_removal
 from .._types import Message
@@ -38,13 +39,14 @@ async def load(chat: Address) -> list[Message]:
     history, events, unsaved = await read_settled(chat)
     if not history:
         return []
-    state = replay([unsaved.record], history.state) if unsaved else history.state
+    state = replay([as_stored(unsaved.record)], history.state) if unsaved else history.state
     if not is_turn(state.last):
         return with_answers(chat.format, state.messages, state.last.get("answers", []))
     draft = draft_of(chat.format, state.last)
     for event in events:
         draft.push(event)
-    return state.messages[: state.last["place"]] + draft.messages()
+    answer: list[Message] = as_stored(draft.messages())
+    return state.messages[: state.last["place"]] + answer
 
 
 async def touch(chat: Address, at: int) -> bool:

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-import json
 from typing import Any, NamedTuple, Sequence
 
 from ..._answers.application import call_hook
 from ..._client.errors import AnswerError
 from ..._client.tasks import spawn
-from .._json import member, serialize
+from .._json import as_stored, member, serialize
 from .._records import Record, is_turn
 from .._rules import decide_end
 from .._types import ChatEnd
@@ -87,7 +86,7 @@ async def report_end(chat: Address, record: Record, metadata: object) -> None:
         return
     ids = {"run": record["end"], "reply": record["reply"]}
     answers = (it for it in record["messages"] if member(it, "id") == record["reply"])
-    message, metadata = json.loads(serialize([next(answers, None), metadata]))
+    message, metadata = as_stored([next(answers, None), metadata])
     end = ChatEnd(list(chat.name), ids["run"], ids["reply"], record["how"], message, metadata)
     hook = tracked(call_hook(on_end, end), chat.during(ids).options.report)
     await asyncio.wait([hook], timeout=chat.options.end_timeout)

@@ -16,7 +16,7 @@ from ..._client.tasks import spawn
 from .._deltas import with_overlap
 from .._errors import ChatError
 from .._extensions import with_answers
-from .._json import Members, pick, serialize
+from .._json import Members, as_stored, pick, serialize
 from .._records import NO_CHAT, Record, State, prompt_of, replay, run_of
 from .._requests import Request
 from .._rules import decide_answers, decide_stop, decide_turn
@@ -114,7 +114,8 @@ class Claim:
         if "join" in decision:
             return Outcome(decision["join"], history, None) if history else None
 
-        turn = await self._admitted(decision["append"], before)
+        # The model must receive the same messages as a worker that reads this turn from the log.
+        turn = await self._admitted(as_stored(decision["append"]), before)
         state = replay([turn], before)
         self._may_have_run = True
         await all_of(creation or self._create_run(), delete_run(chat, run_of(before.last)))
@@ -158,7 +159,7 @@ class Claim:
     async def _admitted(self, turn: Record, before: State) -> Record:
         """Calls `admit` once for all attempts."""
         if self._admit:
-            prompt = prompt_of(self._chat.format, replay([turn], before).messages, turn)
+            prompt = prompt_of(self._chat.format, replay([turn], before), turn)
             self._question = await self._admit(turn, prompt)
             self._admit = None
         if not self._question:
@@ -206,7 +207,8 @@ async def store_answers(
             return True
         if not is_admitted:
             turn = {"kind": "continue", "run": record.get("end", ""), "reply": asked.id}
-            await admit(turn, with_answers(chat.format, history.state.messages, record["answers"]))
+            answers = as_stored(record["answers"])
+            await admit(turn, with_answers(chat.format, history.state.messages, answers))
             is_admitted = True
         return await commit(chat, history, record) or None
 

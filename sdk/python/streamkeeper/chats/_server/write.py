@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from dataclasses import replace
 
 from ..._answers.application import own_resources
@@ -11,7 +10,7 @@ from ..._answers.recorder import Recorder
 from ..._client.errors import AnswerError
 from ..._client.stream import Incarnation
 from ..._client.tasks import spawn
-from .._json import is_equal, serialize
+from .._json import copy_of, is_equal
 from .._records import Record, is_turn, mark_unexplained, prompt_of
 from .._types import Answer, Ending, Job, Message, Turn
 from .address import Address
@@ -27,7 +26,7 @@ from .tracking import FAREWELL_SECONDS
 
 def turn_of(chat: Address, turn: Record, prompt: list[Message], job: Job) -> Turn:
     """The application's view of a turn. It may change its messages."""
-    messages = json.loads(serialize(prompt))
+    messages = copy_of(prompt)
     body = job.get("body", {})
     tools = list(job.get("browserTools", ()))
     return Turn(turn["kind"], messages, body, list(chat.name), turn["run"], turn["reply"], tools)
@@ -57,7 +56,7 @@ async def write(
         await recorder.close()
         return None
     recorder.track(is_job=is_job)
-    prompt = prompt_of(chat.format, history.state.messages, turn)
+    prompt = prompt_of(chat.format, history.state, turn)
     given = turn_of(chat, turn, mark_unexplained(prompt, history.state), job)
     output = Output(recorder)
     model = spawn(_call(chat, output, answer, given), chat.options.report)
