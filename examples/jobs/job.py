@@ -3,6 +3,7 @@
 import os
 import sys
 import time
+from urllib.parse import quote
 
 from streamkeeper.streams import open_writer
 
@@ -11,6 +12,7 @@ WEEK = 7 * 24 * 3600
 
 
 def run(job: str, steps: int) -> None:
+    job = quote(job, safe="")
     # With `replay`, a second run skips the messages that the first one has stored.
     with (
         open_writer(f"{BASE}/jobs/progress/{job}", name="job", replay=True, ttl=WEEK) as progress,

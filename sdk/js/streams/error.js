@@ -53,6 +53,20 @@ function errorOf(reply) {
 }
 
 /**
+ * Describes a response that has failed that rule. A page or a listing in place of events is the
+ * server's answer to a request without its query, so no retry helps.
+ * @param {import("../client/exchange.js").NotFromServer} cause
+ */
+function errorOfUnexpected(cause) {
+  const { ok, status, headers } = cause.reply
+  if (ok && (headers.has("stream-next-offset") || headers.has("stream-extensions"))) {
+    const message = `the response is a page or a listing that was not requested. ${QUERY_ADVICE}`
+    return new StreamError("refused", message, { status })
+  }
+  return new StreamError("unavailable", cause.message, { status, cause })
+}
+
+/**
  * The cure for a status that no retry changes, whoever has sent it.
  * @param {import("../client/exchange.js").Reply} reply
  */
@@ -76,4 +90,4 @@ function codeOf(status, problem) {
   return status >= 500 || [307, 308, 408, 429].includes(status) ? "unavailable" : "refused"
 }
 
-module.exports = { Detour, QUERY_ADVICE, StreamError, errorOf }
+module.exports = { Detour, QUERY_ADVICE, StreamError, errorOf, errorOfUnexpected }

@@ -126,6 +126,11 @@ class ManyStreams {
   /** @type {import("./read.js").Reader<Updates>["end"]} */
   end(failure) {
     this.#mayBeBuffered ||= !this.#hasEvent && performance.now() > this.#lateAt
+    // Without the query, the URL of a folder is that of a stream.
+    if (failure instanceof StreamError && failure.code === "not_found") {
+      failure.code = "refused"
+      failure.message += `. The URL must be that of a server or a folder. ${QUERY_ADVICE}`
+    }
     return { failure }
   }
 

@@ -7,7 +7,7 @@ const { Exchange, NotFromServer } = require("../client/exchange.js")
 const { isControlFlow } = require("../client/foreign.js")
 const { sleep } = require("../client/time.js")
 const { parseUrl, renew } = require("./arguments.js")
-const { Detour, StreamError, errorOf } = require("./error.js")
+const { Detour, StreamError, errorOf, errorOfUnexpected } = require("./error.js")
 const { Retries, retryAfterMs } = require("./retries.js")
 const { statusReporter } = require("./status.js")
 
@@ -207,11 +207,10 @@ class Session {
     // Browsers do not tell scripts why a request has failed.
     const isVague = scope.document && cause instanceof TypeError && !this.#exchange?.headers
     const reason = `${message || code}${isVague ? " (check the network, the URL and CORS)" : ""}`
-    const status = cause instanceof NotFromServer ? cause.reply.status : undefined
-    const error =
-      cause instanceof StreamError
-        ? cause
-        : new StreamError("unavailable", reason, { status, cause })
+    let error
+    if (cause instanceof StreamError) error = cause
+    else if (cause instanceof NotFromServer) error = errorOfUnexpected(cause)
+    else error = new StreamError("unavailable", reason, { cause })
     error.message = `Cannot read ${this.#name}: ${error.message}`
     return error
   }

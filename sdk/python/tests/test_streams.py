@@ -17,7 +17,7 @@ import pytest
 import streamkeeper
 from gateway import Gateway, forwarding
 from kit import HERE, install
-from streamkeeper.streams import StreamError, follow, follow_many
+from streamkeeper.streams import StreamError, follow, follow_many, open_writer
 
 PAGE = (
     b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 0\r\n"
@@ -175,6 +175,13 @@ def test_invalid_arguments_fail_at_once(url):
         follow_many(url, streams="news")
 
 
+@pytest.mark.parametrize("function", [follow, follow_many, open_writer])
+def test_a_url_with_a_fragment_is_refused_because_it_would_name_another_stream(url, function):
+    for fragment in ("#1", "#"):
+        with pytest.raises(ValueError, match="%23"):
+            function(url + fragment)
+
+
 def test_a_trimmed_reader_can_continue_at_the_offset_of_the_error(url):
     offset = send("PUT", url, "1")
     send("PATCH", url, stream_earliest_offset=send("POST", url, "2"))
@@ -276,6 +283,18 @@ def test_follow_many_refuses_the_other_streams_of_a_filtered_query(server, url, 
         for options in ({"prefix": f"{name}/w"}, {"streams": [f"{name}/wanted"]}):
             with pytest.raises(StreamError, match="forwards the query") as caught:
                 next(iter(follow_many(gateway.url, **options)))
+            assert caught.value.code == "refused"
+
+
+def test_follow_many_names_a_proxy_that_drops_the_query(server, url, name):
+    for path in ("", "/folder/a"):
+        send("PUT", url + path, "1")
+    with Gateway(server.url, forwarding()) as gateway:
+        # The server then returns a listing, the page of a stream, or 404.
+        for folder in ("", f"/{name}/", f"/{name}/folder/"):
+            batches = follow_many(gateway.url + folder, on_status=lambda it: pytest.fail(str(it)))
+            with pytest.raises(StreamError, match="forwards the query") as caught:
+                next(iter(batches))
             assert caught.value.code == "refused"
 
 

@@ -142,6 +142,8 @@ def test_invalid_arguments_fail_at_once(server):
         "concurrency": lambda: work(url, print, concurrency=0),
         "`Subscription`": lambda: work(url, print, create={"pattern": "*"}),
         "`pattern` or `streams`": lambda: Subscription("wakes"),
+        "slash": lambda: Subscription("/wakes", pattern="*"),
+        "%23": lambda: work(f"{url}#1", print),
         "block the event loop": lambda: asyncio.run(in_a_loop()),
     }.items():
         with pytest.raises((TypeError, ValueError), match=message):

@@ -54,6 +54,8 @@ function work(url, handler, options = {}) {
   if (!(retryPause > 0)) throw new TypeError("`retryPause` must be milliseconds above 0")
   if (create && !(create.wakeStream && (create.pattern || create.streams?.length)))
     throw new TypeError("`create` needs a `wakeStream`, and a `pattern` or `streams`")
+  if (create?.wakeStream.startsWith("/"))
+    throw new TypeError("`wakeStream` is the name of a stream, and must not begin with a slash")
   /** @type {Settings["onEvent"]} */
   function notify(event) {
     const tell = async () => onEvent(event)

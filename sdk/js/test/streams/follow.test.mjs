@@ -9,7 +9,7 @@ import { join } from "node:path"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
-import { StreamError, follow, followMany } from "streamkeeper/streams"
+import { StreamError, follow, followMany, openWriter } from "streamkeeper/streams"
 import {
   Program,
   ROOT,
@@ -159,6 +159,14 @@ test("invalid arguments fail at once", () => {
   for (const options of [{ offset: -1 }, { idleTimeout: 0 }, { headers: { "a b": "c" } }])
     assert.throws(() => follow(url, options), TypeError)
   assert.throws(() => followMany(url, { streams: "news" }), TypeError)
+})
+
+test("a URL with a fragment is refused, because it would name another stream", async () => {
+  for (const fragment of ["#1", "#"]) {
+    const url = `${server.url}/v1/stream/build${fragment}`
+    for (const open of [follow, followMany, openWriter])
+      await assert.rejects(async () => open(url), { name: "TypeError", message: /%23/ })
+  }
 })
 
 test("a trimmed reader can continue at the error's offset", async () => {

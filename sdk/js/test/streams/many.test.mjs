@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto"
 import { cpSync, renameSync, rmSync } from "node:fs"
 import { after, test } from "node:test"
 import { follow, followMany } from "streamkeeper/streams"
-import { Program, proxy, serveHttp } from "../kit/index.mjs"
+import { Program, forwarding, proxy, serveHttp } from "../kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())
@@ -85,6 +85,18 @@ test("a proxy's 204 does not end the read of named streams", async (context) => 
     return front.requests.length === 1 && response.writeHead(204).end()
   })
   assert.equal((await read(name, undefined, front.url)).text, "a")
+})
+
+test("a proxy that drops the query is named", async (context) => {
+  const name = randomUUID()
+  for (const path of [name, `${name}/folder/a`]) await send("PUT", path, "text/plain", "a")
+  const front = await proxy(context, server, forwarding())
+  // The server then returns a listing, the page of a stream, or 404.
+  for (const folder of ["", `/${name}/`, `/${name}/folder/`]) {
+    const signal = AbortSignal.timeout(10_000)
+    const batches = followMany(`${front.url}/v1/stream${folder}`, { signal })
+    await assert.rejects(batches.next(), { code: "refused", message: /forwards the query/ })
+  }
 })
 
 test("a restart is invisible, a loss is `replaced`, and unread messages are `trimmed`", async () => {

@@ -56,6 +56,8 @@ test("invalid arguments throw at once", () => {
     [/concurrency/, url, Object, { concurrency: 0 }],
     [/retryPause/, url, Object, { retryPause: 0 }],
     [/wakeStream/, url, Object, { create: { pattern: "*" } }],
+    [/slash/, url, Object, { create: { pattern: "*", wakeStream: "/wakes" } }],
+    [/%23/, `${url}#1`, Object],
   ])
     assert.throws(() => work(...all), { name: "TypeError", message: pattern })
 })

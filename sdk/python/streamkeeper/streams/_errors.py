@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
+from .._client.exchange import NotFromServer
 from .._client.responses import Reply
 
 StreamErrorCode = Literal[
@@ -95,6 +96,18 @@ def error_of(reply: Reply) -> StreamError:
         detail = repr(reply.body.decode(errors="replace"))
     message = f"{status} {_advice_for(reply) or detail[:_QUOTED_CHARACTERS]}"
     return StreamError(code, message, status, earliest)
+
+
+def error_of_unexpected(cause: NotFromServer) -> StreamError:
+    """Describes a response that has failed that rule. A page or a listing in place of events is the
+    server's answer to a request without its query, so no retry helps.
+    """
+    reply = cause.reply
+    is_own = "stream-next-offset" in reply.headers or "stream-extensions" in reply.headers
+    if reply.is_success and is_own:
+        message = f"the response is a page or a listing that was not requested. {QUERY_ADVICE}"
+        return StreamError("refused", message, reply.status)
+    return StreamError("unavailable", str(cause), reply.status)
 
 
 def _advice_for(reply: Reply) -> str | None:

@@ -109,6 +109,10 @@ class ManyStreams:
     ) -> Verdict:
         if not self._has_event and time.monotonic() > self._late_at:
             self._may_be_buffered = True
+        # Without the query, the URL of a folder is that of a stream.
+        if isinstance(failure, StreamError) and failure.code == "not_found":
+            message = f"{failure}. The URL must be that of a server or a folder. {QUERY_ADVICE}"
+            return Verdict(StreamError("refused", message, failure.status))
         return Verdict(failure)
 
     def _delete_all_except(self, remaining: set[str]) -> list[Update]:

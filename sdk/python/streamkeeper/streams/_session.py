@@ -12,7 +12,7 @@ import httpx
 from .._client.events import EventParser
 from .._client.exchange import NETWORK_ERRORS, NotFromServer
 from .._client.responses import Reply, Request
-from ._errors import TOO_LONG, Detour, StreamError, error_of
+from ._errors import TOO_LONG, Detour, StreamError, error_of, error_of_unexpected
 from ._reader import Plan, Reader, Verdict
 from ._retries import Retries
 from ._types import Status
@@ -33,6 +33,9 @@ def parse_url(url: Any) -> httpx.URL:
     has_address = parsed.host and (parsed.port or 0) < 1 << 16
     if parsed.scheme not in ("http", "https") or not has_address or parsed.userinfo:
         raise ValueError("`url` must be an HTTP or HTTPS URL without a user name or password")
+    # The fragment is never sent, so different names would reach the same stream.
+    if "#" in str(url):
+        raise ValueError("`url` must have no fragment. In a name, write `#` as `%23`")
     return parsed
 
 
@@ -152,11 +155,11 @@ class Session(Generic[Item]):
 
     def _describe(self, cause: Exception) -> StreamError:
         prefix = f"Cannot read {self._name}: "
+        if isinstance(cause, NotFromServer):
+            cause = error_of_unexpected(cause)
         if isinstance(cause, StreamError):
             error = StreamError(cause.code, f"{prefix}{cause}", cause.status, cause.earliest_offset)
             error.__cause__ = cause.__cause__
-        elif isinstance(cause, NotFromServer):
-            error = StreamError("unavailable", f"{prefix}{cause}", cause.reply.status)
         else:
             error = StreamError("unavailable", f"{prefix}{cause!r}{self._proxy_advice(cause)}")
             error.__cause__ = cause

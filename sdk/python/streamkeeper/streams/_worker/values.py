@@ -50,6 +50,8 @@ class Subscription:
             raise TypeError("`streams` must be a list of names")
         if not (self.wake_stream and (self.pattern or self.streams)):
             raise ValueError("a subscription needs a `wake_stream`, and a `pattern` or `streams`")
+        if self.wake_stream.startswith("/"):
+            raise ValueError("`wake_stream` is a stream's name, and must not begin with a slash")
 
 
 @dataclass(frozen=True)
