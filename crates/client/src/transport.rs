@@ -1,6 +1,7 @@
 //! The transport of requests: over HTTP, or directly to a service in the same process.
 
 mod checked;
+mod distance;
 mod http_transport;
 #[cfg(feature = "tls-rustls")]
 mod pem;

@@ -154,8 +154,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Requests uncompressed responses, for networks that are faster than compression, such as
-    /// loopback. Default: gzip is accepted (with the feature `gzip`).
+    /// Requests uncompressed responses, for networks that are faster than compression. Default:
+    /// gzip is accepted (with the feature `gzip`), except from a server on this machine.
     pub fn no_compression(mut self) -> Self {
         self.http.no_compression = true;
         self
@@ -211,8 +211,7 @@ impl ClientBuilder {
     /// An option has an impossible value.
     pub fn build(mut self) -> Result<Client, InvalidOption> {
         let base = base(&self.url)?;
-        // A proxy elsewhere could not reach this machine, and would see the credentials.
-        self.http.no_proxy |= is_local(&base);
+        self.http.is_local = is_local(&base);
         self.retry.validate()?;
         for (option, timeout) in [("timeout", self.timeout), ("live_timeout", self.live_timeout)] {
             if timeout.is_zero() {

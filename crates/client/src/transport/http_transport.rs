@@ -1,5 +1,6 @@
 //! Requests over TCP, with a connection pool, HTTP/1.1 and HTTP/2.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::distance::Distance;
 use super::{Kind, Transport, TransportBody, TransportError, chain};
 use crate::InvalidOption;
 
@@ -20,6 +22,8 @@ const IDLE: Duration = Duration::from_secs(50);
 pub(crate) struct HttpOptions {
     pub(crate) connect_timeout: Duration,
     pub(crate) user_agent: String,
+    /// Whether the URL of the server names this machine.
+    pub(crate) is_local: bool,
     pub(crate) proxy: Option<String>,
     pub(crate) no_proxy: bool,
     pub(crate) http2_only: bool,
@@ -33,6 +37,7 @@ pub(crate) struct HttpOptions {
 pub(crate) struct HttpTransport {
     settings: Settings,
     pool: Mutex<Pool>,
+    distance: Arc<Distance>,
 }
 
 struct Pool {
@@ -54,7 +59,8 @@ impl HttpTransport {
             #[cfg(feature = "tls-rustls")]
             tls: super::tls::config(options)?,
         };
-        Ok(Self { pool: Mutex::new(settings.new_pool()?), settings })
+        let distance = Arc::new(Distance::new(options.is_local));
+        Ok(Self { pool: Mutex::new(settings.new_pool()?), settings, distance })
     }
 
     /// Lets later requests use new connections, because one that was sent at `sent` has met
@@ -80,7 +86,8 @@ impl Settings {
             .user_agent(&options.user_agent)
             .redirect(reqwest::redirect::Policy::none())
             .tcp_nodelay(true);
-        if options.no_proxy {
+        // A proxy elsewhere could not reach this machine, and would see the credentials.
+        if options.no_proxy || options.is_local {
             builder = builder.no_proxy();
         }
         if let Some(proxy) = &options.proxy {
@@ -131,10 +138,13 @@ impl HttpTransport {
         request: http::Request<impl Into<reqwest::Body>>,
     ) -> BoxFuture<'static, Result<http::Response<TransportBody>, TransportError>> {
         let client = self.pool.lock().client.clone();
-        let request = request.map(Into::<reqwest::Body>::into);
+        let distance = self.distance.clone();
+        let mut request = request.map(Into::<reqwest::Body>::into);
+        distance.choose_encoding(request.headers_mut());
         async move {
             let request = reqwest::Request::try_from(request)
                 .map_err(|error| TransportError::not_sent(chain(&error)))?;
+            let sent_at = Instant::now();
             let response = client.execute(request).await.map_err(|error| {
                 let sent = !error.is_connect();
                 let error = error.without_url();
@@ -145,6 +155,7 @@ impl HttpTransport {
                     None => TransportError::new(cause(&error), sent),
                 }
             })?;
+            distance.observe(sent_at.elapsed());
             let response = http::Response::<reqwest::Body>::from(response);
             let (head, body) = response.into_parts();
             let body = http_body_util::BodyDataStream::new(body);

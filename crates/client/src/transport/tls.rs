@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::pki_types::CertificateDer;
-use rustls::{CertificateError, ClientConfig, Error, RootCertStore};
+use rustls::{CertificateError, ClientConfig, Error};
 
-use super::verifier::{Trust, Verifier, is_authority};
+use super::verifier::{Roots, Trust, Verifier, is_authority};
 use super::{HttpOptions, pem};
 use crate::InvalidOption;
 
@@ -16,25 +14,15 @@ pub(crate) fn config(options: &HttpOptions) -> Result<ClientConfig, InvalidOptio
     let named = named.collect::<Result<Vec<_>, _>>().map_err(invalid)?.concat();
     #[allow(deprecated, reason = "ring has no post-quantum algorithms")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| InvalidOption::new("tls", error.to_string()))?;
     let roots =
-        roots(&named).map_err(|error| invalid(format!("it is not a certificate ({error})")))?;
-    let algorithms = provider.signature_verification_algorithms;
-    let builder = if options.accept_any_certificate || !named.is_empty() {
-        let trust = if options.accept_any_certificate {
-            Trust::Any
-        } else {
-            let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
-            Trust::Named(usual.map_err(|error| invalid(error.to_string()))?, named)
-        };
-        builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier { trust, algorithms }))
-    } else {
-        builder.with_root_certificates(roots)
-    };
+        Roots::new(named).map_err(|error| invalid(format!("it is not a certificate ({error})")))?;
+    let trust = if options.accept_any_certificate { Trust::Any } else { Trust::Roots(roots) };
+    let verifier = Verifier { trust, algorithms: provider.signature_verification_algorithms };
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| InvalidOption::new("tls", error.to_string()))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match &options.client_certificate {
         None => builder.with_no_client_auth(),
         Some((certificates, key)) => {
@@ -76,12 +64,4 @@ pub(crate) fn explain(error: &Error) -> String {
         error => return format!("TLS: {error}"),
     };
     format!("the certificate of the server is not accepted: {why}")
-}
-
-fn roots(named: &[CertificateDer<'static>]) -> Result<RootCertStore, Error> {
-    let mut roots = RootCertStore::empty();
-    // Roots of the machine that rustls cannot parse are skipped, as in browsers.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    named.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
-    Ok(roots)
 }

@@ -1,23 +1,49 @@
-//! Trust in server certificates that the usual rules refuse: those that the caller has named, such
-//! as a self-signed one of `openssl req -x509`, or all of them, for tests.
+//! Trust in server certificates: those that the machine's roots or the caller's have signed, those
+//! that the caller has named, such as a self-signed one of `openssl req -x509`, or all, for tests.
 
-use std::sync::Arc;
+use std::sync::OnceLock;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 /// The certificates that are accepted.
 #[derive(Debug)]
 pub(super) enum Trust {
     /// Every certificate.
     Any,
-    /// Certificates that the usual verifier accepts, and the named ones even if they are marked as
-    /// an authority's, as OpenSSL marks self-signed ones. Their names and dates are still checked.
-    Named(Arc<WebPkiServerVerifier>, Vec<CertificateDer<'static>>),
+    /// Certificates that a root has signed, and the named ones even if they are marked as an
+    /// authority's, as OpenSSL marks self-signed ones. Their names and dates are still checked.
+    Roots(Roots),
+}
+
+/// The roots that the caller has named, and those of the machine.
+#[derive(Debug)]
+pub(super) struct Roots {
+    named: Vec<CertificateDer<'static>>,
+    /// Loaded at the first handshake, because that takes a third of the time of a short command.
+    all: OnceLock<RootCertStore>,
+}
+
+impl Roots {
+    /// Fails if a named certificate cannot be a root.
+    pub(super) fn new(named: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
+        named.iter().try_for_each(|certificate| RootCertStore::empty().add(certificate.clone()))?;
+        Ok(Self { named, all: OnceLock::new() })
+    }
+
+    fn all(&self) -> &RootCertStore {
+        self.all.get_or_init(|| {
+            let mut roots = RootCertStore::empty();
+            // Roots of the machine that rustls cannot parse are skipped, as in browsers.
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            roots.add_parsable_certificates(self.named.iter().cloned());
+            roots
+        })
+    }
 }
 
 /// Whatever is trusted, the server must prove that it has the key of its certificate.
@@ -33,20 +59,27 @@ impl ServerCertVerifier for Verifier {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Trust::Named(usual, named) = &self.trust else {
+        let Trust::Roots(roots) = &self.trust else {
             return Ok(ServerCertVerified::assertion());
         };
-        match usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            // The verifier has already checked the dates when it returns this error.
-            Err(error) if is_authority(&error) && named.contains(end_entity) => {
-                verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
-                Ok(ServerCertVerified::assertion())
-            }
-            verified => verified,
+        let certificate = ParsedCertificate::try_from(end_entity)?;
+        let signed = verify_server_cert_signed_by_trust_anchor(
+            &certificate,
+            roots.all(),
+            intermediates,
+            now,
+            self.algorithms.all,
+        );
+        match signed {
+            // rustls has already checked the dates when it returns this error.
+            Err(error) if is_authority(&error) && roots.named.contains(end_entity) => {}
+            signed => signed?,
         }
+        verify_server_name(&certificate, server_name)?;
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
