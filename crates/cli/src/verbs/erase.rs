@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
 use streamkeeper_client::{EraseProgress, Erased, ReadError, RequestError, Stream, StreamError};
 use tokio::time::timeout;
@@ -13,7 +14,7 @@ use crate::messages::items::has_lines;
 use crate::messages::position::PAGE_SIZE;
 use crate::progress;
 use crate::remote::binding::Binding;
-use crate::remote::connection::{Connection, Format};
+use crate::remote::connection::{AT_ONCE, Connection, Format};
 use crate::remote::explain::is_outage;
 use crate::remote::folder::Folder;
 use crate::remote::nearest::or_nearest;
@@ -102,8 +103,9 @@ impl Erase {
         }
         let (client, path) = self.connection.locate(name)?;
         let stream = self.binding.apply(client.stream(&path)).await?;
-        for messages in self.messages.iter().filter(|_| !self.all_lines) {
-            expect_single_lines(&stream, messages).await?;
+        if !self.all_lines && !self.messages.is_empty() && is_text(&stream).await? {
+            let checks = self.messages.iter().map(|named| expect_single_lines(&stream, named));
+            futures::stream::iter(checks).buffered(AT_ONCE).try_collect::<()>().await?;
         }
         let selected = self.conditions.map_or(stream.clone(), |only| only.select(&stream));
         let next = if self.messages.is_empty() { UPGRADE } else { POSITIONS };
@@ -165,6 +167,14 @@ async fn erase(
     }
 }
 
+/// Whether a stream is known to have lines. An erasure needs no permission to read.
+async fn is_text(stream: &Stream) -> Result<bool, Failure> {
+    match stream.head().await {
+        Err(StreamError::Request(error)) if is_outage(&error) => Err(error.into()),
+        found => Ok(found.is_ok_and(|found| has_lines(&found.content_type))),
+    }
+}
+
 /// Refuses to erase more lines of a text stream than were named. `read` counts lines, but the
 /// server counts appends.
 async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Failure> {
@@ -176,19 +186,14 @@ async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Fail
         None if is_range => return Ok(()),
         None => (stream.clone().with_parameter(PAGE_SIZE, "1"), 1),
     };
-    // The erasure reports a wrong position, and needs no permission to read.
-    let found = match stream.head().await {
-        Err(StreamError::Request(error)) if is_outage(&error) => return Err(error.into()),
-        Err(_) => return Ok(()),
-        Ok(found) => found,
-    };
+    // The erasure reports a wrong position.
     let page = match reader.read(from.strip_suffix("+1").unwrap_or(from)).await {
         Err(ReadError::Request(error)) if is_outage(&error) => return Err(error.into()),
         Err(_) => return Ok(()),
         Ok(page) => page,
     };
     let lines = page.data.split_inclusive(|byte| *byte == b'\n').count();
-    if !(has_lines(&found.content_type) && lines > count) {
+    if lines <= count {
         Ok(())
     } else {
         Err(Failure::usage(format!(

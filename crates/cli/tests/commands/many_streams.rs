@@ -66,6 +66,26 @@ fn no_request_for_a_small_stream_waits_for_another_stream() {
 }
 
 #[test]
+fn erasing_many_messages_takes_no_request_for_each_unless_they_may_have_several_lines() {
+    let server = Server::in_memory(&[]);
+    let proxy = Proxy::start(&server.url);
+    let numbers: Vec<_> = (0..COUNT).map(|number| format!("message:{number}")).collect();
+    let values: String = (0..COUNT).map(|number| format!("{{\"n\":{number}}}\n")).collect();
+    server.takes(&["append", "values", "--json"], values.as_bytes());
+    succeeded(command(&proxy.origin, &["erase", "values"]).args(&numbers));
+    assert!(proxy.heads().len() < COUNT / 4, "{:?}", proxy.heads());
+    assert!(!server.does(&["read", "values"]).contains("\"n\""));
+
+    for number in 0..COUNT {
+        server.does(&["append", "lines", if number == COUNT - 1 { "two\nlines" } else { "one" }]);
+    }
+    let before = server.does(&["read", "lines"]);
+    let refused = server.command(&["erase", "lines"]).args(&numbers).output().expect("it runs");
+    assert!(text(&refused.stderr).contains("message:39: the lines"), "{refused:?}");
+    assert_eq!(server.does(&["read", "lines"]), before);
+}
+
+#[test]
 fn a_failed_import_names_every_stream_that_is_not_whole() {
     let server = Server::in_memory(&[]);
     let proxy = Proxy::start(&server.url);
