@@ -42,8 +42,8 @@ impl<R: BufRead> Read for Text<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.lines.fill_buf()?.is_empty() {
             let Some(text) = self.next()? else { break };
-            let lines =
-                text.split(['\r', '\n']).map(str::trim_ascii).filter(|line| !line.is_empty());
+            // Only the last character can be a line feed.
+            let lines = text.split('\r').map(str::trim_ascii).filter(|line| !line.is_empty());
             let mut lines: String = lines.flat_map(|line| [line, "\n"]).collect();
             // A line that was cut stays without an end.
             if !text.ends_with('\n') && !lines.ends_with("}\n") {

@@ -17,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::ser::Formatter;
 
 use self::blanks::take_blanks;
 pub use self::reader::ExportReader;
@@ -65,7 +66,7 @@ pub struct DataLine {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lengths: Vec<u32>,
     /// The messages in stored form.
-    #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    #[serde(serialize_with = "as_bytes", deserialize_with = "from_base64")]
     pub bytes: Vec<u8>,
 }
 
@@ -104,12 +105,13 @@ impl Tally {
 pub struct LineWriter<W> {
     output: W,
     tally: Tally,
+    buffer: Vec<u8>,
 }
 
 impl<W: Write> LineWriter<W> {
     /// Writes the first line.
     pub fn new(output: W, header: &Header) -> io::Result<Self> {
-        let mut writer = Self { output, tally: Tally::default() };
+        let mut writer = Self { output, tally: Tally::default(), buffer: Vec::new() };
         writer.line(header).map(|()| writer)
     }
 
@@ -131,10 +133,12 @@ impl<W: Write> LineWriter<W> {
     }
 
     fn line(&mut self, value: &impl Serialize) -> io::Result<()> {
-        let mut line = serde_json::to_vec(value)?;
+        let line = &mut self.buffer;
+        line.clear();
+        value.serialize(&mut serde_json::Serializer::with_formatter(&mut *line, BytesAsBase64))?;
         line.push(b'\n');
-        self.tally.crc = crc32c::append(self.tally.crc, &line);
-        self.output.write_all(&line)
+        self.tally.crc = crc32c::append(self.tally.crc, line);
+        self.output.write_all(line)
     }
 }
 
@@ -223,8 +227,18 @@ fn first_key(text: &str) -> Option<&str> {
     rest.split('"').next()
 }
 
-fn to_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&BASE64.encode(bytes))
+/// Compact JSON with bytes in base64. As a string, they would be searched for characters to escape,
+/// which takes twice as long as encoding them.
+struct BytesAsBase64;
+
+impl Formatter for BytesAsBase64 {
+    fn write_byte_array<W: ?Sized + Write>(&mut self, to: &mut W, bytes: &[u8]) -> io::Result<()> {
+        write!(to, "\"{}\"", BASE64.encode(bytes))
+    }
+}
+
+fn as_bytes<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bytes(bytes)
 }
 
 fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
