@@ -1,13 +1,18 @@
 //! Splits stream data into items: the messages of a JSON stream, or lines. Pure.
 
-use bytes::Bytes;
+use std::fmt::Display;
+
+use bytes::{Bytes, BytesMut};
 use serde_json::value::RawValue;
 use streamkeeper_client::StreamOffset;
 use streamkeeper_protocol::ContentType;
 
 use super::conditions::Conditions;
-use super::offsets;
+use super::offsets::End;
 use crate::terminal::exit::Failure;
+
+/// The member to which the server adds the offset of a message of the State Protocol.
+const HEADERS: &str = "\"headers\"";
 
 /// The unit into which data is split.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +32,14 @@ pub(crate) struct Item {
     pub(crate) data: Bytes,
     pub(crate) is_json: bool,
     /// The position behind the item, if it is known.
-    pub(crate) end: Option<StreamOffset>,
+    pub(crate) end: Option<End>,
+}
+
+impl Item {
+    /// The offset behind the item, if it is known.
+    pub(crate) fn offset(&self) -> Option<StreamOffset> {
+        self.end.as_ref()?.offset()
+    }
 }
 
 /// Splits batches into items.
@@ -74,46 +86,54 @@ impl Items {
 
     /// An item that is some bytes before the end of its batch, if they can be computed.
     fn item(&self, data: Bytes, behind: Option<usize>) -> Item {
-        let end = match (&self.end, behind) {
-            (end, Some(0)) => end.clone(),
-            (Some(end), Some(behind)) if self.counts_bytes => offsets::earlier(end, behind),
-            _ => None,
-        };
+        let behind = behind.filter(|behind| *behind == 0 || self.counts_bytes);
+        let end = self.end.clone().zip(behind).map(|(end, behind)| End::from(end).earlier(behind));
         Item { data, is_json: self.split == Split::Values, end }
     }
 
     fn values(&self, data: &[u8]) -> Result<Vec<Item>, Failure> {
-        let values: Vec<&RawValue> = serde_json::from_slice(data)
-            .map_err(|error| Failure::general(format!("the server sent invalid JSON: {error}")))?;
+        let invalid = |error: &dyn Display| {
+            Failure::general(format!("the server sent invalid JSON: {error}"))
+        };
+        let page = str::from_utf8(data).map_err(|error| invalid(&error))?;
+        let values: Vec<&RawValue> = serde_json::from_str(page).map_err(|error| invalid(&error))?;
+        let has_offsets = self.has_offsets && page.contains(HEADERS);
         let mut behind = Some(0);
-        let mut items: Vec<Item> = Vec::with_capacity(values.len());
+        let mut selected = Vec::with_capacity(values.len());
         // The closing bracket stands for the comma that the stream has behind each value.
         let mut end = data.as_ptr_range().end.addr();
-        for value in values.iter().rev() {
-            let text = value.get();
+        for text in values.iter().rev().map(|value| value.get()) {
             if self.conditions.as_ref().is_none_or(|conditions| conditions.hold(text)) {
-                items.push(self.item(format!("{text}\n").into(), behind));
+                selected.push((text, behind));
             }
             // Up to the next value, because spaces follow an erased one.
             let stored = std::mem::replace(&mut end, text.as_ptr().addr()) - end;
-            let is_original = !(self.has_offsets && text.contains("\"headers\""));
+            let is_original = !(has_offsets && text.contains(HEADERS));
             behind = behind.filter(|_| is_original).map(|behind| behind + stored);
         }
-        items.reverse();
-        Ok(items)
+        // One allocation for all items of the batch.
+        let mut lines = BytesMut::with_capacity(selected.iter().map(|it| it.0.len() + 1).sum());
+        let items = selected.into_iter().rev().map(|(text, behind)| {
+            lines.extend_from_slice(text.as_bytes());
+            lines.extend_from_slice(b"\n");
+            self.item(lines.split().freeze(), behind)
+        });
+        Ok(items.collect())
     }
 
-    fn lines(&mut self, data: &[u8]) -> Vec<Item> {
+    fn lines(&mut self, data: &Bytes) -> Vec<Item> {
         let mut items = Vec::new();
-        let mut behind = data.len();
-        for line in data.split_inclusive(|byte| *byte == b'\n') {
-            self.partial.extend_from_slice(line);
-            behind -= line.len();
-            if line.ends_with(b"\n") {
-                let data = std::mem::take(&mut self.partial).into();
-                items.push(self.item(data, Some(behind)));
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', data).map(|at| at + 1) {
+            let mut line = data.slice(start..end);
+            if !self.partial.is_empty() {
+                self.partial.extend_from_slice(&line);
+                line = std::mem::take(&mut self.partial).into();
             }
+            items.push(self.item(line, Some(data.len() - end)));
+            start = end;
         }
+        self.partial.extend_from_slice(&data[start..]);
         items
     }
 }

@@ -3,6 +3,34 @@
 use streamkeeper_client::StreamOffset;
 use streamkeeper_protocol::Offset;
 
+/// The end of an item, as its distance from a later offset. Most items are printed without their
+/// offset, so it is computed only on demand.
+#[derive(Debug, Clone)]
+pub(crate) struct End {
+    later: StreamOffset,
+    bytes_before: usize,
+}
+
+impl From<StreamOffset> for End {
+    fn from(offset: StreamOffset) -> Self {
+        Self { later: offset, bytes_before: 0 }
+    }
+}
+
+impl End {
+    pub(crate) fn earlier(self, bytes: usize) -> Self {
+        Self { bytes_before: self.bytes_before + bytes, ..self }
+    }
+
+    /// Returns `None` if the offset would have to be computed from that of another server.
+    pub(crate) fn offset(&self) -> Option<StreamOffset> {
+        match self.bytes_before {
+            0 => Some(self.later.clone()),
+            bytes => earlier(&self.later, bytes),
+        }
+    }
+}
+
 /// Whether a position has the form of an offset of Streamkeeper.
 pub(crate) fn is_offset(text: &str) -> bool {
     text.parse::<Offset>().is_ok()

@@ -69,7 +69,8 @@ impl Printer {
                 self.out.json(object(self.has_names.then_some(stream), item).as_bytes())
             }
             Form::Template(Template(parts)) => {
-                let end = item.end.as_ref().map_or("?", StreamOffset::as_str);
+                let end = item.offset();
+                let end = end.as_ref().map_or("?", StreamOffset::as_str);
                 for part in parts {
                     match part {
                         Part::Text(text) => self.out.bytes(text.as_bytes()),
@@ -105,7 +106,7 @@ fn object(stream: Option<&str>, item: &Item) -> String {
         Err(_) => format!("\"base64\":\"{}\"", BASE64_STANDARD.encode(&item.data)),
     };
     let stream = stream.map_or_else(String::new, |stream| format!("\"stream\":{},", json!(stream)));
-    let offset = json!(item.end.as_ref().map(StreamOffset::as_str));
+    let offset = json!(item.offset().as_ref().map(StreamOffset::as_str));
     format!("{{{stream}\"offset\":{offset},{member}}}\n")
 }
 
@@ -163,9 +164,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let mut printer =
             Printer::new(Output::to(file.path()).expect("an output"), form.clone(), false);
-        printer
-            .print("a", &Item { data: data.into(), is_json, end: Some("7".into()) })
-            .expect("printed");
+        let end = Some(StreamOffset::from("7").into());
+        printer.print("a", &Item { data: data.into(), is_json, end }).expect("printed");
         printer.out.flush().expect("flushed");
         std::fs::read_to_string(file.path()).expect("text")
     }

@@ -10,7 +10,7 @@ use streamkeeper_client::{Client, DataBatch, Live, Metadata, Stream, StreamOffse
 use super::conditions::Conditions;
 use super::incoming::Incoming;
 use super::items::{Item, Items, Split, has_lines, is_json};
-use super::offsets;
+use super::offsets::{self, End};
 use super::position::{self, MESSAGE_OFFSETS, PAGE_SIZE};
 use super::printer::{Form, Printer, Template};
 use super::selection;
@@ -168,7 +168,7 @@ impl StreamReader {
             };
             within.iter().try_for_each(|batch| run.batch(batch))?;
             if within.is_empty() {
-                run.end = Some(end);
+                run.end = Some(end.into());
             }
             break;
         }
@@ -234,7 +234,7 @@ struct Printing<'a> {
     /// The last lines so far, until `tail` has reached the end of the stream.
     held: Option<VecDeque<Item>>,
     /// The end of the printed data, if it is known.
-    end: Option<StreamOffset>,
+    end: Option<End>,
 }
 
 impl Printing<'_> {
@@ -253,7 +253,7 @@ impl Printing<'_> {
         }
         items.into_iter().try_for_each(|item| self.item(item))?;
         if !self.plan.is_reached() {
-            self.end = Some(batch.next_offset.clone());
+            self.end = Some(batch.next_offset.clone().into());
         }
         if is_caught_up { self.printer.out.flush() } else { Ok(()) }
     }
@@ -263,13 +263,14 @@ impl Printing<'_> {
             return Ok(());
         }
         let length = self.plan.bytes.unwrap_or(usize::MAX).min(item.data.len());
-        let cut = item.data.split_off(length).len();
+        let cut = item.data.len() - length;
+        item.data.truncate(length);
         self.plan.items = self.plan.items.map(|left| left - 1);
         self.plan.bytes = self.plan.bytes.map(|left| left - length);
         self.printer.print(self.path, &item)?;
         self.end = match item.end {
             end if cut == 0 => end,
-            Some(end) if self.items.counts_bytes && !item.is_json => offsets::earlier(&end, cut),
+            Some(end) if self.items.counts_bytes && !item.is_json => Some(end.earlier(cut)),
             _ => None,
         };
         Ok(())
@@ -282,7 +283,8 @@ impl Printing<'_> {
             self.item(rest)?;
         }
         self.printer.out.finish()?;
-        if let Some(end) = self.end.filter(|_| self.plan.last.is_none() || failure.is_some()) {
+        let end = self.end.filter(|_| self.plan.last.is_none() || failure.is_some());
+        if let Some(end) = end.as_ref().and_then(End::offset) {
             let name = if self.plan.has_name { format!("{}: ", self.path) } else { String::new() };
             note(format_args!("{name}next offset: {end}"));
         }

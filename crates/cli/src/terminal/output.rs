@@ -11,6 +11,9 @@ use super::colour;
 use super::exit::Failure;
 use super::notes::{escaped, note};
 
+/// As much as a pipe holds.
+const BUFFER_BYTES: usize = 64 << 10;
+
 /// The output of data.
 pub(crate) struct Output {
     to: BufWriter<Box<dyn Write + Send>>,
@@ -25,7 +28,7 @@ impl Output {
     pub(crate) fn stdout() -> Self {
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         Self {
-            to: BufWriter::new(Box::new(io::stdout())),
+            to: BufWriter::with_capacity(BUFFER_BYTES, Box::new(io::stdout())),
             file: None,
             is_open: false,
             has_colours: io::stdout().is_terminal() && !is_set("NO_COLOR"),
@@ -43,7 +46,7 @@ impl Output {
             Failure::general(format!("cannot write to {}: {error}", path.display()))
         })?;
         Ok(Self {
-            to: BufWriter::new(Box::new(file)),
+            to: BufWriter::with_capacity(BUFFER_BYTES, Box::new(file)),
             file: Some(path.to_owned()),
             is_open: false,
             has_colours: false,
