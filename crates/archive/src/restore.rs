@@ -155,15 +155,9 @@ impl Restore {
     /// The history of the restored log.
     async fn history(&self, bucket: &Bucket) -> Result<History, ArchiveError> {
         let End { run, position, .. } = self.end(bucket).await?;
-        let first = || Identity {
-            log: rand::random(),
-            erased_in: None,
-            earlier_erasures: self.cut.erasures(),
-        };
+        let first = || Identity { log: rand::random(), erased_in: None };
         let identity = self.cut.identity.unwrap_or_else(first);
-        let mut history = History::new(identity.log, identity.erased_in, run, Some(position));
-        history.earlier_erasures = identity.earlier_erasures;
-        Ok(history)
+        Ok(History::new(identity.log, identity.erased_in, run, Some(position)))
     }
 
     /// Restores only the newest compacted segments that fit into a limit, and stubs of the others.

@@ -75,8 +75,6 @@ pub struct LogStorage {
     erase_permits: Arc<Semaphore>,
     loads: Loads,
     revision: Arc<SharedRevision>,
-    /// A copy from the history, because every read asks for the revision.
-    earlier_erasures: u64,
     /// The id of this run.
     run: u64,
     /// As in the history, for readers that must not wait for its lock.
@@ -171,7 +169,6 @@ impl LogStorage {
             erase_permits: Arc::new(Semaphore::new(erasing::MAX_REQUESTS)),
             loads: Loads::default(),
             revision,
-            earlier_erasures: history.earlier_erasures,
             run: history.run(),
             erased_in: AtomicU64::new(history.erased_in.unwrap_or(0)),
             has_erased: OnceCell::new(),

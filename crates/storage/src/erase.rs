@@ -88,20 +88,12 @@ impl EraseProgress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Revision {
     number: u64,
-    is_inherited: bool,
 }
 
 impl Revision {
     /// The revision after a number of erasures, or during the next one.
     pub const fn new(erasures: u64, is_erasing: bool) -> Self {
-        Self { number: 2 * erasures + is_erasing as u64, is_inherited: false }
-    }
-
-    /// Notes that the first `erasures` are stored without a history.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn inheriting(self, erasures: u64) -> Self {
-        Self { is_inherited: erasures > 0 && self.number == 2 * erasures, ..self }
+        Self { number: 2 * erasures + is_erasing as u64 }
     }
 
     /// Adds the run of the last erasure. A start may have undone erasures, whose revisions later
@@ -110,14 +102,7 @@ impl Revision {
     #[must_use]
     pub const fn erased_in(self, run: u64) -> Self {
         let added = if self.number == 0 { 0 } else { run << 1 };
-        Self { number: self.number.wrapping_add(added), ..self }
-    }
-
-    /// The number in the entity tag of a raw read. [Inherited](Self::inheriting) erasures have left
-    /// these tags unchanged, so the tags stay valid until the next erasure.
-    #[doc(hidden)]
-    pub const fn of_raw_reads(self) -> u64 {
-        if self.is_inherited { 0 } else { self.number }
+        Self { number: self.number.wrapping_add(added) }
     }
 
     /// Whether no erasure is in progress.
@@ -138,7 +123,7 @@ pub struct SharedRevision(AtomicU64);
 impl SharedRevision {
     /// The current value.
     pub fn get(&self) -> Revision {
-        Revision { number: self.0.load(Ordering::SeqCst), is_inherited: false }
+        Revision { number: self.0.load(Ordering::SeqCst) }
     }
 
     /// Replaces the value.

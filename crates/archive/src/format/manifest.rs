@@ -46,16 +46,11 @@ pub struct Manifest {
 pub(crate) struct Identity {
     pub(crate) log: u64,
     pub(crate) erased_in: Option<u64>,
-    pub(crate) earlier_erasures: u64,
 }
 
 impl From<&History> for Identity {
     fn from(history: &History) -> Self {
-        Self {
-            log: history.log,
-            erased_in: history.erased_in,
-            earlier_erasures: history.earlier_erasures,
-        }
+        Self { log: history.log, erased_in: history.erased_in }
     }
 }
 
@@ -130,14 +125,11 @@ impl Manifest {
             w.varint((hash >> 64) as u64);
             w.varint(hash as u64);
         });
-        let Some(Identity { log, erased_in, earlier_erasures }) = self.identity else {
+        let Some(Identity { log, erased_in }) = self.identity else {
             return envelope::seal(KIND, &body);
         };
         w.varint(log);
         w.option(erased_in, |w, erased_in| w.varint(erased_in));
-        if earlier_erasures > 0 {
-            w.varint(earlier_erasures);
-        }
         envelope::seal_version(KIND, WITH_IDENTITY, &body)
     }
 
@@ -165,7 +157,10 @@ impl Manifest {
 fn identity(r: &mut Reader<'_>) -> Result<Identity, Malformed> {
     let log = r.varint()?;
     let erased_in = r.option(Reader::varint)?;
-    Ok(Identity { log, erased_in, earlier_erasures: if r.0.is_empty() { 0 } else { r.varint()? } })
+    if !r.0.is_empty() {
+        let _earlier_erasures = r.varint()?;
+    }
+    Ok(Identity { log, erased_in })
 }
 
 fn journal_end(r: &mut Reader<'_>) -> Result<JournalEnd, Malformed> {
@@ -203,13 +198,9 @@ mod tests {
         });
         let lists = (prop::collection::vec(journal, 0..5), prop::collection::vec(compacted, 0..5));
         let numbers = any::<(u64, u64, i64, u64, u64, u64, Option<u128>)>();
-        let identity = any::<Option<(u64, Option<u64>, u64)>>();
+        let identity = any::<Option<(u64, Option<u64>)>>();
         (numbers, lists, identity).prop_map(|(numbers, (journal, compacted), identity)| {
-            let identity = identity.map(|(log, erased_in, earlier_erasures)| Identity {
-                log,
-                erased_in,
-                earlier_erasures,
-            });
+            let identity = identity.map(|(log, erased_in)| Identity { log, erased_in });
             let (term, nonce, time, log_format, first_step, next_step, keys) = numbers;
             let time = Timestamp::from_millis(time);
             let steps = Manifest { first_step, next_step, ..Manifest::default() };

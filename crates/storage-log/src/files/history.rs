@@ -29,9 +29,6 @@ pub struct History {
     /// The run of the last erasure, which is part of all entity tags.
     #[serde(rename = "restore")]
     pub erased_in: Option<u64>,
-    /// Number of erasures by versions that wrote no history.
-    #[serde(default)]
-    pub earlier_erasures: u64,
     /// Whether this is a backup that was never opened.
     #[serde(default)]
     pub(crate) is_backup: bool,
@@ -54,13 +51,7 @@ impl History {
     #[must_use]
     pub fn new(log: u64, erased_in: Option<u64>, run: u64, end: Option<JournalPosition>) -> Self {
         let end = end.map(|end| (end.segment, end.offset));
-        Self {
-            log,
-            erased_in,
-            earlier_erasures: 0,
-            is_backup: false,
-            runs: vec![Run { id: run, end }],
-        }
+        Self { log, erased_in, is_backup: false, runs: vec![Run { id: run, end }] }
     }
 
     /// The history of a log that had none.

@@ -82,8 +82,7 @@ impl Eraser for LogStorage {
     }
 
     fn revision(&self) -> Revision {
-        let revision = self.revision.get().inheriting(self.earlier_erasures);
-        revision.erased_in(self.erased_in.load(Ordering::Relaxed))
+        self.revision.get().erased_in(self.erased_in.load(Ordering::Relaxed))
     }
 }
 

@@ -20,9 +20,6 @@ pub(super) fn begin_run(engine: &Engine) -> io::Result<History> {
         None => JournalPosition::new(first, 0),
     };
     let mut history = History::for_start(env, &engine.dir)?;
-    if history.run() == History::EARLIER_RUNS {
-        history.earlier_erasures = engine.erasures();
-    }
     inventory::remove(env, &engine.dir)?;
     history.begin_run(env.draw(), end);
     write(engine, &history);

@@ -54,7 +54,7 @@ pub(in crate::read) async fn handle(
     }
     check(&target, &query, &stream)?;
     let mut connection = Connection::open(api, &target, Some(name), query.projection.clone())?;
-    let revision = connection.renderer.revision.of_raw_reads();
+    let revision = connection.renderer.revision.get();
     let keeper = connection.renderer.reader(Form::Raw);
     let mut follower = keeper.pages(name, query.from(), SMALL_BYTES).await?;
     if follower.id() != stream.id {
