@@ -3,8 +3,9 @@
 import assert from "node:assert/strict"
 import { once } from "node:events"
 import { writeSync } from "node:fs"
-import { Agent, request } from "node:http"
+import { Agent, createServer, request } from "node:http"
 import { createRequire } from "node:module"
+import { json } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import { startClock } from "../usage.js"
 import { message } from "./message.js"
@@ -207,6 +208,22 @@ const functions = {
     const options = { concurrency: CONCURRENCY, signal: stop.signal }
     await timed(() => work(`${STREAM_URL}/__ds/subscriptions/${NEW}`, handle, options))
     assert.equal(left, 0)
+  },
+
+  /** Creates the streams, and waits until a webhook has named each of them. */
+  async webhooks() {
+    const named = new Set()
+    const receiver = createServer(async (wake, response) => {
+      const { streams } = /** @type {{ streams: { path: string }[] }} */ (await json(wake))
+      for (const { path } of streams) named.add(path)
+      response.end(JSON.stringify({ done: true }))
+      if (named.size === N) receiver.emit("done")
+    })
+    await once(receiver.listen(0, "127.0.0.1"), "listening")
+    const webhook = { url: `http://127.0.0.1:${Object(receiver.address()).port}/` }
+    await put(`__ds/subscriptions/${NEW}`, { type: "webhook", pattern: `${NEW}/*`, webhook })
+    await timed(() => Promise.all([once(receiver, "done"), createStreams(NEW, [1, 2, 3])]))
+    await fetch(`${STREAM_URL}/__ds/subscriptions/${NEW}`, { method: "DELETE" })
   },
 
   // A rewrite runs in another process, whose time would not count.

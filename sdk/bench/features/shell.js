@@ -33,6 +33,12 @@ serve() {
   [[ $line =~ http://[0-9.:]+ ]]
   export STREAM_URL=$BASH_REMATCH/v1/stream
 }
+work() {
+  exec 4< <(exec "$BINARY" sub work "$1" -- "\${@:2}")
+  server=$!
+  head -n $N <&4
+  stop
+}
 stop() { kill $server; wait $server; }
 `
 

@@ -104,6 +104,9 @@ export async function many(site) {
   await shell(site, "mkdir files; cd files; seq $N | xargs touch")
 }
 
+/** @type {Start} */
+export const webhooks = (site) => empty(site, ["--webhook-allow-localhost"])
+
 /** @param {Site} site */
 export async function distant(site) {
   site.env.FAR = baseOf(await startDistance(await empty(site), 20))

@@ -73,6 +73,7 @@ export const GROUPS = [
   { name: "log", size: 500_000, unit: "messages", start: sites.log, rows: [
     row("append --json", COPY_OF_LOG, ["jq", "jq -c . lines"]),
     row("append --input", "streamkeeper append $NEW --input lines", ["standard input", "streamkeeper append $NEW <lines"], "streamkeeper create $NEW"),
+    row("append --producer", `${COPY_OF_LOG} --producer job`, ["no producer", COPY_OF_LOG]),
     row("read", "streamkeeper read log", PEERS.page),
     row("read --where", "streamkeeper read log --where level=error", ["grep", `grep -F '"level":"error"' lines | cat`]),
     row("GET with gzip", "curl --compressed $STREAM_URL/$NEW", ["no gzip", "curl $STREAM_URL/$NEW"], COPY_OF_LOG),
@@ -110,6 +111,10 @@ export const GROUPS = [
   { name: "bulk", size: 20_000, unit: "streams", start: sites.empty, rows: [
     row("retention", "curl -X POST $STREAM_ADMIN_URL/v1/admin/retention", ["creating them", "node_client create $NEW-peer"], "node_client create $NEW limited"),
     row("delete --prefix", "streamkeeper delete --yes --prefix $NEW/", ["creating them", "node_client create $NEW-peer"], "node_client create $NEW"),
+  ] },
+  { name: "subscription", size: 1000, unit: "streams", start: sites.webhooks, rows: [
+    row("webhooks", "node_client webhooks", ["creating them", "node_client create $NEW"]),
+    row("sub work", "work $NEW wc -c", ["xargs", "seq $N | xargs -I N wc -c /dev/null"], "node_client subscribe"),
   ] },
   { name: "20 ms away", size: 100, unit: "streams", start: sites.distant, rows: [
     row("list -l", "streamkeeper list -l s/ --url $FAR", PEERS.parallel),
