@@ -10,7 +10,8 @@ use futures::TryStreamExt;
 use serde_json::json;
 use streamkeeper_client::subscriptions::{ListedSubscription, SubscriptionInfo};
 use streamkeeper_client::{
-    Client, CreateError, ListError, RequestError, SubscriptionError, SubscriptionSpec,
+    Client, CreateError, ListError, RequestError, RetentionLimits, SubscriptionError,
+    SubscriptionSpec,
 };
 
 use super::manage::print_object;
@@ -19,6 +20,9 @@ use crate::remote::nearest::or_other_url;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::{for_shell, note};
 use crate::terminal::output::Output;
+
+/// Number of wakes that a new wake stream keeps. Workers need only the newest.
+const KEPT_WAKES: u64 = 1000;
 
 /// Manage subscriptions, and run workers for them
 #[derive(Debug, Args)]
@@ -111,7 +115,8 @@ struct Create {
     /// A stream; may be repeated
     #[arg(long, value_name = "STREAM", group = "streams")]
     stream: Vec<String>,
-    /// Stream that announces wakes; created as application/json if it does not exist
+    /// Stream that announces wakes; created if it does not exist, as JSON with a limit of
+    /// 1,000 messages
     #[arg(long, value_name = "STREAM", group = "wake")]
     wake_stream: Option<String>,
     /// Post wakes to this URL instead
@@ -170,7 +175,9 @@ impl Create {
 }
 
 async fn create_wakes(client: &Client, path: &str) -> Result<(), Failure> {
-    let created = client.stream(path).create().content_type("application/json").ensure().await;
+    let limits = RetentionLimits { max_messages: Some(KEPT_WAKES), ..RetentionLimits::default() };
+    let create = client.stream(path).create().content_type("application/json").retention(limits);
+    let created = create.ensure().await;
     created.map(drop).map_err(|error| match error {
         CreateError::Conflict { .. } => {
             Failure::from(error).after("--wake-stream must name a JSON stream")

@@ -369,6 +369,10 @@ fn a_reader_of_a_server_that_dies_is_told_where_to_go_on() {
 fn a_worker_gives_its_work_back_when_it_stops() {
     let server = serve(&[]);
     server.does(&["sub", "create", "s", "--pattern", "in/*", "--wake-stream", "wakes"]);
+    let wakes = server.does(&["head", "wakes", "--output", "json"]);
+    assert!(wakes.contains(r#""keepMessages":1000"#), "{wakes}");
+    let prefix = server.run(&["sub", "create", "p", "--pattern", "in/", "--wake-stream", "wakes"]);
+    assert!(text(&prefix.stderr).contains("a pattern is no prefix"), "{prefix:?}");
     server.does(&["append", "in/1", "--json", "1"]);
     assert_eq!(server.does(&["sub", "list"]), "s  pull-wake  active  in/*\n");
     assert_eq!(server.does(&["sub", "ls", "t"]), "");

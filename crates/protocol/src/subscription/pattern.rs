@@ -11,7 +11,8 @@ pub const MAX_PATTERN_BYTES: usize = crate::MAX_NAME_BYTES;
 /// A glob for stream names: `*` matches one segment, `**` zero or more segments, and anything else
 /// itself.
 ///
-/// Leading and trailing slashes are ignored. `events/**` also matches `events`.
+/// Leading slashes are ignored, and so are those after a final star. `events/**` also matches
+/// `events`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Pattern {
     text: String,
@@ -42,6 +43,9 @@ pub enum InvalidPattern {
     /// A segment contains a star and other characters. It would only match itself.
     #[error("a `*` stands for a whole segment: write `a/*`, not `a*`")]
     PartOfSegment,
+    /// The pattern looks like a prefix, such as `a/`, but would match nothing below it.
+    #[error("a pattern is no prefix: write `a/**` for all streams below `a/`, or `a` for that one")]
+    Prefix,
     /// The pattern contains a control character, so it cannot match any name.
     #[error("the pattern holds a control character")]
     ControlCharacter,
@@ -50,9 +54,13 @@ pub enum InvalidPattern {
 impl Pattern {
     /// Parses and normalizes a pattern.
     pub fn parse(text: &str) -> Result<Self, InvalidPattern> {
+        let ends_with_slash = text.ends_with('/');
         let text = text.trim_matches('/');
         if text.is_empty() {
             return Err(InvalidPattern::Empty);
+        }
+        if ends_with_slash && !text.ends_with('*') {
+            return Err(InvalidPattern::Prefix);
         }
         if text.len() > MAX_PATTERN_BYTES {
             return Err(InvalidPattern::TooLong);
@@ -212,6 +220,8 @@ pub(super) mod tests {
         for (text, error) in [
             ("", InvalidPattern::Empty),
             ("//", InvalidPattern::Empty),
+            ("a/", InvalidPattern::Prefix),
+            ("*/a//", InvalidPattern::Prefix),
             ("a*", InvalidPattern::PartOfSegment),
             ("a/***", InvalidPattern::PartOfSegment),
             ("a\n", InvalidPattern::ControlCharacter),
