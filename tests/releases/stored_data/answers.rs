@@ -178,6 +178,10 @@ fn difference(asked: &Value, answer: &Response) -> Option<String> {
         let is_same = now.is_some_and(|now| {
             if name.ends_with("-offset") {
                 OffsetToken::from(now.as_str()) == OffsetToken::from(before)
+            } else if name == "etag" && before.contains(":raw:") {
+                // Versions without a history did not count erasures in the tags of raw reads.
+                now == before
+                    || now.rsplit_once(":r").is_some_and(|it| it.0 == before.trim_end_matches('"'))
             } else {
                 // 853dfe1 returned times beyond the year 9999, which are not valid in RFC 3339.
                 now == before || before.starts_with("+10000")

@@ -76,6 +76,7 @@ fn erasing_many_messages_takes_no_request_for_each_unless_they_may_have_several_
     assert!(proxy.heads().len() < COUNT / 4, "{:?}", proxy.heads());
     assert!(!server.does(&["read", "values"]).contains("\"n\""));
 
+    server.does(&["create", "lines", "--content-type", "text/plain"]);
     for number in 0..COUNT {
         server.does(&["append", "lines", if number == COUNT - 1 { "two\nlines" } else { "one" }]);
     }
