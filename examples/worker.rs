@@ -1,7 +1,7 @@
 //! A worker of a pull-wake subscription: it claims work and acknowledges its progress.
 //!
-//! With a server on port 4437: `cargo run --example worker`. Without one it starts a server in the
-//! same process; the worker is the same.
+//! `cargo run --example worker` works for the subscription `resize` of a server on port 4437.
+//! Without that subscription it starts a server in the same process; the worker is the same.
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
 use std::time::Duration;

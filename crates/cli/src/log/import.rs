@@ -141,11 +141,8 @@ impl Import {
         let ImportReport { streams, bytes, replaced } = self.read(dir, &mut input)?;
         let shown = dir.display();
         let mut out = io::stdout().lock();
-        writeln!(
-            out,
-            "imported {streams} streams, {} of messages, into {shown}",
-            ByteSize::b(bytes)
-        )?;
+        let streams = counted(streams, "stream");
+        writeln!(out, "imported {streams}, {} of messages, into {shown}", ByteSize::b(bytes))?;
         if let Some(replaced) = replaced {
             writeln!(out, "the log that was there is now {}", replaced.display())?;
         }

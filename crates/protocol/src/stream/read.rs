@@ -7,7 +7,7 @@ use crate::{Offset, ReadFrom};
 
 /// The offset lies before the earliest available data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the data before offset {earliest} was dropped by retention")]
+#[error("the data before offset {earliest} was deleted, by a trim or by retention")]
 pub struct Trimmed {
     /// The earliest available offset.
     pub earliest: Offset,
