@@ -1,11 +1,13 @@
 //! Filters: conditions on the members of JSON messages.
 
+mod needles;
 mod spelling;
 mod value;
 
 use std::cmp::Ordering;
 use std::str::FromStr;
 
+use self::needles::Needles;
 use self::value::FilterValue;
 use crate::json::{members, string_length, text};
 
@@ -74,6 +76,8 @@ struct Condition {
     path: Vec<Box<str>>,
     operator: Operator,
     values: Vec<FilterValue>,
+    /// Only for operators that need one of the values in the message.
+    needles: Option<Needles>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -159,10 +163,15 @@ impl Condition {
         if values.len() > 1 && operator.has_order() {
             return Err(InvalidFilter::ManyValues(list.to_owned()));
         }
-        Ok((Self { path, operator, values }, rest))
+        let needs_value = matches!(operator, Operator::Equal | Operator::StartsWith);
+        let needles = needs_value.then(|| Needles::of(&values)).flatten();
+        Ok((Self { path, operator, values, needles }, rest))
     }
 
     fn holds(&self, message: &[u8]) -> bool {
+        if self.needles.as_ref().is_some_and(|needles| needles.are_absent_from(message)) {
+            return false;
+        }
         let member = find(message, &self.path);
         let any = |test: &dyn Fn(&FilterValue, &[u8]) -> bool| {
             member.is_some_and(|member| self.values.iter().any(|value| test(value, member)))

@@ -75,6 +75,7 @@ export const GROUPS = [
     row("append --input", "streamkeeper append $NEW --input lines", ["standard input", "streamkeeper append $NEW <lines"], "streamkeeper create $NEW"),
     row("append --producer", `${COPY_OF_LOG} --producer job`, ["no producer", COPY_OF_LOG]),
     row("read", "streamkeeper read log", PEERS.page),
+    row("read", "streamkeeper read log", ["curl, jq", `${PEERS.page[1]} | jq -c '.[]'`]),
     row("read --where", "streamkeeper read log --where level=error", ["grep", `grep -F '"level":"error"' lines | cat`]),
     row("GET with gzip", "curl --compressed $STREAM_URL/$NEW", ["no gzip", "curl $STREAM_URL/$NEW"], COPY_OF_LOG),
     row("first fold", "curl $STREAM_URL/$NEW?fold=key", ["unfolded", "curl $STREAM_URL/$NEW"], COPY_OF_TABLE),

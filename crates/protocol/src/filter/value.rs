@@ -66,6 +66,14 @@ impl FilterValue {
         }
     }
 
+    /// The only spelling of this value in JSON without `\u`. A number has several, and so has a text
+    /// with a character that has a short escape.
+    pub(super) fn plain_spelling(&self) -> Option<&str> {
+        let is_number = !self.is_quoted && compare_numbers(&self.text, &self.text).is_some();
+        let has_escape = self.text.contains(|c: char| c.is_control() || "\"\\/".contains(c));
+        (!is_number && !has_escape).then_some(&self.text)
+    }
+
     /// Whether a member is a text that begins with this value.
     pub(super) fn is_prefix_of(&self, member: &[u8]) -> bool {
         text(member).is_some_and(|text| text.starts_with(self.text.as_bytes()))
