@@ -7,7 +7,7 @@ const { AnswerError, isAbort } = require("../client/error.js")
 const { uniqueId } = require("../client/lives.js")
 const { track } = require("../client/running.js")
 const { deferred, sleep, within } = require("../client/time.js")
-const { Writer, isReplaced } = require("../client/writer.js")
+const { Writer, isFenced, isReplaced } = require("../client/writer.js")
 const { FAILURE, HEARTBEAT, OPENER, directive, parsed } = require("./blocks.js")
 const { Cutter } = require("./cutters.js")
 const { MESSAGES, detect, lastBlocks } = require("./endings.js")
@@ -120,7 +120,7 @@ class Recording {
 
   /**
    * Writes and reads once, so that a missing grant is found before the model is asked. Unless it
-   * returns true, the recording is abandoned: another client has taken or ended the stream.
+   * returns true, the recording is over: another client has taken or ended the stream.
    *
    * @param {Incarnation} incarnation
    * @param {Condition} [condition]
@@ -137,7 +137,13 @@ class Recording {
       heartbeat: HEARTBEAT,
       producer: this.producer,
     }
-    const onFailure = (/** @type {unknown} */ error) => this.#onFailure(incarnation, writer, error)
+    const onFailure = (/** @type {unknown} */ error) => {
+      // Whoever has fenced the first append waits for the hook and the close.
+      const isAwaited = isFenced(error) && !condition?.isTentative
+      if (this.#state === "starting" && !isAwaited) return
+      this.incarnation = incarnation
+      this.#onFailure(incarnation, writer, error)
+    }
     /** @type {Writer} */
     const writer = new Writer(incarnation, {
       ...format,
@@ -331,7 +337,6 @@ class Recording {
    * @param {unknown} error
    */
   #onFailure(incarnation, writer, error) {
-    if (this.#state === "starting") return
     this.#failure = causeOf(incarnation, writer, error).then((cause) => {
       if (cause.error) this.#settings.onError(cause.error)
       return cause

@@ -337,7 +337,7 @@ function explain(incarnation, error) {
       problem,
     })
   }
-  if (!hasStatus(error, 409, ...GONE) && problem !== "stale_epoch") return error
+  if (!hasStatus(error, 409, ...GONE) && !isFenced(error)) return error
   return new AnswerError(
     "replaced",
     `${start} another client has closed, deleted or replaced the stream`,
@@ -348,4 +348,7 @@ function explain(incarnation, error) {
 /** @param {unknown} error */
 const isReplaced = (error) => error instanceof AnswerError && error.code === "replaced"
 
-module.exports = { Writer, isReplaced }
+/** @param {unknown} error */
+const isFenced = (error) => error instanceof AnswerError && error.problem === "stale_epoch"
+
+module.exports = { Writer, isFenced, isReplaced }

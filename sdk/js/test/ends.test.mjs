@@ -1,6 +1,7 @@
 // The hook at the end, callbacks that fail, and the shutdown of a process.
 
 import assert from "node:assert/strict"
+import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { shutdown } from "streamkeeper/answers"
@@ -42,6 +43,35 @@ for (const [reason, end] of Object.entries(ENDS)) {
       assert.equal(/streamkeeper (\w+)/.exec(text)?.[1] ?? "done", reason)
     assert.deepEqual(await other.load(answer.name), reason === "replaced" ? [] : ["saved"])
   })
+}
+
+for (const reason of ["stopped", "replaced"]) {
+  for (const isFollowUp of [false, true]) {
+    const kind = isFollowUp ? "a follow-up" : "a first question"
+    test(`the hook runs if ${kind} is ${reason} before its first append`, async (context) => {
+      const name = randomUUID()
+      const url = `${server.url}/v1/stream/${name}`
+      if (isFollowUp) await data(other.keep(name, typed("data: old\n\n")))
+      const isFenced = async () => (await (await fetch(url)).text()).includes(`ending ${reason}`)
+      let ended
+      const front = await proxy(context, server, async (request, response) => {
+        // Without this proof of its key, a follow-up waits for its first append.
+        if (request.method === "POST" && request.url.endsWith("/.next"))
+          return response.writeHead(409, { "Stream-Server": "streamkeeper" }).end()
+        if (request.method !== "POST" || ended) return false
+        ended = ENDS[reason]({ name })
+        await eventually("the fence", isFenced)
+        return false
+      })
+      const reasons = []
+      // The other worker would wait this long for a hook that does not end the answer.
+      const one = worker(front, { endTimeout: 600, onEnd: (end) => reasons.push(end.reason) })
+      await (await one.keep(name, () => typed("data: 1\n\n"))).text()
+      await eventually("the hook", () => reasons.length)
+      await ended
+      assert.deepEqual([reasons, one.errors], [[reason], []])
+    })
+  }
 }
 
 test("a hook that throws or hangs is reported, and the answer ends", async () => {
