@@ -402,8 +402,10 @@ fn a_damaged_format_does_not_stop_the_tools() {
             continue;
         }
         let report = report.expect("it is checked");
-        assert_eq!(report.findings.len(), 1, "bit {bit}: {report:#?}");
-        if bit % 48 == 3 {
+        // An older version is no damage, and the next start raises it.
+        let is_older = loss::version(&files).is_some();
+        assert_eq!(report.findings.len(), usize::from(!is_older), "bit {bit}: {report:#?}");
+        if is_older || bit % 48 == 3 {
             assert_eq!(contents(&disk).expect("it opens"), before, "bit {bit}");
         }
         assert!(disk.read_file(&format).expect("it is there") == base[&format]);

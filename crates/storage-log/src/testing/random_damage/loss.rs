@@ -10,6 +10,7 @@ use streamkeeper_protocol::stream::{Record, StreamId};
 use super::{DIR, Files};
 use crate::env::Env;
 use crate::files::compacted::{CompactedReader, Cover};
+use crate::files::format::CURRENT;
 use crate::testing::SimEnv;
 
 /// The maximum loss: the content of the damaged parts of files.
@@ -89,9 +90,15 @@ pub(super) fn damage(rng: &mut StdRng, base: &Files, files: &mut Files) -> Strin
 
 /// Whether the file `FORMAT` contains a higher version. No tool changes such a log.
 pub(super) fn is_newer(files: &Files) -> bool {
+    version(files).is_some_and(|version| version > CURRENT)
+}
+
+/// The version in the file `FORMAT`, if the file is well-formed.
+pub(super) fn version(files: &Files) -> Option<u64> {
     let text = files.get(&Path::new(DIR).join("FORMAT")).map_or(&[][..], |text| text);
     let number = text.strip_prefix(b"streamkeeper-log ").and_then(|rest| rest.strip_suffix(b"\n"));
-    matches!(number, Some([b'3'..=b'9']))
+    let [digit @ b'1'..=b'9'] = number? else { return None };
+    Some(u64::from(digit - b'0'))
 }
 
 /// Adds the streams whose bytes have changed, according to the original files.
