@@ -4,17 +4,19 @@ use std::io;
 use std::pin::Pin;
 
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use crate::terminal::exit::{Code, Failure};
+use crate::terminal::exit::Failure;
 use crate::terminal::interrupted;
 
 /// The batches of one or more streams, which end when the output is closed.
 pub(crate) struct Incoming<T> {
     batches: BoxStream<'static, Result<T, Failure>>,
     stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// One listener for all batches, so that no signal is lost while one is printed.
+    interrupted: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// The failure that has ended the batches. The data before it is still printed.
     pub(crate) failure: Option<Failure>,
 }
@@ -27,14 +29,17 @@ impl<T> Incoming<T> {
     ) -> Self {
         let stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>> =
             if to_stdout { Box::pin(stdout_closed()) } else { Box::pin(std::future::pending()) };
-        Self { batches: batches.map_err(Into::into).boxed(), stdout_closed, failure: None }
+        let batches = batches.map_err(Into::into).boxed();
+        // Fused, because a caller may ask for a batch again after the end.
+        let interrupted = Box::pin(interrupted().fuse());
+        Self { batches, stdout_closed, interrupted, failure: None }
     }
 
     /// The next batch; `None` at the end, or after a failure. A closed output is an error.
     pub(crate) async fn next(&mut self) -> Result<Option<T>, Failure> {
         let next = tokio::select! {
             batch = self.batches.next() => batch.transpose(),
-            () = interrupted() => Err(Failure::new(Code::Interrupted, "interrupted")),
+            () = &mut self.interrupted => Err(Failure::interrupted()),
             () = &mut self.stdout_closed => return Err(Failure::quiet()),
         };
         Ok(next.map_err(|failure| self.failure = Some(failure)).ok().flatten())

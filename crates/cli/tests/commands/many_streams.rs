@@ -1,7 +1,13 @@
 //! Commands that work on many streams at once.
 
+use std::io::Read;
+use std::process::Stdio;
+use std::sync::mpsc;
+
+use streamkeeper_testkit::rig::{self, Signal};
+
 use crate::kit::Server;
-use crate::kit::client::{command, succeeded, text};
+use crate::kit::client::{Started, command, succeeded, text};
 use crate::kit::proxy::Proxy;
 
 /// More than the streams of one group.
@@ -84,6 +90,53 @@ fn erasing_many_messages_takes_no_request_for_each_unless_they_may_have_several_
     let refused = server.command(&["erase", "lines"]).args(&numbers).output().expect("it runs");
     assert!(text(&refused.stderr).contains("message:39: the lines"), "{refused:?}");
     assert_eq!(server.does(&["read", "lines"]), before);
+}
+
+#[test]
+fn the_checks_of_an_erasure_wait_for_a_rate_limit_in_turn() {
+    let server = Server::in_memory(&["--max-request-rate=10"]);
+    server.does(&["create", "lines"]);
+    server.takes(&["append", "lines", "--batch", "1"], "line\n".repeat(COUNT).as_bytes());
+    let numbers = (0..COUNT).map(|number| format!("message:{number}"));
+    succeeded(server.command(&["erase", "lines", "--retry-for", "2s"]).args(numbers));
+    assert_eq!(server.does(&["read", "lines"]), "    \n".repeat(COUNT));
+}
+
+#[test]
+fn an_interrupted_import_names_the_stream_that_is_not_whole() {
+    let server = Server::in_memory(&[]);
+    let proxy = Proxy::start(&server.url);
+    let (refusals, refused) = mpsc::channel();
+    proxy.set(move |head| {
+        let is_held = head.starts_with("POST /v1/stream/s/07");
+        is_held.then(|| refusals.send(())).map(|_| ("503 Later", "text/plain", ""))
+    });
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, export()).expect("it is written");
+    let mut import = command(&proxy.origin, &["log", "import", "--retry-for", "1h"]);
+    import.arg(file.path()).arg(&proxy.origin).stderr(Stdio::piped());
+    let mut import = Started(import.spawn().expect("it starts"));
+    refused.recv().expect("a refusal");
+    rig::signal(import.0.id(), Signal::INT).expect("it runs");
+    let mut said = String::new();
+    import.0.stderr.take().expect("its messages").read_to_string(&mut said).expect("text");
+    assert!(said.contains("`s/07` is not whole"), "{said}");
+    assert_eq!(import.0.wait().expect("it ends").code(), Some(130), "{said}");
+}
+
+#[test]
+fn ctrl_c_ends_a_follower_whose_output_is_blocked() {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "long"]);
+    server.takes(&["append", "long"], "a long line\n".repeat(50_000).as_bytes());
+    let mut follow = server.command(&["read", "long", "--follow"]);
+    let mut follow = Started(follow.stdout(Stdio::piped()).spawn().expect("it starts"));
+    let mut output = follow.0.stdout.take().expect("its output");
+    // The rest of the page does not fit into the pipe.
+    output.read_exact(&mut [0]).expect("the first byte");
+    rig::signal(follow.0.id(), Signal::INT).expect("it runs");
+    std::io::copy(&mut output, &mut std::io::sink()).expect("the rest");
+    assert_eq!(follow.0.wait().expect("it ends").code(), Some(130));
 }
 
 #[test]

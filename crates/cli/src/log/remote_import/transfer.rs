@@ -2,6 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use futures::future::{BoxFuture, Shared};
 use serde_json::value::RawValue;
 use streamkeeper_client::{
     AppendError, Client, CreateError, Metadata, RequestError, RetentionLimits, Stream, StreamError,
@@ -15,6 +16,9 @@ use crate::terminal::exit::{Code, Failure};
 
 /// Added to the name of a stream for its trial copy, which so has the same grants and quotas.
 pub(super) const TRIAL: &str = "/streamkeeper-import.tmp";
+
+/// Completes at Ctrl-C, for all transfers.
+pub(super) type Interruption = Shared<BoxFuture<'static, ()>>;
 
 /// One reading of the export. Only the last one deletes streams.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,6 +46,7 @@ pub(super) struct Transfer {
     pub(super) bytes: u64,
     /// Whether the server's stream may have been changed, and lacks data.
     pub(super) is_incomplete: bool,
+    interruption: Interruption,
 }
 
 /// The end of a transfer that has not failed.
@@ -61,12 +66,28 @@ enum WriteFailure {
 }
 
 impl Transfer {
-    pub(super) fn new(line: StreamLine) -> Self {
-        Self { line, bytes: 0, is_incomplete: false }
+    pub(super) fn new(line: StreamLine, interruption: Interruption) -> Self {
+        Self { line, bytes: 0, is_incomplete: false, interruption }
     }
 
-    /// Creates the stream, and writes its lines of data.
+    /// Creates the stream, and writes its lines of data. Fails at Ctrl-C.
     pub(super) async fn run(
+        &mut self,
+        client: &Client,
+        pass: Pass,
+        data: impl Iterator<Item = Result<Vec<u8>, Failure>>,
+    ) -> Result<Outcome, Failure> {
+        let interruption = self.interruption.clone();
+        tokio::select! {
+            outcome = self.create_and_write(client, pass, data) => return outcome,
+            () = interruption => {}
+        }
+        // The server may still carry out the last request.
+        self.is_incomplete = true;
+        Err(Failure::interrupted())
+    }
+
+    async fn create_and_write(
         &mut self,
         client: &Client,
         pass: Pass,
