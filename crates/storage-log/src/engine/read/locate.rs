@@ -70,6 +70,8 @@ impl Engine {
             // A page begins after a gap, and ends before the next one.
             if run.is_gap() && locations.is_empty() && run.first <= range.from {
                 range.from = run.end;
+                // The data behind the gap may be lost.
+                slot.bounds(range.from)?;
                 continue;
             }
             let enough = bytes > range.max_bytes || locations.len() >= MAX_LOCATIONS;

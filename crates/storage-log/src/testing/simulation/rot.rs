@@ -25,6 +25,12 @@ fn rot_is_never_served() {
     assert!(met.iter().all(|count| *count > 0) || stats.runs < 500, "{stats}");
 }
 
+/// Bug: the read returned an empty page.
+#[test]
+fn a_read_that_skips_dropped_messages_reports_the_damage_behind_them() {
+    run(&mut LogSimulation::new(69_249_831));
+}
+
 fn run(sim: &mut LogSimulation) {
     sim.recover();
     for _ in 0..sim.chance.between(3, 25) {
