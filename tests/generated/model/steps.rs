@@ -169,7 +169,8 @@ impl Run {
         if self.focus == Focus::Everything && self.chance(10) {
             // Many short messages are stored and counted in other ways than a few.
             let count = self.pick([2, 2, 2, 70, 70, 1100]);
-            messages.extend((0..count).map(|n| Message::json(json!(n), Role::Other)));
+            // A single digit could not be erased.
+            messages.extend((0..count).map(|n| Message::json(json!(10 + n), Role::Other)));
         }
         let body = Value::from_iter(messages.iter().map(|message| message.value.clone()));
         (messages, format!(" {body}\n").into())
