@@ -298,7 +298,7 @@ fn the_tools_do_not_count_the_stored_rules_as_a_stream() {
         (&["log", "check", "data"][..], "1 streams, 1 messages of 8 B"),
         (&["backup", "data", "copy"], "1 stream, 1 message: clean"),
         (&["log", "export", "data", "-o", "export"], "1 stream, 8 B"),
-        (&["log", "import", "export", "imported"], "1 streams, 8 B"),
+        (&["log", "import", "export", "imported"], "1 stream, 8 B"),
         (&["log", "import", "export", &format!("{}/v1/stream", other.url())], ""),
     ] {
         let output = machine.command().args(arguments).output().unwrap();
