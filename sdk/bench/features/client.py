@@ -1,6 +1,7 @@
 """The rows that run in Python, as in client.js: python client.py FUNCTION ARGUMENT..."""
 
 import asyncio
+import gc
 import inspect
 import json
 import os
@@ -48,6 +49,8 @@ def clocks() -> dict[str, float]:
 @contextmanager
 def timed() -> Iterator[None]:
     """Reports the cost of the block to shell.js."""
+    # Otherwise a short block may pay for the first full collection after the imports.
+    gc.collect()
     before = clocks()
     yield
     cost = {name: 1000 * (value - before[name]) for name, value in clocks().items()}
