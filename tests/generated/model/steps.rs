@@ -10,7 +10,7 @@ use streamkeeper_testkit::{OffsetToken, Request, Response, eventually};
 
 use super::message::{FILTERS, Kind, Message, Role};
 use super::server::{describe, request};
-use super::streams::{Append, Id, Refusal, Removed, Retention, Stream};
+use super::streams::{ANY_EPOCH, Append, Id, Refusal, Removed, Retention, Stream};
 use super::{Focus, Run};
 
 /// The names of the streams. They are few, so that deleted ones are used again.
@@ -209,9 +209,13 @@ impl Run {
             entry["producer"] = json!({ "id": name, "epoch": epoch, "seq": seq });
         } else if self.chance(15) {
             let end = self.pick([stream.end(), stream.end(), stream.first]);
-            append.if_match = Some(end);
-            post = post.header("If-Match", self.model.offset(id, end));
-            entry["ifMatch"] = self.model.offset(id, end).to_string().into();
+            let offset = self.model.offset(id, end);
+            // After an earlier entry of the same batch, no client may know the epoch yet.
+            if end == 0 || !offset.starts_with(ANY_EPOCH) {
+                append.if_match = Some(end);
+                post = post.header("If-Match", &offset);
+                entry["ifMatch"] = offset.to_string().into();
+            }
         }
         if self.chance(20) {
             let seq = stream.seq.unwrap_or(0) + self.pick([0, 1, 1]);
