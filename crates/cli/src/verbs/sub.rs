@@ -151,12 +151,9 @@ impl Create {
     async fn run(self) -> Result<(), Failure> {
         let client = self.connection.client()?;
         let path = |name: &String| self.connection.path(&client, name);
-        let mut spec = match (&self.wake_stream, &self.webhook) {
-            (Some(name), _) => {
-                let path = path(name)?;
-                create_wakes(&client, &path).await?;
-                SubscriptionSpec::pull_wake(path)
-            }
+        let wakes = self.wake_stream.as_ref().map(path).transpose()?;
+        let mut spec = match (&wakes, &self.webhook) {
+            (Some(wakes), _) => SubscriptionSpec::pull_wake(wakes),
             (None, Some(url)) => SubscriptionSpec::webhook(url),
             (None, None) => return Err(Failure::usage("--wake-stream or --webhook")),
         };
@@ -169,16 +166,28 @@ impl Create {
         for name in &self.stream {
             spec = spec.stream(path(name)?);
         }
-        let info = client.subscription(&self.id).create(&spec).await?;
+        // Without its wake stream, a subscription could not announce work.
+        let new_wakes = match &wakes {
+            Some(wakes) => create_wakes(&client, wakes).await?.then_some(wakes),
+            None => None,
+        };
+        let created = client.subscription(&self.id).create(&spec).await.map_err(Failure::from);
+        let info = created.map_err(|failure| match new_wakes {
+            Some(wakes) => {
+                failure.after_changes().then(format!("The wake stream {wakes} was created"))
+            }
+            None => failure,
+        })?;
         show(&info, self.connection.output)
     }
 }
 
-async fn create_wakes(client: &Client, path: &str) -> Result<(), Failure> {
+/// Returns whether the stream is new.
+async fn create_wakes(client: &Client, path: &str) -> Result<bool, Failure> {
     let limits = RetentionLimits { max_messages: Some(KEPT_WAKES), ..RetentionLimits::default() };
     let create = client.stream(path).create().content_type("application/json").retention(limits);
-    let created = create.ensure().await;
-    created.map(drop).map_err(|error| match error {
+    let ensured = create.ensure().await;
+    ensured.map(|stream| stream.created).map_err(|error| match error {
         CreateError::Conflict { .. } => {
             Failure::from(error).after("--wake-stream must name a JSON stream")
         }

@@ -371,8 +371,12 @@ fn a_worker_gives_its_work_back_when_it_stops() {
     server.does(&["sub", "create", "s", "--pattern", "in/*", "--wake-stream", "wakes"]);
     let wakes = server.does(&["head", "wakes", "--output", "json"]);
     assert!(wakes.contains(r#""keepMessages":1000"#), "{wakes}");
-    let prefix = server.run(&["sub", "create", "p", "--pattern", "in/", "--wake-stream", "wakes"]);
-    assert!(text(&prefix.stderr).contains("a pattern is no prefix"), "{prefix:?}");
+    for (wakes, outcome) in [("wakes", "Nothing was"), ("new", "wake stream new was created")] {
+        let prefix = server.run(&["sub", "create", "p", "--pattern=in/", "--wake-stream", wakes]);
+        let said = text(&prefix.stderr);
+        assert!(said.contains("a pattern is no prefix") && said.contains(outcome), "{said}");
+        assert_eq!(said.contains("Nothing was"), wakes == "wakes", "{said}");
+    }
     server.does(&["append", "in/1", "--json", "1"]);
     assert_eq!(server.does(&["sub", "list"]), "s  pull-wake  active  in/*\n");
     assert_eq!(server.does(&["sub", "ls", "t"]), "");
