@@ -41,6 +41,18 @@ function codeOf({ status, headers, problem }) {
 /** @param {import("../index").ReadOptions["headers"]} headers */
 const normalized = (headers) => Object.fromEntries(new Headers(/** @type {Headers} */ (headers)))
 
+/**
+ * A query may be a credential. Without a parameter it is rather the end of a name, and writers of
+ * different names would share a stream.
+ * @param {string | URL} url
+ */
+function streamUrl(url) {
+  const { href } = parseUrl(url)
+  if (/^[^?]*\?[^=]*$/.test(href))
+    throw new TypeError("the query of `url` has no `name=value`. In a name, write `?` as `%3F`")
+  return href
+}
+
 class Link {
   #url
   #headers
@@ -69,7 +81,7 @@ class Link {
     this.#report = statusReporter(onStatus)
     const isFixed = typeof url !== "function" && typeof headers !== "function"
     this.stream = {
-      url: typeof url === "function" ? "the stream" : parseUrl(url).href,
+      url: typeof url === "function" ? "the stream" : streamUrl(url),
       headers: typeof headers === "function" ? {} : normalized(headers),
       credentials,
       retryMs: Infinity,
@@ -85,7 +97,7 @@ class Link {
 
   /** Calls the functions `url` and `headers`. */
   async renew() {
-    const url = parseUrl(await renew(this.#url)).href
+    const url = streamUrl(await renew(this.#url))
     const headers = normalized(await renew(this.#headers))
     const { stream } = this
     if (url !== stream.url || JSON.stringify(headers) !== JSON.stringify(stream.headers))

@@ -29,6 +29,17 @@ _AMBIGUOUS = (400, 409, 412)
 """Statuses that other servers of the protocol send in plain text, but so may a proxy."""
 
 
+def _stream_url(url: Any) -> str:
+    """A query may be a credential. Without a parameter it is rather the end of a name, and writers
+    of different names would share a stream.
+    """
+    text = str(parse_url(url))
+    _, mark, query = text.partition("?")
+    if mark and "=" not in query:
+        raise ValueError("the query of `url` has no `name=value`. In a name, write `?` as `%3F`")
+    return text
+
+
 class Link:
     def __init__(
         self,
@@ -39,7 +50,7 @@ class Link:
         tls: ssl.SSLContext | None,
         trust_env: bool,
     ) -> None:
-        self.url = "the stream" if callable(url) else str(parse_url(url))
+        self.url = "the stream" if callable(url) else _stream_url(url)
         self.access = Access({} if callable(headers) else parse_headers(headers), tls, trust_env)
         """It is replaced when the address or the credentials change."""
         self.limit = limit
@@ -67,7 +78,7 @@ class Link:
         url = self.url
         headers = self.access.headers
         if self._url_function:
-            url = str(parse_url(await self._call(self._url_function)))
+            url = _stream_url(await self._call(self._url_function))
         if self._headers_function:
             headers = parse_headers(await self._call(self._headers_function))
         if url != self.url or headers != self.access.headers:
