@@ -5,6 +5,7 @@ mod append_many;
 mod binding;
 mod create;
 mod erase;
+pub(crate) mod filter;
 mod metadata;
 mod ping;
 mod read;
@@ -110,7 +111,7 @@ impl Stream {
     /// Returns a handle that sends an additional query parameter with every request.
     ///
     /// Reads with the extension `where` return the messages that a [`Filter`](crate::Filter)
-    /// matches. Other servers ignore it and return all.
+    /// matches. If the server ignores it, or a proxy drops it, the client selects them itself.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -45,13 +45,19 @@ async fn from_offset(
     name: &StreamName,
     query: Query,
 ) -> Result<Response, Problem> {
+    let is_filtered = query.projection.filter.is_some();
     // Boxed, so that no mode needs the memory of the others.
-    match target.operation {
+    let mut response = match target.operation {
         Operation::LongPoll => Box::pin(long_poll::handle(api, target, name, &query)).await,
         Operation::Sse => Box::pin(sse::handle(api, target, name, query)).await,
         Operation::Raw => Box::pin(raw::handle(api, target, name, query)).await,
         _ => Box::pin(page::handle(api, target, name, &query)).await,
+    }?;
+    if is_filtered {
+        // Shows the client that no proxy has dropped the parameter.
+        response.headers_mut().insert(header::STREAM_FILTERED, header::TRUE);
     }
+    Ok(response)
 }
 
 /// Answers a read from a message number (`offset=message:50`), an extension. It continues like a

@@ -25,6 +25,10 @@ const RELATIVE_OFFSET = /^(-1$|now|@|message:)/
 /** Events change the line endings of text, unless they carry it as base64. */
 const EXACT_EVENTS = "text/event-stream; encoding=base64"
 
+const UNFILTERED =
+  "the response is not filtered by `where`, or lacks the header Stream-Filtered. " +
+  `Upgrade the server before this package. ${QUERY_ADVICE}, and returns that header`
+
 /** An empty text would hide the data from a program that expects it there. */
 function refuseText() {
   throw new TypeError("`text` is only for UTF-8 and single-byte charsets. Decode `bytes` yourself")
@@ -42,6 +46,7 @@ class OneStream {
   #received = ""
   #waitsForStream
   #isRaw
+  #hasFilter = false
   #isBehind = true
   #hasToldUpToDate = false
   #pageBytes = PAGE_BYTES.first
@@ -75,6 +80,7 @@ class OneStream {
     this.offset ||= query.get("offset") ?? "-1"
     query.set("offset", this.offset)
     query.delete("live")
+    this.#hasFilter = query.has("where")
     if (this.#lookBack === "due") {
       this.#mode = "look-back"
       // At most three bytes are missing, and each may be a message.
@@ -108,6 +114,9 @@ class OneStream {
   /** @type {import("./read.js").Reader<Batch>["takePage"]} */
   takePage(headers, bytes) {
     if (this.#mode === "sse") throw new Detour()
+    // Other servers ignore the filter, too. Events need no check, because a page precedes them.
+    if (this.#hasFilter && !headers.has("stream-filtered"))
+      throw new StreamError("refused", UNFILTERED)
     const content = (this.#content ??= new Content(headers.get("content-type") ?? "", this.#isRaw))
     if (this.#mode === "look-back") {
       content.decode(bytes, false)

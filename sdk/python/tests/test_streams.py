@@ -182,6 +182,15 @@ def test_a_url_with_a_fragment_is_refused_because_it_would_name_another_stream(u
             function(url + fragment)
 
 
+def test_a_writer_refuses_a_question_mark_that_begins_no_parameter(url):
+    for name in ("?", "?1", "? And how?"):
+        with pytest.raises(ValueError, match="%3F"):
+            open_writer(url + name)
+    with open_writer(f"{url}?gateway&key=1") as writer:
+        writer.append(1)
+    assert writer.count == 1
+
+
 def test_a_trimmed_reader_can_continue_at_the_offset_of_the_error(url):
     offset = send("PUT", url, "1")
     send("PATCH", url, stream_earliest_offset=send("POST", url, "2"))
@@ -310,6 +319,18 @@ def test_a_proxy_that_drops_the_query_causes_an_error_and_no_repetition(server, 
         for start in [offset, "now"]:
             with pytest.raises(StreamError, match="forwards the query"):
                 next(iter(follow(f"{gateway.url}/{name}", offset=start)))
+
+
+def test_a_proxy_that_drops_only_the_filter_causes_an_error(server, url, name):
+    send("PUT", url, '[{"n":1},{"n":2}]', stream_closed="true")
+    with Gateway(server.url, forwarding("offset", "live")) as gateway:
+        for start in ["-1", "now"]:
+            with pytest.raises(StreamError, match="not filtered.*forwards the query") as caught:
+                next(iter(follow(f"{gateway.url}/{name}?where=n=2", offset=start)))
+            assert caught.value.code == "refused"
+    with Gateway(server.url, forwarding("offset", "live", "where")) as gateway:
+        [batch] = follow(f"{gateway.url}/{name}?where=n=2")
+        assert batch.messages == [{"n": 2}]
 
 
 def test_a_long_integer_is_delivered(server, url, name):

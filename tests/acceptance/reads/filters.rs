@@ -37,6 +37,27 @@ async fn a_page_has_the_messages_that_meet_all_conditions() {
 }
 
 #[tokio::test]
+async fn only_a_filtered_response_says_that_it_is_filtered() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let stream = numbers(&server, 4).await;
+    stream.close().await;
+    for read in [
+        "offset=-1",
+        "offset=now",
+        "offset=message:1",
+        "offset=-1&live=long-poll",
+        "offset=now&live=long-poll",
+        "offset=-1&live=sse",
+    ] {
+        // The second round may come from a cache.
+        for (filter, said) in [("&where=kind=odd", Some("true")), ("", None)].repeat(2) {
+            let response = stream.read(&format!("{read}{filter}")).await;
+            assert_eq!(response.header("stream-filtered"), said, "{read}{filter}: {response:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_table_is_filtered_before_it_is_folded() {
     let server = Shared::with(LONG_TIMEOUTS);
     let stream = Stream::create(server.address(), "application/json").await;

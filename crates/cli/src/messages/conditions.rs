@@ -1,6 +1,7 @@
 //! `--where`: conditions for the messages of a JSON stream.
 //!
-//! The server selects the messages. The command checks them again, because other servers send all.
+//! The server selects the messages. The command checks them again, because it reads whole pages to
+//! count offsets, and reads of many streams have no filter.
 
 use std::str::FromStr;
 

@@ -9,8 +9,9 @@ use tokio::time::Instant;
 use crate::error::is_json;
 use crate::request::{Call, Repeatable};
 use crate::sse::{Batches, Events, Silence};
+use crate::stream::filter::matching;
 use crate::transport::{Expected, has_type};
-use crate::{DataBatch, ReadError, RequestError, Stream, StreamOffset};
+use crate::{DataBatch, Filter, ReadError, RequestError, Stream, StreamOffset};
 
 /// A server sends its first event at once. Without it in this time, a proxy holds events back.
 const DUE_WITHIN: Duration = Duration::from_secs(3);
@@ -23,6 +24,8 @@ pub(crate) struct SseConnection {
     call: Call,
     events: Events,
     batches: Batches,
+    /// The filter of the request, if the server does not apply it.
+    filter: Option<Filter>,
     /// Whether the data arrives exactly as stored. The event format changes line ends and invalid
     /// characters of text.
     pub(crate) is_exact: bool,
@@ -70,12 +73,14 @@ impl SseConnection {
         let base64 = header(STREAM_SSE_DATA_ENCODING)
             .is_some_and(|encoding| encoding.eq_ignore_ascii_case("base64"));
         let json = stream.known_content_type().is_some_and(|known| is_json(&known));
+        let filter = stream.unapplied_filter(&call, &head.headers).await?;
         let shared = &stream.client.0;
         let events = Events::new(body, shared.max_answer_bytes, shared.live_timeout);
         Ok(Opened::Connection(Box::new(Self {
             events: events.due_within(call.timeout),
             call,
             batches: Batches::new(base64, json),
+            filter,
             is_exact: base64 || json,
             opened: Instant::now(),
         })))
@@ -85,9 +90,11 @@ impl SseConnection {
     pub(crate) async fn next(&mut self) -> Result<Option<DataBatch>, ReadError> {
         while let Some(event) = self.events.next().await.map_err(|error| self.broken(error))? {
             let batch = self.batches.push(event).map_err(|error| self.broken(error))?;
-            if batch.is_some() {
-                return Ok(batch);
+            let Some(mut batch) = batch else { continue };
+            if let Some(filter) = &self.filter {
+                batch.data = matching(&self.call, filter, &batch.data)?;
             }
+            return Ok(Some(batch));
         }
         Ok(None)
     }

@@ -9,6 +9,7 @@ use streamkeeper_protocol::header_name::{
 };
 
 use super::Stream;
+use super::filter::matching;
 use crate::batch::{Joined, without_empty_array};
 use crate::request::{Call, PAGE_SIZE};
 use crate::{DataBatch, ReadError, RequestError, StreamOffset};
@@ -187,7 +188,8 @@ impl Stream {
         if let (StatusCode::OK, Some(known)) = (response.status, response.header("content-type")) {
             self.learn_content_type(Some(known));
         }
-        let batch = DataBatch {
+        let filter = self.unapplied_filter(call, &response.headers).await?;
+        let mut batch = DataBatch {
             start_offset: response.offset(STREAM_START_OFFSET),
             earliest_offset: response.offset(STREAM_EARLIEST_OFFSET),
             next_offset,
@@ -205,6 +207,9 @@ impl Stream {
                 "it does not begin at the offset {offset}. A proxy may have dropped the query"
             );
             return Err(RequestError::Protocol { context: call.context(), reason }.into());
+        }
+        if let Some(filter) = &filter {
+            batch.data = matching(call, filter, &batch.data)?;
         }
         Ok(ReadPage { batch, json })
     }

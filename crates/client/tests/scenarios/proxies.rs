@@ -49,6 +49,31 @@ async fn interrupt(bench: &Bench, data: &'static str) {
 }
 
 #[tokio::test]
+async fn a_filter_holds_behind_a_proxy_that_drops_it() {
+    for live in [Live::Sse, Live::LongPoll] {
+        let bench = start().await;
+        let stream = bench.stream("a", "application/json").await;
+        stream.append(r#"[{"n":1},{"n":2,"s":"],"},3,{"n":0},{"n":4}]"#).await.unwrap();
+        bench.proxy.script("GET", &vec![Fault::Omit("&where=n%3E1"); 1000]);
+        let filtered = stream.clone().with_parameter("where", "n>1");
+        let mut batches = filtered.follow("-1", live);
+        let first = within("a page", batches.try_next()).await.unwrap().unwrap();
+        assert_eq!(first.text().unwrap(), r#"[{"n":2,"s":"],"},{"n":4}]"#);
+
+        let end = stream.append(r#"{"n":1}"#).await.unwrap().next_offset.unwrap();
+        let skipped = filtered.read(first.next_offset).await.unwrap();
+        assert_eq!((skipped.text().unwrap(), &skipped.next_offset), ("", &end));
+
+        stream.append(r#"[{"n":5},{"n":1}]"#).await.unwrap();
+        stream.close().await.unwrap();
+        let rest: Vec<_> = within("the end", batches.try_collect()).await.unwrap();
+        let rest: String = rest.iter().map(|batch| batch.text().unwrap()).collect();
+        assert_eq!(rest, r#"[{"n":5}]"#, "{live:?}");
+        assert!(bench.proxy.lines("GET").iter().all(|line| line.contains("&where=n%3E1")));
+    }
+}
+
+#[tokio::test]
 async fn a_follower_continues_from_any_offset_until_the_stream_is_deleted() {
     for live in [Live::Sse, Live::LongPoll] {
         for from in ["-1", "now", "end"] {

@@ -169,6 +169,13 @@ test("a URL with a fragment is refused, because it would name another stream", a
   }
 })
 
+test("a writer refuses a question mark that begins no parameter", async () => {
+  const { url } = await newStream()
+  for (const name of ["?", "?1", "? And how?"])
+    await assert.rejects(async () => openWriter(url + name), { name: "TypeError", message: /%3F/ })
+  await (await openWriter(`${url}?gateway&key=1`)).detach()
+})
+
 test("a trimmed reader can continue at the error's offset", async () => {
   const stream = await newStream()
   const offset = await stream.append("1")
@@ -256,6 +263,21 @@ test("a proxy that drops the query causes an error, and no repetition", async (c
   await stream.append("4")
   for (const start of [offset, "now"])
     await assert.rejects(follow(front.url + stream.path, { offset: start }).next(), refusal)
+})
+
+test("a proxy that drops only the filter causes an error", async (context) => {
+  const stream = await newStream("application/json", '[{"n":1},{"n":2}]')
+  const path = `${stream.path}?where=n=2`
+  const careless = await proxy(context, server, forwarding("offset", "live"))
+  const refusal = { code: "refused", message: /not filtered.*forwards the query/ }
+  for (const offset of ["-1", "now"])
+    await assert.rejects(follow(careless.url + path, { offset }).next(), refusal)
+  const careful = await proxy(context, server, forwarding("offset", "live", "where"))
+  const batches = follow(careful.url + path)
+  assert.deepEqual((await next(batches)).messages, [{ n: 2 }])
+  await stream.append('[{"n":1},{"n":2,"isLive":true}]')
+  assert.deepEqual((await next(batches)).messages, [{ n: 2, isLive: true }])
+  await batches.return()
 })
 
 test("a `fetch` without `body` and a signal without methods work", async (context) => {

@@ -31,6 +31,11 @@ _MOST_PAGE_BYTES = 1 << 22
 _EXACT_EVENTS = "text/event-stream; encoding=base64"
 """Events change the line endings of text, unless they carry it as base64."""
 
+_UNFILTERED = (
+    "the response is not filtered by `where`, or lacks the header Stream-Filtered. "
+    f"Upgrade the server before this package. {QUERY_ADVICE}, and returns that header"
+)
+
 
 class _Position(NamedTuple):
     offset: str
@@ -54,6 +59,7 @@ class OneStream:
         self._cursor: str | None = None
         self._received = ""
         """The last offset from the server."""
+        self._has_filter = False
         self._is_behind = True
         self._has_told_up_to_date = False
         self._page_bytes = _FIRST_PAGE_BYTES
@@ -70,6 +76,7 @@ class OneStream:
     def prepare(self, query: httpx.QueryParams, idle_seconds: float) -> Plan:
         self.offset = self.offset or query.get("offset") or "-1"
         query = query.set("offset", self.offset).remove("live")
+        self._has_filter = "where" in query
         if self._look_back == "due":
             self._mode = "look-back"
             # At most three bytes are missing, and each may be a message.
@@ -98,6 +105,9 @@ class OneStream:
     def take_page(self, headers: Mapping[str, str], body: bytes) -> Batch | None:
         if self._mode == "sse":
             raise Detour
+        # Other servers ignore the filter, too. Events need no check, because a page precedes them.
+        if self._has_filter and "stream-filtered" not in headers:
+            raise StreamError("refused", _UNFILTERED)
         if self._mode == "look-back":
             self._content.decode(body, is_last=False)
             self._look_back = "past"

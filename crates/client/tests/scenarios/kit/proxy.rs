@@ -25,6 +25,8 @@ pub(crate) enum Fault {
     Drop,
     /// Forwards the request and drops the response.
     DropAnswer,
+    /// Forwards the request without this text.
+    Omit(&'static str),
     /// Forwards the request after a delay.
     Delay(Duration),
     /// Cuts the response after this number of body bytes.
@@ -124,6 +126,10 @@ async fn carry_out(
 ) -> io::Result<()> {
     match fault {
         Fault::Pass => pass(client, server, request).await,
+        Fault::Omit(text) => {
+            let request = String::from_utf8_lossy(request).replace(text, "");
+            pass(client, server, request.as_bytes()).await
+        }
         Fault::Delay(time) => {
             tokio::time::sleep(time).await;
             pass(client, server, request).await
