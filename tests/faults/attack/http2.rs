@@ -178,10 +178,15 @@ async fn our_client_resumes_a_live_append_that_was_taken_for_a_flood() {
         tokio::task::yield_now().await;
         Bytes::from(token)
     };
-    let stream = client.stream("answer");
-    stream.create().content_type("text/plain").await.unwrap();
-    let input = futures::stream::iter(tokens.iter().cloned().enumerate()).then(&produce);
-    within("the append", stream.append_live(input)).await.unwrap();
-    assert_eq!(stream.read_all("-1").await.unwrap().text().unwrap(), tokens.concat());
-    eventually("a warning", async || server.log().contains("http2_flood")).await;
+    // TCP may hold back part of the tokens during the pause, and the server then keeps up.
+    let mut names = 0..;
+    eventually("a flood", async || {
+        let stream = client.stream(&format!("answer-{}", names.next().unwrap()));
+        stream.create().content_type("text/plain").await.unwrap();
+        let input = futures::stream::iter(tokens.iter().cloned().enumerate()).then(&produce);
+        within("the append", stream.append_live(input)).await.unwrap();
+        assert_eq!(stream.read_all("-1").await.unwrap().text().unwrap(), tokens.concat());
+        server.log().contains("http2_flood")
+    })
+    .await;
 }
