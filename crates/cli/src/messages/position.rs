@@ -128,7 +128,11 @@ pub(crate) async fn search(
         count
     };
     loop {
-        let page = stream.read(start.back(u32::try_from(messages).unwrap_or(u32::MAX))).await?;
+        let mut page = stream.read(start.back(u32::try_from(messages).unwrap_or(u32::MAX))).await?;
+        if page.start_offset.is_none() && !page.data.is_empty() {
+            // A proxy has dropped the header, so no earlier page can follow this one.
+            page = stream.read(start.back(u32::MAX)).await?;
+        }
         let is_oldest =
             page.start_offset.as_ref().is_none_or(|new| *new == start || *new == page.next_offset);
         start = page.start_offset.clone().unwrap_or_else(StreamOffset::beginning);

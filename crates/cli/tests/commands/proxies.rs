@@ -410,3 +410,23 @@ fn a_proxy_that_drops_the_query_widens_no_read() {
         }
     }
 }
+
+#[test]
+fn a_proxy_that_drops_the_start_of_pages_shortens_no_tail() {
+    let server = Server::in_memory(&[]);
+    let messages: Vec<_> = (0..300).map(|i| format!(r#"{{"i":{i}}}"#)).collect();
+    server.does(&["create", "f/json", "--json", "--data", &format!("[{}]", messages.join(","))]);
+    server.does(&["create", "f/text", "--content-type=text/plain"]);
+    for number in 0..24 {
+        server.does(&["append", "f/text", &number.to_string()]);
+    }
+    let proxy = Proxy::start(&server.url);
+    proxy.drop_header("stream-start-offset");
+    for (line, count) in [("tail --prefix f/j --where i<200", 10), ("tail --prefix f/t -n20", 20)] {
+        let words: Vec<_> = line.split(' ').collect();
+        let direct = server.does(&words);
+        assert!(direct.lines().count() >= count, "{line}: {direct}");
+        let output = command(&proxy.origin, &words).output().unwrap();
+        assert_eq!(text(&output.stdout), direct, "{line}: {output:?}");
+    }
+}

@@ -22,6 +22,8 @@ struct State {
     heads: Vec<String>,
     /// The query parameters that are passed on; `None` for all.
     kept: Option<&'static [&'static str]>,
+    /// The response header that is not passed on.
+    dropped: Option<&'static str>,
 }
 
 impl Proxy {
@@ -30,7 +32,8 @@ impl Proxy {
         let server = url.split('/').nth(2).expect("an address").to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let origin = format!("http://{}", listener.local_addr().expect("an address"));
-        let state = State { rule: Box::new(|_| None), heads: Vec::new(), kept: None };
+        let state =
+            State { rule: Box::new(|_| None), heads: Vec::new(), kept: None, dropped: None };
         let state = Arc::new(Mutex::new(state));
         let shared = state.clone();
         thread::spawn(move || {
@@ -47,12 +50,17 @@ impl Proxy {
     /// Replaces the rule, and forgets the requests so far.
     pub(crate) fn set(&self, rule: impl FnMut(&str) -> Option<Answer> + Send + 'static) {
         *self.state.lock().expect("a lock") =
-            State { rule: Box::new(rule), heads: Vec::new(), kept: None };
+            State { rule: Box::new(rule), heads: Vec::new(), kept: None, dropped: None };
     }
 
     /// Drops all other query parameters.
     pub(crate) fn keep_only(&self, parameters: &'static [&'static str]) {
         self.state.lock().expect("a lock").kept = Some(parameters);
+    }
+
+    /// Drops a header of each response. Its name is in lower case.
+    pub(crate) fn drop_header(&self, name: &'static str) {
+        self.state.lock().expect("a lock").dropped = Some(name);
     }
 
     /// The heads of the requests since the rule was set.
@@ -88,11 +96,24 @@ fn serve(mut client: TcpStream, server: &str, state: &Mutex<State>) -> io::Resul
     }
     let mut upstream = TcpStream::connect(server)?;
     upstream.write_all(head.replacen("\r\n", "\r\nconnection: close\r\n", 1).as_bytes())?;
-    let mut response = upstream.try_clone()?;
+    let mut response = BufReader::new(upstream.try_clone()?);
     thread::spawn(move || {
         let _ = io::copy(&mut request, &mut upstream);
         upstream.shutdown(Shutdown::Both)
     });
+    let dropped = state.lock().expect("a lock").dropped;
+    if let Some(name) = dropped {
+        let mut line = String::new();
+        while line != "\r\n" {
+            line.clear();
+            if response.read_line(&mut line)? == 0 {
+                return Ok(());
+            }
+            if !line.starts_with(name) {
+                client.write_all(line.as_bytes())?;
+            }
+        }
+    }
     io::copy(&mut response, &mut client)?;
     client.shutdown(Shutdown::Write)
 }
