@@ -17,7 +17,7 @@ use streamkeeper_client::{
 use super::manage::print_object;
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_other_url;
-use crate::terminal::exit::Failure;
+use crate::terminal::exit::{Code, Failure, Outcome};
 use crate::terminal::notes::{for_shell, note};
 use crate::terminal::output::Output;
 
@@ -186,13 +186,17 @@ impl Create {
 async fn create_wakes(client: &Client, path: &str) -> Result<bool, Failure> {
     let limits = RetentionLimits { max_messages: Some(KEPT_WAKES), ..RetentionLimits::default() };
     let create = client.stream(path).create().content_type("application/json").retention(limits);
-    let ensured = create.ensure().await;
-    ensured.map(|stream| stream.created).map_err(|error| match error {
+    let stream = create.ensure().await.map_err(|error| match error {
         CreateError::Conflict { .. } => {
             Failure::from(error).after("--wake-stream must name a JSON stream")
         }
         error => error.into(),
-    })
+    })?;
+    if stream.closed {
+        let message = format!("the wake stream {path} is closed, so it cannot announce work");
+        return Err(Failure::new(Code::Conflict, message).with_outcome(Some(Outcome::Unchanged)));
+    }
+    Ok(stream.created)
 }
 
 async fn delete(client: &Client, id: &str) -> Result<(), Failure> {

@@ -377,6 +377,9 @@ fn a_worker_gives_its_work_back_when_it_stops() {
         assert!(said.contains("a pattern is no prefix") && said.contains(outcome), "{said}");
         assert_eq!(said.contains("Nothing was"), wakes == "wakes", "{said}");
     }
+    server.does(&["close", "new"]);
+    let closed = server.run(&["sub", "create", "c", "--pattern=in/*", "--wake-stream=new"]);
+    assert!(text(&closed.stderr).contains("the wake stream new is closed"), "{closed:?}");
     server.does(&["append", "in/1", "--json", "1"]);
     assert_eq!(server.does(&["sub", "list"]), "s  pull-wake  active  in/*\n");
     assert_eq!(server.does(&["sub", "ls", "t"]), "");
