@@ -108,15 +108,14 @@ class OneStream {
 
   /** @param {import("./read.js").Reply} reply */
   beginEvents({ headers }) {
+    this.#checkFilter(headers)
     if (!this.#content?.isJson && !headers.has("stream-sse-data-encoding")) throw new Detour()
   }
 
   /** @type {import("./read.js").Reader<Batch>["takePage"]} */
   takePage(headers, bytes) {
     if (this.#mode === "sse") throw new Detour()
-    // Other servers ignore the filter, too. Events need no check, because a page precedes them.
-    if (this.#hasFilter && !headers.has("stream-filtered"))
-      throw new StreamError("refused", UNFILTERED)
+    this.#checkFilter(headers)
     const content = (this.#content ??= new Content(headers.get("content-type") ?? "", this.#isRaw))
     if (this.#mode === "look-back") {
       content.decode(bytes, false)
@@ -180,6 +179,15 @@ class OneStream {
     if (error && isMiss && (!error.status || error.code === "refused"))
       return { failure: new Detour() }
     return error?.code === "not_found" ? this.#missing(error) : { failure }
+  }
+
+  /**
+   * A proxy may drop the filter, and other servers ignore it.
+   * @param {import("./read.js").Reply["headers"]} headers
+   */
+  #checkFilter(headers) {
+    if (this.#hasFilter && !headers.has("stream-filtered"))
+      throw new StreamError("refused", UNFILTERED)
   }
 
   /** @param {StreamError} error */

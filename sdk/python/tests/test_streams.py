@@ -333,6 +333,21 @@ def test_a_proxy_that_drops_only_the_filter_causes_an_error(server, url, name):
         assert batch.messages == [{"n": 2}]
 
 
+def test_a_proxy_that_drops_the_filter_only_from_live_reads_causes_an_error(server, url, name):
+    send("PUT", url, '{"n":2}')
+
+    def fault(request):
+        if "live=" in request.path:
+            forwarding("offset", "live", "timeout")(request)
+
+    with Gateway(server.url, fault) as gateway:
+        batches = iter(follow(f"{gateway.url}/{name}?where=n=2", idle_timeout=2))
+        assert next(batches).messages == [{"n": 2}]
+        send("POST", url, '{"n":1}')
+        with pytest.raises(StreamError, match="not filtered"):
+            next(batches)
+
+
 def test_a_long_integer_is_delivered(server, url, name):
     digits = "7" * 4301
     send("PUT", url, f"[0,{digits},1]", stream_closed="true")

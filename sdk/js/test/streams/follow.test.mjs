@@ -280,6 +280,18 @@ test("a proxy that drops only the filter causes an error", async (context) => {
   await batches.return()
 })
 
+test("a proxy that drops the filter only from live reads causes an error", async (context) => {
+  const stream = await newStream("application/json", '{"n":2}')
+  const front = await proxy(context, server, (request) => {
+    if (request.url.includes("live=")) forwarding("offset", "live", "timeout")(request)
+  })
+  const options = { idleTimeout: 2000, onStatus() {} }
+  const batches = follow(`${front.url}${stream.path}?where=n=2`, options)
+  assert.deepEqual((await next(batches)).messages, [{ n: 2 }])
+  await stream.append('{"n":1}')
+  await assert.rejects(batches.next(), { code: "refused", message: /not filtered/ })
+})
+
 test("a `fetch` without `body` and a signal without methods work", async (context) => {
   const stream = await newStream("application/json", "[1,2]")
   const original = fetch

@@ -99,15 +99,14 @@ class OneStream:
         return Plan(query, first_byte_seconds, is_live=True, has_events=True, accept=_EXACT_EVENTS)
 
     def begin_events(self, headers: Mapping[str, str]) -> None:
+        self._check_filter(headers)
         if not self._content.is_json and "stream-sse-data-encoding" not in headers:
             raise Detour
 
     def take_page(self, headers: Mapping[str, str], body: bytes) -> Batch | None:
         if self._mode == "sse":
             raise Detour
-        # Other servers ignore the filter, too. Events need no check, because a page precedes them.
-        if self._has_filter and "stream-filtered" not in headers:
-            raise StreamError("refused", _UNFILTERED)
+        self._check_filter(headers)
         if self._mode == "look-back":
             self._content.decode(body, is_last=False)
             self._look_back = "past"
@@ -174,6 +173,11 @@ class OneStream:
             # If more than the events has failed, that page fails too.
             return Verdict(Detour())
         return self._missing(error) if error and error.code == "not_found" else Verdict(failure)
+
+    def _check_filter(self, headers: Mapping[str, str]) -> None:
+        """A proxy may drop the filter, and other servers ignore it."""
+        if self._has_filter and "stream-filtered" not in headers:
+            raise StreamError("refused", _UNFILTERED)
 
     def _missing(self, error: StreamError) -> Verdict:
         if not _is_relative(self.offset):

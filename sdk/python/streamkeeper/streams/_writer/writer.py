@@ -50,7 +50,8 @@ def open_writer(
     without a limit, after a pause of up to 4 s plus the response's `Retry-After`.
 
     Args:
-        url: The stream's URL, which may be signed, or a function as for `headers`.
+        url: The stream's URL, or a function as for `headers`. A URL that is signed for POST cannot
+            create the stream.
         name: A stable name of the job, in printable ASCII. A newer writer of that name supersedes
             this one, and learns its `count`. Without a name, any number of writers share the
             stream.
