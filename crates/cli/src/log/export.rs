@@ -13,7 +13,7 @@ use streamkeeper_storage_log::{ExportError, ExportReport};
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_export};
 use crate::cluster::{self, NatsFlags};
 use crate::progress;
-use crate::remote::connection::Access;
+use crate::remote::connection::{AT_ONCE, Access};
 use crate::terminal;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::{counted, for_shell, note};
@@ -126,7 +126,7 @@ impl Export {
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
             (_, Location::Directory(dir)) => write_log(dir, &self.prefix, &mut output),
             (_, Location::Server(url)) => terminal::block_on(async {
-                let client = self.access.concurrent(&self.access.client(url)?)?;
+                let client = self.access.concurrent(&self.access.client(url)?, AT_ONCE)?;
                 remote_export::write(&client, &self.prefix, &mut output).await
             }),
         }

@@ -16,7 +16,7 @@ use super::text;
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_import};
 use crate::cluster::{self, NatsFlags};
 use crate::progress;
-use crate::remote::connection::Access;
+use crate::remote::connection::{AT_ONCE, Access};
 use crate::terminal;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::{counted, note};
@@ -125,7 +125,7 @@ impl Import {
 
     fn to_server(&self, url: &str) -> Result<(), Failure> {
         let (client, summary) = terminal::block_on(async {
-            let client = self.access.concurrent(&self.access.client(url)?)?;
+            let client = self.access.concurrent(&self.access.client(url)?, AT_ONCE)?;
             let file = self.open_seekable()?;
             let summary = remote_import::write(&client, &self.file, &file, self.replace).await?;
             Ok((client, summary))

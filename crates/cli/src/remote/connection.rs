@@ -104,8 +104,8 @@ impl Connection {
     }
 
     /// See [`Access::concurrent`].
-    pub(crate) fn concurrent(&self, client: &Client) -> Result<Client, Failure> {
-        self.access.concurrent(client)
+    pub(crate) fn concurrent(&self, client: &Client, streams: usize) -> Result<Client, Failure> {
+        self.access.concurrent(client, streams)
     }
 
     /// The timeout of a request whose duration grows with the data. Only `--retry-for` limits it.
@@ -194,11 +194,11 @@ impl Access {
         self.client_of(&ServerChoice::of_url(url).target()?, self.limit_or(SHORT))
     }
 
-    /// The same client for [`AT_ONCE`] streams at once. Under a rate limit, each request then waits
-    /// as long as all of them would in turn.
-    pub(crate) fn concurrent(&self, client: &Client) -> Result<Client, Failure> {
+    /// The same client for several streams at once. Under a rate limit, each request then waits as
+    /// long as all of them would in turn.
+    pub(crate) fn concurrent(&self, client: &Client, streams: usize) -> Result<Client, Failure> {
         let limit = self.limit_or(SHORT);
-        let in_turn = limit.unwrap_or_default().saturating_mul(AT_ONCE as u32);
+        let in_turn = limit.unwrap_or_default().saturating_mul(streams as u32);
         Ok(client.with_retry(retry(limit).max_rate_limited(in_turn))?)
     }
 

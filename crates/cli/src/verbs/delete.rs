@@ -3,8 +3,9 @@
 use std::io::{self, IsTerminal, Write};
 
 use clap::Args;
-use futures::TryStreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesOrdered;
+use futures::{StreamExt, TryStreamExt};
 use streamkeeper_client::{Client, Stream, StreamError};
 
 use crate::remote::binding::Binding;
@@ -14,6 +15,10 @@ use crate::remote::folder::Folder;
 use crate::remote::nearest::or_nearest;
 use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::{for_shell, note};
+
+/// Number of concurrent deletions below a prefix. In a cluster, only those of one shard share a
+/// sync. Each may need a connection, and macOS allows 256 file descriptors by default.
+const BELOW_AT_ONCE: usize = 128;
 
 /// Delete streams and their data
 ///
@@ -50,7 +55,7 @@ impl Delete {
         let mut found = Vec::new();
         for name in &self.streams {
             let (client, path) = self.connection.locate(name)?;
-            found.push((self.connection.concurrent(&client)?, path));
+            found.push((self.connection.concurrent(&client, AT_ONCE)?, path));
         }
         let mut done = Ok(());
         let mut has_deleted = false;
@@ -94,15 +99,7 @@ impl Delete {
         if !self.yes && !confirm(&what)? {
             return Err(Failure::general("nothing was deleted"));
         }
-        let client = self.connection.concurrent(&client)?;
-        let mut has_deleted = false;
-        for group in names.chunks(AT_ONCE) {
-            match delete_together(&client, group, &mut has_deleted).await {
-                Err(failure) if has_deleted => return Err(failure.after_changes()),
-                deleted => deleted?,
-            }
-        }
-        Ok(())
+        delete_all(&self.connection.concurrent(&client, BELOW_AT_ONCE)?, &names).await
     }
 
     async fn delete(&self, client: &Client, path: &str) -> Result<Stream, Failure> {
@@ -128,27 +125,31 @@ async fn names_with(client: &Client, prefix: &str) -> Result<Vec<String>, Failur
     Ok(names)
 }
 
-/// Deletes streams concurrently, and reports them in order. Returns the first failure.
-async fn delete_together(
-    client: &Client,
-    names: &[String],
-    has_deleted: &mut bool,
-) -> Result<(), Failure> {
-    let streams: Vec<Stream> = names.iter().map(|name| client.stream(name)).collect();
-    let results = join_all(streams.iter().map(Stream::delete)).await;
+/// Deletes streams concurrently, and reports them in order. After a failure, it only finishes the
+/// requests that it has sent.
+async fn delete_all(client: &Client, names: &[String]) -> Result<(), Failure> {
+    let mut waiting = names.iter().map(|name| async move {
+        let stream = client.stream(name);
+        stream.delete().await.map(|()| stream)
+    });
+    let mut running: FuturesOrdered<_> = waiting.by_ref().take(BELOW_AT_ONCE).collect();
+    let mut has_deleted = false;
     let mut outcome = Ok(());
-    for (stream, result) in streams.iter().zip(results) {
+    while let Some(result) = running.next().await {
         match result.map_err(Failure::from) {
-            Ok(()) => {
-                *has_deleted = true;
-                report(stream);
+            Ok(stream) => {
+                has_deleted = true;
+                report(&stream);
             }
             // Another client has deleted it, or it has expired.
             Err(failure) if failure.code == Code::NotFound => {}
             Err(failure) => outcome = outcome.and(Err(failure)),
         }
+        if outcome.is_ok() {
+            running.extend(waiting.next());
+        }
     }
-    outcome
+    outcome.map_err(|failure| if has_deleted { failure.after_changes() } else { failure })
 }
 
 fn report(stream: &Stream) {

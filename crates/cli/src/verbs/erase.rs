@@ -104,7 +104,7 @@ impl Erase {
         let (client, path) = self.connection.locate(name)?;
         let stream = self.binding.apply(client.stream(&path)).await?;
         if !self.all_lines && !self.messages.is_empty() && is_text(&stream).await? {
-            let reader = self.connection.concurrent(&client)?.stream(&path);
+            let reader = self.connection.concurrent(&client, AT_ONCE)?.stream(&path);
             let checks = self.messages.iter().map(|named| expect_single_lines(&reader, named));
             futures::stream::iter(checks).buffered(AT_ONCE).try_collect::<()>().await?;
         }

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::process::Stdio;
 use std::sync::mpsc;
 
+use streamkeeper_client::Client;
 use streamkeeper_testkit::rig::{self, Signal};
 
 use crate::kit::Server;
@@ -69,6 +70,28 @@ fn no_request_for_a_small_stream_waits_for_another_stream() {
     {
         run(line, &|| command(&proxy.origin, line).output().expect("it runs").status.success());
     }
+}
+
+#[tokio::test]
+async fn a_prefix_is_deleted_in_order_and_a_failure_ends_that_soon() {
+    let server = Server::in_memory(&[]);
+    let client = Client::new(format!("{}/v1/stream", server.url)).unwrap();
+    let names: Vec<_> = (0..400).map(|number| format!("s/{number:03}")).collect();
+    for name in &names {
+        client.stream(name).create().await.unwrap();
+    }
+    let proxy = Proxy::start(&server.url);
+    proxy.set(|head| head.contains("/s/200").then_some(("403 Forbidden", "text/html", "")));
+    let output = command(&proxy.origin, &["delete", "--prefix", "s/", "--yes"]).output().unwrap();
+    let said = text(&output.stderr);
+    assert!(!output.status.success() && said.contains("Nothing more was changed"), "{said}");
+    let list = server.does(&["list"]);
+    let left: Vec<_> = list.lines().collect();
+    assert_eq!((left[0], left[left.len() - 1]), ("s/200", "s/399"));
+    let reported = said.lines().filter(|line| line.starts_with("deleted: "));
+    let reported: Vec<_> = reported.filter_map(|line| line.split("/v1/stream/").nth(1)).collect();
+    let gone: Vec<_> = names.iter().filter(|name| !left.contains(&name.as_str())).collect();
+    assert_eq!(reported, gone);
 }
 
 #[test]
