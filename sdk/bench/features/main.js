@@ -95,6 +95,8 @@ async function measure(site, baseline, row, rounds) {
     costs[1].push(await runOnce(site, row, true))
     if (!baseline || costs[2].length < round) continue
     await runOnce(baseline, row, false).then((cost) => costs[2].push(cost), warnOfBaseline)
+    // Some peers leave streams behind, and both servers must hold the same.
+    await runOnce(baseline, row, true).catch(warnOfBaseline)
   }
   const median = (/** @type {Cost[]} */ all, /** @type {keyof Cost} */ column) =>
     quantile(
