@@ -255,7 +255,7 @@ test("a proxy's 400 and a function that throws are outages, which `onStatus` rep
   let calls = 0
   function url() {
     if (!calls++) throw new Error("no signature")
-    return `${front.url}${path}?secret`
+    return `${front.url}${path}?key=secret`
   }
   const writer = await openWriter(url, { onStatus: ({ error }) => seen.push(error?.message) })
   isBroken = true
