@@ -325,7 +325,7 @@ def test_a_proxy_that_drops_only_the_filter_causes_an_error(server, url, name):
     send("PUT", url, '[{"n":1},{"n":2}]', stream_closed="true")
     with Gateway(server.url, forwarding("offset", "live")) as gateway:
         for start in ["-1", "now"]:
-            with pytest.raises(StreamError, match="not filtered.*forwards the query") as caught:
+            with pytest.raises(StreamError, match=r"not filtered.*forwards the query") as caught:
                 next(iter(follow(f"{gateway.url}/{name}?where=n=2", offset=start)))
             assert caught.value.code == "refused"
     with Gateway(server.url, forwarding("offset", "live", "where")) as gateway:
