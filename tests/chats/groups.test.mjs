@@ -183,6 +183,25 @@ test("an erasure and a deletion fail behind a proxy that drops the query", async
   assert.deepEqual(lines(await app.call("load", [name])), ["one"])
 })
 
+test("a long list is right behind a proxy that drops the filter", async (t) => {
+  const gateway = await startGateway(app.server, ({ url }) => url.replace(/where=[^&]*/, ""))
+  const { call } = await startClient(t, `${gateway.url}/v1/stream`)
+  const owner = ["without-filter"]
+  const rows = Array.from({ length: 300 }, (_, at) => ({
+    type: "chat",
+    key: `c${at}`,
+    value: { title: "Hi", at },
+    headers: { operation: "upsert" },
+  }))
+  await put(`${app.streams}/${owner[0]}/.chats`, rows, { "Stream-Fold": "key" })
+  // The first change sorts the list, and the second follows the sorted rows.
+  await app.call("add", [[...owner, "c298"], [question("q", "Hi")], { at: 298 }])
+  await app.call("rename", [[...owner, "c298"], "Renamed"])
+  const page = await call("list", owner, { limit: 3 })
+  const listed = page.chats.map(({ id, title }) => `${id} ${title}`)
+  assert.deepEqual(listed, ["c299 Hi", "c298 Renamed", "c297 Hi"])
+})
+
 for (const [gatewayThat, route] of [
   ["checks the key itself", ({ url, headers }) => (headers.authorization ? url : 401)],
   ["changes the base path", ({ url }) => url.replace("/api/streams", "/v1/stream")],

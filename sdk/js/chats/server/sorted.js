@@ -98,6 +98,13 @@ async function search(table, start, where) {
 }
 
 /**
+ * A proxy may have dropped the filter, and a page would then list chats twice.
+ * @param {string} type
+ * @param {Row[]} changes
+ */
+const ofType = (type, changes) => changes.filter((change) => change?.type === type)
+
+/**
  * The current rows of one chat. It may miss rows while the table is rewritten.
  * @param {Stream} table
  * @param {string} id
@@ -120,7 +127,7 @@ async function readOrder(table, { count, next }) {
   /** @type {Order} */
   const order = row.value
   const unsorted = await search(table, `message:${order.end}`, "type=chat")
-  return unsorted && { order, unsorted }
+  return unsorted && { order, unsorted: ofType("chat", unsorted) }
 }
 
 /**
@@ -169,7 +176,7 @@ async function readTitles(table, order, chats) {
   for (const where of titleFilters(chats)) {
     const found = await search(table, `message:${order.first}`, where)
     if (!found) return undefined
-    changes = changes.concat(found)
+    changes = changes.concat(ofType("title", found))
   }
   return fold(changes)
 }

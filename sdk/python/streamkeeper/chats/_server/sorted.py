@@ -150,7 +150,12 @@ async def _read_order(table: Stream, size: Size) -> _Sorted | None:
     if member(row, "type") != "order" or member(order, "first") != first:
         return None
     unsorted = await _search(table, f"message:{order['end']}", where="type=chat")
-    return None if unsorted is None else _Sorted(order, unsorted)
+    return None if unsorted is None else _Sorted(order, _of_type("chat", unsorted))
+
+
+def _of_type(kind: str, changes: list[Row]) -> list[Row]:
+    """A proxy may have dropped the filter, and a page would then list chats twice."""
+    return [change for change in changes if member(change, "type") == kind]
 
 
 async def _read_titles(table: Stream, order: Order, chats: list[Row]) -> list[Row] | None:
@@ -159,7 +164,7 @@ async def _read_titles(table: Stream, order: Order, chats: list[Row]) -> list[Ro
     for where in _title_filters(chats):
         if (found := await _search(table, f"message:{order['first']}", where=where)) is None:
             return None
-        changes += found
+        changes += _of_type("title", found)
     return fold(changes)
 
 
