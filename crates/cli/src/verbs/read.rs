@@ -29,7 +29,8 @@ use crate::terminal::notes::note;
 /// Other servers may lack our extensions. A position must then be an offset, -1 or now. The command
 /// may then print data beyond --until, and downloads the whole stream for a filter.
 ///
-/// The last offset is printed to standard error, even after the server has failed.
+/// The last offset is printed to standard error, even after Ctrl-C or a failure of the server. A
+/// second Ctrl-C exits immediately.
 #[derive(Debug, Args)]
 pub(crate) struct Read {
     /// Path of the stream, or its URL

@@ -1,7 +1,7 @@
 //! Commands that work on many streams at once.
 
 use std::io::Read;
-use std::process::Stdio;
+use std::process::{ChildStdout, Stdio};
 use std::sync::mpsc;
 
 use streamkeeper_client::Client;
@@ -10,6 +10,7 @@ use streamkeeper_testkit::rig::{self, Signal};
 use crate::kit::Server;
 use crate::kit::client::{Started, command, succeeded, text};
 use crate::kit::proxy::Proxy;
+use crate::supervision::eventually;
 
 /// More than the streams of one group.
 const COUNT: usize = 40;
@@ -147,18 +148,41 @@ fn an_interrupted_import_names_the_stream_that_is_not_whole() {
     assert_eq!(import.0.wait().expect("it ends").code(), Some(130), "{said}");
 }
 
-#[test]
-fn ctrl_c_ends_a_follower_whose_output_is_blocked() {
-    let server = Server::in_memory(&[]);
+/// Starts a follower, and returns it when its output is a full pipe.
+fn blocked_follower(server: &Server) -> (Started, ChildStdout) {
     server.does(&["create", "long"]);
     server.takes(&["append", "long"], "a long line\n".repeat(50_000).as_bytes());
     let mut follow = server.command(&["read", "long", "--follow"]);
-    let mut follow = Started(follow.stdout(Stdio::piped()).spawn().expect("it starts"));
+    let follow = follow.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut follow = Started(follow.spawn().expect("it starts"));
     let mut output = follow.0.stdout.take().expect("its output");
     // The rest of the page does not fit into the pipe.
     output.read_exact(&mut [0]).expect("the first byte");
-    rig::signal(follow.0.id(), Signal::INT).expect("it runs");
+    (follow, output)
+}
+
+#[test]
+fn ctrl_c_ends_a_blocked_follower_after_its_page() {
+    let server = Server::in_memory(&[]);
+    let (mut follow, mut output) = blocked_follower(&server);
+    // `timeout` sends its signal twice.
+    for _ in 0..2 {
+        rig::signal(follow.0.id(), Signal::INT).expect("it runs");
+    }
     std::io::copy(&mut output, &mut std::io::sink()).expect("the rest");
+    let said = std::io::read_to_string(follow.0.stderr.take().expect("its messages"));
+    assert!(said.expect("text").contains("next offset: "));
+    assert_eq!(follow.0.wait().expect("it ends").code(), Some(130));
+}
+
+#[test]
+fn a_later_ctrl_c_ends_a_follower_whose_output_nobody_reads() {
+    let server = Server::in_memory(&[]);
+    let (mut follow, _output) = blocked_follower(&server);
+    eventually("the follower ends", || {
+        rig::signal(follow.0.id(), Signal::INT).expect("it has not been awaited");
+        follow.0.try_wait().expect("its status").is_some()
+    });
     assert_eq!(follow.0.wait().expect("it ends").code(), Some(130));
 }
 
