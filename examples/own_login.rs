@@ -10,34 +10,38 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::{StatusCode, header::COOKIE};
 use axum::middleware::{Next, from_fn};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use axum::{Extension, Router};
 use streamkeeper::Streamkeeper;
-use streamkeeper_http::{HttpConfig, StreamService};
+use streamkeeper_http::{Denied, HttpConfig, Problem, StreamService};
 use tokio::net::TcpListener;
 
 #[derive(Clone)]
 struct User(&'static str);
 
 /// Your login. This one knows two sessions.
-async fn login(mut request: Request, next: Next) -> Response {
+async fn login(mut request: Request, next: Next) -> Result<Response, Problem> {
     let cookies = request.headers().get(COOKIE).and_then(|value| value.to_str().ok());
     let mut cookies = cookies.unwrap_or_default().split("; ");
     let user = match cookies.find_map(|cookie| cookie.strip_prefix("session=")) {
         Some("a1") => User("alice"),
         Some("b2") => User("bob"),
-        _ => return StatusCode::UNAUTHORIZED.into_response(),
+        _ => return Err(Problem::custom(StatusCode::UNAUTHORIZED, "no_session", "log in first")),
     };
     request.extensions_mut().insert(user);
-    next.run(request).await
+    Ok(next.run(request).await)
 }
 
 /// Allows each user only the paths below `/streams/NAME/`.
-async fn own_paths(Extension(user): Extension<User>, request: Request, next: Next) -> Response {
+async fn own_paths(
+    Extension(user): Extension<User>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
     if request.uri().path().starts_with(&format!("/streams/{}/", user.0)) {
-        next.run(request).await
+        Ok(next.run(request).await)
     } else {
-        StatusCode::FORBIDDEN.into_response()
+        Err(Denied::Forbidden.into())
     }
 }
 
@@ -83,12 +87,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
 mod tests {
     use std::net::SocketAddr;
 
+    use futures::StreamExt;
     use streamkeeper::CreateRequest;
+    use streamkeeper_client::{Client, Live, StreamOffset};
     use streamkeeper_http::CacheVisibility;
     use streamkeeper_testkit::browser::Tab;
     use streamkeeper_testkit::proxy::Proxy;
     use streamkeeper_testkit::rig::{self, Tool};
-    use streamkeeper_testkit::{Connection, Request, Response, program, spawn};
+    use streamkeeper_testkit::{Connection, Request, Response, program, spawn, within};
 
     use super::*;
 
@@ -142,6 +148,18 @@ mod tests {
         assert_eq!(read(ALICE, "/streams/alice/notes").await.text(), "of alice");
         read(BOB, "/streams/alice/notes").await.expect(403);
         read("", "/streams/alice/notes").await.expect(401);
+    }
+
+    #[tokio::test]
+    async fn a_refusal_of_the_login_ends_a_follower() {
+        let app = start().await;
+        for (cookie, status) in [("", "401"), (BOB, "403")] {
+            let client = Client::builder(format!("http://{app}/streams")).header("cookie", cookie);
+            let notes = client.build().unwrap().stream("alice/notes");
+            let mut batches = notes.follow(StreamOffset::beginning(), Live::Auto);
+            let error = within("a refusal", batches.next()).await.unwrap().unwrap_err();
+            assert!(error.to_string().contains(status), "{error}");
+        }
     }
 
     #[tokio::test]

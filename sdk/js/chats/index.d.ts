@@ -296,7 +296,10 @@ export interface Chats<Message> {
     messages: Message[],
     options?: { title?: string; at?: number },
   ): Promise<number>
-  /** Deletes all chats of an owner, and erases them from the disk. It needs the grant `list`. */
+  /**
+   * Deletes all chats of an owner and of all owners below it, and erases them from the disk. It
+   * needs the grant `list`.
+   */
   erase(this: void, owner: ChatName): Promise<Erasure>
 }
 

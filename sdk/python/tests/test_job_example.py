@@ -39,30 +39,30 @@ def stop(worker):
 
 
 def test_each_message_counts_once_in_spite_of_crashes_and_repeats(tmp_path):
-    job = [EXAMPLE / "job.py", "a", "150"]
+    job = [EXAMPLE / "job.py", "a/b", "150"]
     with (
         streamkeeper.TestServer() as server,
         running(server, tmp_path, EXAMPLE / "count.py") as worker,
     ):
         wait_for_subscription(server, "count")
         with running(server, tmp_path, *job):
-            assert worker.stdout.readline().startswith("jobs/log/a: ")
+            assert worker.stdout.readline().startswith("jobs/log/a/b: ")
         with running(server, tmp_path, *job) as second:
             worker.stdout.readline()
             server.kill()
             server.start()
             assert second.wait() == 0
-        assert "jobs/log/a: 150 messages\n" in worker.stdout
-        log = f"{server.url}/jobs/log/a"
+        assert "jobs/log/a/b: 150 messages\n" in worker.stdout
+        log = f"{server.url}/jobs/log/a/b"
         assert [message["n"] for message in httpx.get(log).json()] == list(range(1, 151))
-        progress = httpx.get(f"{server.url}/jobs/progress/a").json()
+        progress = httpx.get(f"{server.url}/jobs/progress/a/b").json()
         assert [message["done"] for message in progress] == list(range(10, 151, 10))
 
         # The same numbers at other offsets, as after a restore.
         httpx.delete(log).raise_for_status()
         httpx.put(log, json=[{"n": n} for n in range(1, 153)]).raise_for_status()
         changed = next(line for line in worker.stdout if "150" not in line)
-        assert changed == "jobs/log/a: 152 messages\n"
+        assert changed == "jobs/log/a/b: 152 messages\n"
         stop(worker)
 
 

@@ -277,7 +277,10 @@ class Chats:
         return await manage.add(self._address(name), checked, title, _checked_time(at))
 
     async def erase(self, owner: Name) -> Erasure:
-        """Deletes all chats of an owner, and erases them from the disk. Needs the grant `list`."""
+        """Deletes all chats of an owner and of all owners below it, and erases them from the disk.
+
+        Needs the grant `list`.
+        """
         return await erase_owner(self._settings, owner)
 
     def sync_write(self, job: Job, answer: Answer) -> Ending | None:
