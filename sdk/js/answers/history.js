@@ -142,11 +142,29 @@ async function write(stream, change, isCurrent) {
     const headers = { ...JSON_TYPE, "If-Match": history.tail }
     const reply = await history.incarnation.write({ method: "POST", headers, body, accept: GONE })
     if (reply.ok) return { texts, tail: reply.headers.get("stream-next-offset") ?? undefined }
+    // The refusal may be due to an earlier attempt whose response was lost.
+    if (reply.isRepeated && (await isStoredAt(stream, history.tail, body))) return { texts }
   }
   throw new AnswerError(
     "refused",
     `${stream.url} was changed by other requests ${ROUNDS} times in a row. Nothing was saved`,
   )
+}
+
+/**
+ * Whether a record follows an offset.
+ * @param {Stream} stream
+ * @param {string} offset
+ * @param {string} record as JSON
+ */
+async function isStoredAt(stream, offset, record) {
+  try {
+    const [first] = records(stream, (await readPage(stream, offset)).text)
+    return JSON.stringify(first) === JSON.stringify(JSON.parse(record))
+  } catch (error) {
+    if (isMissing(error)) return false
+    throw error
+  }
 }
 
 /**

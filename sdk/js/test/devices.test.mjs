@@ -49,6 +49,30 @@ test("an update keeps what another request has written meanwhile", async (contex
   await answer.finish()
 })
 
+test("an update is applied once after a lost request or response", async (context) => {
+  const front = await proxy(context, server)
+  const answers = worker(front)
+  for (const [isStored, expected] of [
+    [true, ["a", "b", "other"]],
+    [false, ["a", "other", "b"]],
+  ]) {
+    const answer = await ask(answers)
+    await answer.save(["a"])
+    front.intercept = async (request, response) => {
+      if (request.method !== "POST" || !request.url.includes("/history")) return
+      front.intercept = () => false
+      if (isStored) (await request.forward()).resume()
+      const body = JSON.stringify({ from: isStored ? 2 : 1, messages: ["other"] })
+      const headers = { "Content-Type": "application/json" }
+      await fetch(server.url + request.url, { method: "POST", headers, body })
+      return response.destroy()
+    }
+    await answer.update((stored) => [...stored, "b"])
+    assert.deepEqual(await answers.load(answer.name), expected)
+    await answer.finish()
+  }
+})
+
 test("an update stores nothing if it declines, is wrong, or its answer is replaced", async () => {
   const answers = worker(server)
   const { name, update } = await ask(answers)

@@ -7,6 +7,7 @@ import httpx
 import pytest
 from werkzeug.test import EnvironBuilder
 
+import streamkeeper
 from kit import fetch, until
 from site_kit import events, silent_after, wait_for
 from streamkeeper import AnswerError, Answers
@@ -54,6 +55,26 @@ def test_an_update_keeps_what_another_request_has_written_meanwhile(server, name
         answer.save(["a"])
         assert answer.update(add) == ["a", "b", "c"]
     assert answers.sync_load(name) == ["a", "b", "c"]
+
+
+@pytest.mark.parametrize("others", [[], ["other"]])
+def test_an_update_is_applied_once_after_a_lost_response(others, name):
+    with streamkeeper.TestServer(faults=True) as server:
+        answers = Answers(server.url)
+
+        def add(stored):
+            if stored == ["a"]:
+                if others:
+                    record = {"from": 1, "messages": others}
+                    url = f"{answers.url(name)}/history"
+                    httpx.post(url, json=record, timeout=60, trust_env=False)
+                server.drop_response()
+            return [*stored, "b"]
+
+        with answers.sync_writer(name) as answer:
+            answer.save(["a"])
+            assert answer.update(add) == ["a", *others, "b"]
+        assert answers.sync_load(name) == ["a", *others, "b"]
 
 
 def test_an_update_stores_nothing_if_it_declines_is_wrong_or_is_replaced(server, name):

@@ -66,19 +66,30 @@ async def _write(
         if end is None:
             await history.request("PUT", retry_for, headers=_JSON)
             continue
+        record = encode({"from": common, "messages": wanted[common:]})
+        retries = history.retries
         response = await history.request(
             "POST",
             retry_for,
             headers={**_JSON, "if-match": end.offset},
             incarnation=end.incarnation,
-            body=encode({"from": common, "messages": wanted[common:]}),
+            body=record,
             accept=(412, *MISSING),
         )
         if response.is_success:
             return wanted
+        # The refusal may be due to an earlier attempt whose response was lost.
+        if history.retries > retries and await _is_stored_at(history, end.offset, record):
+            return wanted
     raise AnswerError(
         "refused", f"POST {history.url}: other clients keep changing the history. Nothing was saved"
     )
+
+
+async def _is_stored_at(history: Stream, offset: str, record: bytes) -> bool:
+    """Whether a record follows an offset."""
+    page = await history.read(offset, history.options.retry_timeout)
+    return bool(page and [encode(first) for first in json.loads(page.data)[:1]] == [record])
 
 
 async def delete(answer: Stream) -> None:
