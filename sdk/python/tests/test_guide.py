@@ -138,9 +138,9 @@ def test_the_hook_and_the_flask_application_of_the_guide_work(folder, server, mo
         runpy.run_path(folder / "saving.py"),
         runpy.run_path(folder / "wsgi.py")["app"].test_client(),
     )
-    with saving["answers"].sync_writer(name) as answer:
+    with saving["answers"].sync_writer(["chats", name, "saved"]) as answer:
         answer.send(1)
-    assert saving["database"] == {name: ("done", "data: 1\n\n")}
+    assert saving["database"] == {("chats", name, "saved"): ("done", "data: 1\n\n")}
     client.post(f"/chats/{name}").close()
     assert b"data: kept" in client.get(f"/chats/{name}").data
     assert client.post(f"/chats/{name}/stop").json == {"stopped": False}
