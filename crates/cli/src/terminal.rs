@@ -6,6 +6,7 @@ pub(crate) mod notes;
 pub(crate) mod output;
 
 use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use tokio::signal::unix::{SignalKind, signal};
 
 use exit::Failure;
@@ -35,4 +36,18 @@ pub(crate) async fn interrupted() {
         // The platform has no such signal.
         std::future::pending().await
     }
+}
+
+/// Completes at Ctrl-C or SIGTERM, for all requests of a command that must report their outcomes.
+pub(crate) type Interruption = Shared<BoxFuture<'static, ()>>;
+
+/// Handles both signals from its first poll on.
+pub(crate) fn interruption() -> Interruption {
+    let either = async {
+        tokio::select! {
+            () = interrupted() => {}
+            () = terminated() => {}
+        }
+    };
+    either.boxed().shared()
 }

@@ -1,19 +1,22 @@
 //! `delete`: removes streams with their data, by name or below a prefix.
 
+mod report;
+
 use std::io::{self, IsTerminal, Write};
 
 use clap::Args;
-use futures::future::join_all;
 use futures::stream::FuturesOrdered;
 use futures::{StreamExt, TryStreamExt};
 use streamkeeper_client::{Client, Stream, StreamError};
 
+use self::report::Report;
 use crate::remote::binding::Binding;
 use crate::remote::connection::{AT_ONCE, Connection};
 use crate::remote::explain::is_outage;
 use crate::remote::folder::Folder;
 use crate::remote::nearest::or_nearest;
-use crate::terminal::exit::{Code, Failure};
+use crate::terminal::exit::{Code, Failure, Outcome};
+use crate::terminal::interruption;
 use crate::terminal::notes::{for_shell, note};
 
 /// Number of concurrent deletions below a prefix. In a cluster, only those of one shard share a
@@ -24,6 +27,9 @@ const BELOW_AT_ONCE: usize = 128;
 ///
 /// If some of the named streams do not exist, the command reports them and deletes the others. With
 /// --prefix, it shows the number of streams and asks for confirmation.
+///
+/// It deletes several streams at once, so a failure or Ctrl-C does not spare the next names. Each
+/// stream that was tried has a line: `deleted`, `not deleted` or `may be deleted`.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Path of the stream, or its URL. May be repeated
@@ -57,31 +63,7 @@ impl Delete {
             let (client, path) = self.connection.locate(name)?;
             found.push((self.connection.concurrent(&client, AT_ONCE)?, path));
         }
-        let mut done = Ok(());
-        let mut has_deleted = false;
-        let mut untried = found.len();
-        for group in found.chunks(AT_ONCE) {
-            untried -= group.len();
-            let results =
-                join_all(group.iter().map(|(client, path)| self.delete(client, path))).await;
-            has_deleted |= results.iter().any(Result::is_ok);
-            let mut stop = Ok(());
-            for ((client, path), result) in group.iter().zip(results) {
-                match or_nearest(client, path, result).await {
-                    Ok(stream) => report(&stream),
-                    Err(failure) if failure.code == Code::NotFound => {
-                        done = Err(failure.reported())
-                    }
-                    Err(failure) if has_deleted => stop = Err(failure.after_changes().reported()),
-                    Err(failure) => stop = Err(failure.reported()),
-                }
-            }
-            if stop.is_err() && untried > 0 {
-                note(format_args!("the last {untried} of the names were not tried"));
-            }
-            stop?;
-        }
-        done
+        self.delete_all(&found, AT_ONCE).await
     }
 
     async fn delete_below(&self, prefix: &str) -> Result<(), Failure> {
@@ -99,13 +81,43 @@ impl Delete {
         if !self.yes && !confirm(&what)? {
             return Err(Failure::general("nothing was deleted"));
         }
-        delete_all(&self.connection.concurrent(&client, BELOW_AT_ONCE)?, &names).await
+        let client = self.connection.concurrent(&client, BELOW_AT_ONCE)?;
+        let found: Vec<_> = names.into_iter().map(|name| (client.clone(), name)).collect();
+        self.delete_all(&found, BELOW_AT_ONCE).await
     }
 
-    async fn delete(&self, client: &Client, path: &str) -> Result<Stream, Failure> {
-        let stream = self.binding.apply(client.stream(path)).await?;
-        stream.delete().await?;
-        Ok(stream)
+    /// Deletes streams concurrently, and reports them in order. After a failure, it only finishes
+    /// the requests that it has sent.
+    async fn delete_all(&self, found: &[(Client, String)], at_once: usize) -> Result<(), Failure> {
+        let interruption = interruption();
+        let mut waiting = found.iter().map(async |(client, path)| {
+            let result = tokio::select! {
+                biased;
+                () = interruption.clone() => {
+                    Err(Failure::interrupted().with_outcome(Some(Outcome::Unknown)))
+                }
+                result = self.delete(client.stream(path)) => result,
+            };
+            (client, path, result)
+        });
+        let mut running: FuturesOrdered<_> = waiting.by_ref().take(at_once).collect();
+        let mut report = Report::new(found.len());
+        while let Some((client, path, result)) = running.next().await {
+            let stream = client.stream(path);
+            match result {
+                // Another client has deleted it, or it has expired.
+                Err(failure) if failure.code == Code::NotFound && self.prefix.is_some() => {}
+                result => report.add(stream.url(), or_nearest(client, path, result).await),
+            }
+            if !report.has_failed() {
+                running.extend(waiting.next());
+            }
+        }
+        report.finish(waiting.len())
+    }
+
+    async fn delete(&self, stream: Stream) -> Result<(), Failure> {
+        Ok(self.binding.apply(stream).await?.delete().await?)
     }
 }
 
@@ -123,37 +135,6 @@ async fn names_with(client: &Client, prefix: &str) -> Result<Vec<String>, Failur
         }
     }
     Ok(names)
-}
-
-/// Deletes streams concurrently, and reports them in order. After a failure, it only finishes the
-/// requests that it has sent.
-async fn delete_all(client: &Client, names: &[String]) -> Result<(), Failure> {
-    let mut waiting = names.iter().map(|name| async move {
-        let stream = client.stream(name);
-        stream.delete().await.map(|()| stream)
-    });
-    let mut running: FuturesOrdered<_> = waiting.by_ref().take(BELOW_AT_ONCE).collect();
-    let mut has_deleted = false;
-    let mut outcome = Ok(());
-    while let Some(result) = running.next().await {
-        match result.map_err(Failure::from) {
-            Ok(stream) => {
-                has_deleted = true;
-                report(&stream);
-            }
-            // Another client has deleted it, or it has expired.
-            Err(failure) if failure.code == Code::NotFound => {}
-            Err(failure) => outcome = outcome.and(Err(failure)),
-        }
-        if outcome.is_ok() {
-            running.extend(waiting.next());
-        }
-    }
-    outcome.map_err(|failure| if has_deleted { failure.after_changes() } else { failure })
-}
-
-fn report(stream: &Stream) {
-    note(format_args!("deleted: {}", stream.url()));
 }
 
 /// Asks on the terminal whether to delete the streams.

@@ -1,7 +1,7 @@
 //! Commands that work on many streams at once.
 
 use std::io::Read;
-use std::process::{ChildStdout, Stdio};
+use std::process::{ChildStdout, Command, Stdio};
 use std::sync::mpsc;
 
 use streamkeeper_client::Client;
@@ -89,10 +89,8 @@ async fn a_prefix_is_deleted_in_order_and_a_failure_ends_that_soon() {
     let list = server.does(&["list"]);
     let left: Vec<_> = list.lines().collect();
     assert_eq!((left[0], left[left.len() - 1]), ("s/200", "s/399"));
-    let reported = said.lines().filter(|line| line.starts_with("deleted: "));
-    let reported: Vec<_> = reported.filter_map(|line| line.split("/v1/stream/").nth(1)).collect();
     let gone: Vec<_> = names.iter().filter(|name| !left.contains(&name.as_str())).collect();
-    assert_eq!(reported, gone);
+    assert_eq!(reported(&said, "deleted: "), gone);
 }
 
 #[test]
@@ -126,26 +124,116 @@ fn the_checks_of_an_erasure_wait_for_a_rate_limit_in_turn() {
     assert_eq!(server.does(&["read", "lines"]), "    \n".repeat(COUNT));
 }
 
-#[test]
-fn an_interrupted_import_names_the_stream_that_is_not_whole() {
-    let server = Server::in_memory(&[]);
-    let proxy = Proxy::start(&server.url);
+/// Sends a signal to a command while the proxy refuses a request. Returns its messages.
+fn stopped_at(proxy: &Proxy, held: &'static str, mut command: Command, signal: Signal) -> String {
     let (refusals, refused) = mpsc::channel();
     proxy.set(move |head| {
-        let is_held = head.starts_with("POST /v1/stream/s/07");
-        is_held.then(|| refusals.send(())).map(|_| ("503 Later", "text/plain", ""))
+        head.starts_with(held).then(|| refusals.send(())).map(|_| ("503 Later", "text/plain", ""))
     });
+    let command = command.args(["--retry-for", "1h"]).stderr(Stdio::piped());
+    let mut started = Started(command.spawn().expect("it starts"));
+    refused.recv().expect("a refusal");
+    rig::signal(started.0.id(), signal).expect("it runs");
+    let said = std::io::read_to_string(started.0.stderr.take().expect("its messages"));
+    let said = said.expect("text");
+    assert_eq!(started.0.wait().expect("it ends").code(), Some(130), "{said}");
+    said
+}
+
+#[test]
+fn an_interrupted_import_names_the_stream_that_is_not_whole() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, export()).expect("it is written");
-    let mut import = command(&proxy.origin, &["log", "import", "--retry-for", "1h"]);
-    import.arg(file.path()).arg(&proxy.origin).stderr(Stdio::piped());
-    let mut import = Started(import.spawn().expect("it starts"));
-    refused.recv().expect("a refusal");
-    rig::signal(import.0.id(), Signal::INT).expect("it runs");
-    let mut said = String::new();
-    import.0.stderr.take().expect("its messages").read_to_string(&mut said).expect("text");
-    assert!(said.contains("`s/07` is not whole"), "{said}");
-    assert_eq!(import.0.wait().expect("it ends").code(), Some(130), "{said}");
+    for signal in [Signal::INT, Signal::TERM] {
+        let server = Server::in_memory(&[]);
+        let proxy = Proxy::start(&server.url);
+        let mut import = command(&proxy.origin, &["log", "import"]);
+        import.arg(file.path()).arg(&proxy.origin);
+        let said = stopped_at(&proxy, "POST /v1/stream/s/07", import, signal);
+        assert!(said.contains("`s/07` is not whole"), "{said}");
+    }
+}
+
+#[test]
+fn an_interrupted_replacement_calls_no_unchanged_stream_incomplete() {
+    let export = export();
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, &export).expect("it is written");
+    let server = Server::in_memory(&[]);
+    assert!(import(&server.url, &export, &[]).status.success());
+    let proxy = Proxy::start(&server.url);
+    let mut import = command(&proxy.origin, &["log", "import", "--replace"]);
+    import.arg(file.path()).arg(&proxy.origin);
+    let said = stopped_at(&proxy, "PUT /v1/stream/s/07", import, Signal::INT);
+    assert!(!said.contains("is not whole") && said.contains("`s/07` may be"), "{said}");
+    assert!(server.does(&["log", "export", &server.url]) == export);
+}
+
+#[test]
+fn an_import_continues_after_a_lost_response_only_in_the_stream_that_it_has_created() {
+    let export = export();
+    for has_other_data in [false, true] {
+        let server = Server::in_memory(&[]);
+        let proxy = Proxy::start(&server.url);
+        let mut create = server.command(&["create", "s/07", "--content-type", "text/plain"]);
+        create.args(has_other_data.then_some("--data=other"));
+        let mut create = Some(create);
+        proxy.set(move |head| {
+            succeeded(&mut create.take_if(|_| head.starts_with("PUT /v1/stream/s/07"))?);
+            Some(("502 Bad Gateway", "text/plain", ""))
+        });
+        let imported = import(&proxy.origin, &export, &[]);
+        assert_eq!(imported.status.success(), !has_other_data, "{imported:?}");
+        let expected = if has_other_data { "other\n" } else { "s/07\n" };
+        assert_eq!(server.does(&["read", "s/07"]), expected);
+    }
+}
+
+/// The names in the lines with this beginning.
+fn reported<'a>(said: &'a str, beginning: &str) -> Vec<&'a str> {
+    let lines = said.lines().filter(|line| line.starts_with(beginning));
+    lines.filter_map(|line| line.split("/v1/stream/").nth(1)).collect()
+}
+
+#[test]
+fn an_interrupted_deletion_names_every_stream_that_may_be_gone() {
+    let export = export();
+    let by_prefix = ["--prefix", "s/", "--yes"].map(String::from).to_vec();
+    for (which, signal) in [(names(), Signal::INT), (by_prefix, Signal::TERM)] {
+        let server = Server::in_memory(&[]);
+        assert!(import(&server.url, &export, &[]).status.success());
+        let proxy = Proxy::start(&server.url);
+        let mut delete = command(&proxy.origin, &["delete"]);
+        delete.args(which);
+        let said = stopped_at(&proxy, "DELETE /v1/stream/s/07", delete, signal);
+        let deleted = reported(&said, "deleted: ");
+        let doubtful = reported(&said, "may be deleted: ");
+        assert!(doubtful.contains(&"s/07"), "{said}");
+        let left = server.does(&["list"]);
+        for name in names().iter().filter(|name| !doubtful.contains(&name.as_str())) {
+            assert_eq!(deleted.contains(&name.as_str()), !left.contains(name), "{name}: {said}");
+        }
+    }
+}
+
+#[test]
+fn a_failed_deletion_names_each_outcome_before_its_cause() {
+    let server = Server::in_memory(&[]);
+    assert!(import(&server.url, &export(), &[]).status.success());
+    let proxy = Proxy::start(&server.url);
+    proxy.set(|head| match head.strip_prefix("DELETE /v1/stream/")?.split(' ').next()? {
+        "s/00" => Some(("403 Forbidden", "text/html", "")),
+        "s/02" | "s/03" => Some(("502 Bad Gateway", "text/html", "")),
+        _ => None,
+    });
+    let mut delete = command(&proxy.origin, &["delete", "--retry-for", "0s"]);
+    let output = delete.args(names()).output().expect("it runs");
+    let said = text(&output.stderr);
+    assert_eq!(reported(&said, "not deleted: "), ["s/00"], "{said}");
+    assert_eq!(reported(&said, "may be deleted: "), ["s/02", "s/03"], "{said}");
+    assert!(said.contains("the last 8 of the names were not tried"), "{said}");
+    assert!(said.lines().last().is_some_and(|line| line.contains("403")), "{said}");
+    assert_eq!(output.status.code(), Some(5));
 }
 
 /// Starts a follower, and returns it when its output is a full pipe.

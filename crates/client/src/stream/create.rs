@@ -95,6 +95,8 @@ pub struct Create {
 pub struct Created {
     /// Whether the stream is new (status 201). After a retry this may be `false` for a new stream.
     pub created: bool,
+    /// Whether an earlier attempt, whose response was lost, may have created the stream.
+    pub may_be_new: bool,
     /// The content type.
     pub content_type: String,
     /// The offset of the stream's end.
@@ -196,6 +198,7 @@ impl Create {
         match stream.head().await {
             Ok(found) if is_accepted(&found.content_type) => Ok(Created {
                 created: false,
+                may_be_new: false,
                 content_type: found.content_type,
                 next_offset: Some(found.next_offset),
                 closed: found.closed,
@@ -235,6 +238,7 @@ impl Create {
         self.stream.learn_content_type(Some(&content_type));
         Ok(Created {
             created: response.status == StatusCode::CREATED,
+            may_be_new: response.in_doubt,
             content_type,
             next_offset: response.next_offset(),
             closed: response.closed(),

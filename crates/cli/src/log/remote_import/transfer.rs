@@ -1,24 +1,22 @@
 //! The import of one stream into a running server: its creation, and its data by a `Writer`.
 
+use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
-use futures::future::{BoxFuture, Shared};
 use serde_json::value::RawValue;
 use streamkeeper_client::{
-    AppendError, Client, CreateError, Metadata, RequestError, RetentionLimits, Stream, StreamError,
-    WriterError,
+    AppendError, Client, CreateError, Created, Metadata, RequestError, RetentionLimits, Stream,
+    StreamError, WriterError,
 };
-use streamkeeper_protocol::blank;
+use streamkeeper_protocol::{Offset, blank};
 
 use crate::log::lines::{StreamLine, Time};
 use crate::messages::items::is_json;
+use crate::terminal::Interruption;
 use crate::terminal::exit::{Code, Failure};
 
 /// Added to the name of a stream for its trial copy, which so has the same grants and quotas.
 pub(super) const TRIAL: &str = "/streamkeeper-import.tmp";
-
-/// Completes at Ctrl-C, for all transfers.
-pub(super) type Interruption = Shared<BoxFuture<'static, ()>>;
 
 /// One reading of the export. Only the last one deletes streams.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,12 +38,32 @@ enum Creation {
     Refused(String),
 }
 
+/// The effect of an unfinished transfer on the server's stream.
+#[derive(Clone, Copy)]
+pub(super) enum Damage {
+    /// The outcome of its deletion is unknown.
+    MaybeDeleted,
+    /// The outcome of its creation is unknown.
+    MaybeCreated,
+    LacksData,
+}
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::MaybeDeleted => "may be deleted",
+            Self::MaybeCreated => "may be created without its data, unless it existed before",
+            Self::LacksData => "is not whole",
+        })
+    }
+}
+
 /// The import of one stream.
 pub(super) struct Transfer {
     pub(super) line: StreamLine,
     pub(super) bytes: u64,
-    /// Whether the server's stream may have been changed, and lacks data.
-    pub(super) is_incomplete: bool,
+    /// What remains if the transfer ends now.
+    pub(super) damage: Option<Damage>,
     interruption: Interruption,
 }
 
@@ -67,10 +85,10 @@ enum WriteFailure {
 
 impl Transfer {
     pub(super) fn new(line: StreamLine, interruption: Interruption) -> Self {
-        Self { line, bytes: 0, is_incomplete: false, interruption }
+        Self { line, bytes: 0, damage: None, interruption }
     }
 
-    /// Creates the stream, and writes its lines of data. Fails at Ctrl-C.
+    /// Creates the stream, and writes its lines of data. Fails at an interruption.
     pub(super) async fn run(
         &mut self,
         client: &Client,
@@ -79,12 +97,10 @@ impl Transfer {
     ) -> Result<Outcome, Failure> {
         let interruption = self.interruption.clone();
         tokio::select! {
-            outcome = self.create_and_write(client, pass, data) => return outcome,
-            () = interruption => {}
+            biased;
+            () = interruption => Err(Failure::interrupted()),
+            outcome = self.create_and_write(client, pass, data) => outcome,
         }
-        // The server may still carry out the last request.
-        self.is_incomplete = true;
-        Err(Failure::interrupted())
     }
 
     async fn create_and_write(
@@ -101,17 +117,16 @@ impl Transfer {
         if let Pass::Try | Pass::Replace = pass {
             // The deletion of a stream that is not known cannot be repeated after an outage.
             if exists_without_forks(&stream).await? {
-                let deleted = delete(&stream).await;
-                deleted.inspect_err(|it| self.is_incomplete |= it.may_have_changed())?;
+                risking(&mut self.damage, Damage::MaybeDeleted, delete(&stream)).await?;
             }
-            self.is_incomplete = true;
+            self.damage = Some(Damage::LacksData);
         }
-        let created = create(&stream, &self.line).await;
-        let created = created.inspect_err(|it| self.is_incomplete |= it.may_have_changed())?;
+        let creation = create(&stream, &self.line);
+        let created = risking(&mut self.damage, Damage::MaybeCreated, creation).await?;
         let exists =
             |hint| Err(Failure::new(Code::Conflict, format!("`{name}` exists already; {hint}")));
         match (created, pass) {
-            (Creation::Done, _) => self.is_incomplete = true,
+            (Creation::Done, _) => self.damage = Some(Damage::LacksData),
             (Creation::Exists, Pass::Create { replace: true }) => {
                 return exists_without_forks(&stream).await.map(|_| Outcome::ToReplace);
             }
@@ -135,7 +150,7 @@ impl Transfer {
             Err(WriteFailure::Writer(error)) => return Err(error.into()),
             Err(WriteFailure::Export(failure)) => return Err(failure),
         };
-        self.is_incomplete = false;
+        self.damage = None;
         Ok(outcome)
     }
 
@@ -184,6 +199,22 @@ impl From<Failure> for WriteFailure {
     }
 }
 
+/// Sends a request that changes a stream. For as long as its outcome is unknown, `damage` contains
+/// its `risk`, unless the stream is damaged already.
+async fn risking<T>(
+    damage: &mut Option<Damage>,
+    risk: Damage,
+    request: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let before = *damage;
+    damage.get_or_insert(risk);
+    let result = request.await;
+    if !result.as_ref().is_err_and(Failure::may_have_changed) {
+        *damage = before;
+    }
+    result
+}
+
 async fn create(stream: &Stream, line: &StreamLine) -> Result<Creation, Failure> {
     if line.stream.starts_with('/') {
         // The client would address the stream without the slash.
@@ -213,7 +244,7 @@ async fn create(stream: &Stream, line: &StreamLine) -> Result<Creation, Failure>
         max_bytes: line.max_bytes,
     });
     match create.await {
-        Ok(created) if created.created => Ok(Creation::Done),
+        Ok(created) if is_new(&created) => Ok(Creation::Done),
         Ok(_) | Err(CreateError::Conflict { .. }) => Ok(Creation::Exists),
         Err(CreateError::Request(RequestError::Server { code: Some(code), detail, .. }))
             if code == "invalid_stream_name" =>
@@ -222,6 +253,12 @@ async fn create(stream: &Stream, line: &StreamLine) -> Result<Creation, Failure>
         }
         Err(error) => Err(error.into()),
     }
+}
+
+/// After a lost response, an empty stream with the right settings counts as new.
+fn is_new(found: &Created) -> bool {
+    let end = found.next_offset.as_ref().and_then(|end| end.as_str().parse::<Offset>().ok());
+    found.created || (found.may_be_new && end.is_some_and(|end| end.position() == 0))
 }
 
 /// Whether a stream exists. Fails if its name would stay in use after a deletion.
