@@ -35,6 +35,7 @@ mod reports;
 mod restarts;
 mod restores;
 mod shard;
+mod standalone;
 pub(crate) mod subscriptions;
 mod syncs;
 mod terms;

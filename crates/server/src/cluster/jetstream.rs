@@ -103,8 +103,12 @@ async fn stop_lost_streams(storage: Arc<JetStreamStorage>, keeper: Streamkeeper)
     let is_lost = |name: &StreamName| !storage.owns(shard_of(name, storage.shard_count()));
     loop {
         keeper.hand_over(is_lost).await;
-        // The storage has the sender, so an error only means that several shards were lost.
-        let _ = lost.recv().await;
+        tokio::select! {
+            // The storage has the sender, so an error only means that several shards were lost.
+            _ = lost.recv() => {}
+            // The system owns the connection, and so the scope of this task.
+            _ = keeper.stopped() => return,
+        }
     }
 }
 
