@@ -2,18 +2,15 @@
 // Bytes, UTF-8 and JSON.
 "use strict"
 
-/**
- * Replaces halves of surrogate pairs, as `TextEncoder` does.
- * @param {string} text
- */
-const wellFormed = (text) => text.replace(/\p{Surrogate}/gu, "\ufffd")
+/** An escaped backslash, or half of a surrogate pair. `JSON.stringify` escapes no whole pairs. */
+const ESCAPE = /\\(\\|ud[89a-f]..)/g
 
 /**
- * JSON without halves of surrogate pairs in its strings.
+ * JSON in which halves of surrogate pairs are replaced, as `TextEncoder` and the server do.
  * @param {unknown} value
  */
 const toJson = (value) =>
-  JSON.stringify(value, (_, member) => (typeof member === "string" ? wellFormed(member) : member))
+  JSON.stringify(value)?.replace(ESCAPE, (escape) => (escape === "\\\\" ? escape : "\ufffd"))
 
 /**
  * The object or array that a text is, if any.

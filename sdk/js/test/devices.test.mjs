@@ -52,9 +52,11 @@ test("an update keeps what another request has written meanwhile", async (contex
 test("an update is applied once after a lost request or response", async (context) => {
   const front = await proxy(context, server)
   const answers = worker(front)
+  const added = { "\ud83d": "\\ud83d \ude00 😀" }
+  const stored = { "\ufffd": "\\ud83d \ufffd 😀" }
   for (const [isStored, expected] of [
-    [true, ["a", "b", "other"]],
-    [false, ["a", "other", "b"]],
+    [true, ["a", stored, "other"]],
+    [false, ["a", "other", stored]],
   ]) {
     const answer = await ask(answers)
     await answer.save(["a"])
@@ -67,7 +69,7 @@ test("an update is applied once after a lost request or response", async (contex
       await fetch(server.url + request.url, { method: "POST", headers, body })
       return response.destroy()
     }
-    await answer.update((stored) => [...stored, "b"])
+    await answer.update((messages) => [...messages, added])
     assert.deepEqual(await answers.load(answer.name), expected)
     await answer.finish()
   }
