@@ -5,11 +5,17 @@ pub(crate) mod exit;
 pub(crate) mod notes;
 pub(crate) mod output;
 
+use std::process;
+use std::time::Duration;
+
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use tokio::signal::unix::{SignalKind, signal};
 
-use exit::Failure;
+use exit::{Code, Failure};
+
+/// Time in which further signals count as the same one. `timeout` sends its signal twice.
+const SAME_SIGNAL: Duration = Duration::from_millis(500);
 
 /// Runs the future of a command in a new runtime.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
@@ -41,13 +47,29 @@ pub(crate) async fn interrupted() {
 /// Completes at Ctrl-C or SIGTERM, for all requests of a command that must report their outcomes.
 pub(crate) type Interruption = Shared<BoxFuture<'static, ()>>;
 
-/// Handles both signals from its first poll on.
+/// Handles both signals from now on.
 pub(crate) fn interruption() -> Interruption {
-    let either = async {
-        tokio::select! {
-            () = interrupted() => {}
-            () = terminated() => {}
-        }
-    };
-    either.boxed().shared()
+    exit_at_second(either_signal);
+    let interruption = either_signal().boxed().shared();
+    // The first poll starts listening.
+    interruption.clone().now_or_never();
+    interruption
+}
+
+async fn either_signal() {
+    tokio::select! {
+        () = interrupted() => {}
+        () = terminated() => {}
+    }
+}
+
+/// Ends the process at the second signal. After the first one, a command finishes its output or
+/// cleans up, which blocks if nobody reads the output or the server hangs.
+pub(crate) fn exit_at_second<F: Future<Output = ()> + Send + 'static>(signal: fn() -> F) {
+    tokio::spawn(async move {
+        signal().await;
+        tokio::time::sleep(SAME_SIGNAL).await;
+        signal().await;
+        process::exit(Code::Interrupted as i32);
+    });
 }

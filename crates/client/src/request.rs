@@ -62,7 +62,7 @@ struct Failed {
 
 impl Call {
     pub(crate) fn context(&self) -> RequestContext {
-        RequestContext { method: self.method.clone(), url: self.url.clone() }
+        RequestContext { method: self.method.clone(), url: self.url.clone(), in_doubt: false }
     }
 
     /// The value of a header that [`Self::header`] has added.

@@ -27,8 +27,9 @@ use crate::terminal::notes::{counted, note};
 /// if DIR exists), checked, and then moved to DIR. It needs an export of a directory.
 ///
 /// An import into a URL creates each stream and writes its data exactly once. Existing streams are
-/// not changed. The whole file is checked before anything is written. It needs an export of a URL,
-/// or of a directory without forks.
+/// not changed, but after a lost response, an empty one with the same settings counts as new. The
+/// whole file is checked before anything is written. It needs an export of a URL, or of a directory
+/// without forks.
 ///
 /// If the connection is lost, repeat the command, for a URL with --replace. Input from a pipe needs
 /// room for a copy in TMPDIR.

@@ -1,19 +1,15 @@
 //! Reads batches until Ctrl-C, or until the reader of the output closes it.
 
+use std::io;
 use std::pin::Pin;
-use std::time::Duration;
-use std::{io, process};
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use crate::terminal::exit::{Code, Failure};
-use crate::terminal::interrupted;
-
-/// Time in which further signals count as the same Ctrl-C. `timeout` sends its signal twice.
-const SAME_INTERRUPTION: Duration = Duration::from_millis(500);
+use crate::terminal::exit::Failure;
+use crate::terminal::{exit_at_second, interrupted};
 
 /// The batches of one or more streams, which end when the output is closed.
 pub(crate) struct Incoming<T> {
@@ -34,7 +30,7 @@ impl<T> Incoming<T> {
         let stdout_closed: Pin<Box<dyn Future<Output = ()> + Send>> =
             if to_stdout { Box::pin(stdout_closed()) } else { Box::pin(std::future::pending()) };
         let batches = batches.map_err(Into::into).boxed();
-        tokio::spawn(exit_at_second_interruption());
+        exit_at_second(interrupted);
         // Fused, because a caller may ask for a batch again after the end.
         let interrupted = Box::pin(interrupted().fuse());
         Self { batches, stdout_closed, interrupted, failure: None }
@@ -49,15 +45,6 @@ impl<T> Incoming<T> {
         };
         Ok(next.map_err(|failure| self.failure = Some(failure)).ok().flatten())
     }
-}
-
-/// The first Ctrl-C lets the command print the rest of its batch, which blocks while nobody reads
-/// the output.
-async fn exit_at_second_interruption() {
-    interrupted().await;
-    tokio::time::sleep(SAME_INTERRUPTION).await;
-    interrupted().await;
-    process::exit(Code::Interrupted as i32);
 }
 
 /// Waits until the reader of standard output has closed it, as `grep -m1` does after a match. A

@@ -69,7 +69,8 @@ pub(crate) struct Access {
     trust: Trust,
 
     /// Time for which a request is retried while the server is unavailable. Default: 10s; 1h for a
-    /// command that follows a stream or a pipe, once the server has answered
+    /// command that follows a stream or a pipe, once the server has answered. Under a rate limit,
+    /// this time is multiplied by the number of streams that a command works on at once
     #[arg(long, value_name = "TIME", hide_short_help = true)]
     retry_for: Option<humantime::Duration>,
 

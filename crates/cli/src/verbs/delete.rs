@@ -28,8 +28,8 @@ const BELOW_AT_ONCE: usize = 128;
 /// If some of the named streams do not exist, the command reports them and deletes the others. With
 /// --prefix, it shows the number of streams and asks for confirmation.
 ///
-/// It deletes several streams at once, so a failure or Ctrl-C does not spare the next names. Each
-/// stream that was tried has a line: `deleted`, `not deleted` or `may be deleted`.
+/// Several streams are deleted at once, so a failure or Ctrl-C does not spare the next names. Each
+/// of them that was tried has a line: `deleted`, `not deleted` or `may be deleted`.
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Path of the stream, or its URL. May be repeated
@@ -59,11 +59,12 @@ impl Delete {
         }
         // A wrong name is an error before anything is deleted.
         let mut found = Vec::new();
+        let at_once = self.streams.len().min(AT_ONCE);
         for name in &self.streams {
             let (client, path) = self.connection.locate(name)?;
-            found.push((self.connection.concurrent(&client, AT_ONCE)?, path));
+            found.push((self.connection.concurrent(&client, at_once)?, path));
         }
-        self.delete_all(&found, AT_ONCE).await
+        self.delete_all(&found, at_once).await
     }
 
     async fn delete_below(&self, prefix: &str) -> Result<(), Failure> {
@@ -81,9 +82,10 @@ impl Delete {
         if !self.yes && !confirm(&what)? {
             return Err(Failure::general("nothing was deleted"));
         }
-        let client = self.connection.concurrent(&client, BELOW_AT_ONCE)?;
+        let at_once = names.len().min(BELOW_AT_ONCE);
+        let client = self.connection.concurrent(&client, at_once)?;
         let found: Vec<_> = names.into_iter().map(|name| (client.clone(), name)).collect();
-        self.delete_all(&found, BELOW_AT_ONCE).await
+        self.delete_all(&found, at_once).await
     }
 
     /// Deletes streams concurrently, and reports them in order. After a failure, it only finishes

@@ -150,7 +150,7 @@ fn an_interrupted_import_names_the_stream_that_is_not_whole() {
         let mut import = command(&proxy.origin, &["log", "import"]);
         import.arg(file.path()).arg(&proxy.origin);
         let said = stopped_at(&proxy, "POST /v1/stream/s/07", import, signal);
-        assert!(said.contains("`s/07` is not whole"), "{said}");
+        assert!(said.contains("`s/07` may not be whole"), "{said}");
     }
 }
 
@@ -165,7 +165,7 @@ fn an_interrupted_replacement_calls_no_unchanged_stream_incomplete() {
     let mut import = command(&proxy.origin, &["log", "import", "--replace"]);
     import.arg(file.path()).arg(&proxy.origin);
     let said = stopped_at(&proxy, "PUT /v1/stream/s/07", import, Signal::INT);
-    assert!(!said.contains("is not whole") && said.contains("`s/07` may be"), "{said}");
+    assert!(!said.contains("whole") && said.contains("`s/07` may be"), "{said}");
     assert!(server.does(&["log", "export", &server.url]) == export);
 }
 
@@ -234,6 +234,48 @@ fn a_failed_deletion_names_each_outcome_before_its_cause() {
     assert!(said.contains("the last 8 of the names were not tried"), "{said}");
     assert!(said.lines().last().is_some_and(|line| line.contains("403")), "{said}");
     assert_eq!(output.status.code(), Some(5));
+}
+
+#[test]
+fn a_refusal_after_a_lost_response_leaves_the_outcome_in_doubt() {
+    let server = Server::in_memory(&[]);
+    for name in ["a", "b"] {
+        server.does(&["create", name]);
+    }
+    let proxy = Proxy::start(&server.url);
+    for refusal in ["400 Bad", "401 Unauthorized", "403 Forbidden", "429 Too Many Requests"] {
+        let mut statuses = ["502 Bad Gateway"].into_iter().chain(std::iter::repeat(refusal));
+        proxy.set(move |head| match head.strip_prefix("DELETE /v1/stream/")?.as_bytes()[0] {
+            b'a' => Some((statuses.next()?, "text/plain", "")),
+            _ => Some((refusal, "text/plain", "")),
+        });
+        let mut delete = command(&proxy.origin, &["delete", "a", "b", "--retry-for", "2s"]);
+        let said = text(&delete.output().expect("it runs").stderr);
+        assert_eq!(reported(&said, "may be deleted: "), ["a"], "{said}");
+        assert_eq!(reported(&said, "not deleted: "), ["b"], "{said}");
+        assert!(said.contains("It is not known whether"), "{said}");
+    }
+}
+
+#[test]
+fn a_later_signal_ends_an_import_that_cannot_delete_its_trial_copies() {
+    let export = export();
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, &export).expect("it is written");
+    let server = Server::in_memory(&[]);
+    assert!(import(&server.url, &export, &[]).status.success());
+    let proxy = Proxy::start(&server.url);
+    proxy.set(|head| head.contains("import.tmp").then_some(("503 Later", "text/plain", "")));
+    let mut import = command(&proxy.origin, &["log", "import", "--replace", "--retry-for", "1h"]);
+    let import = import.arg(file.path()).arg(&proxy.origin).stderr(Stdio::piped());
+    let mut import = Started(import.spawn().expect("it starts"));
+    eventually("a trial copy", || proxy.heads().iter().any(|head| head.contains("import.tmp")));
+    eventually("the import ends", || {
+        rig::signal(import.0.id(), Signal::TERM).expect("it has not been awaited");
+        import.0.try_wait().expect("its status").is_some()
+    });
+    let said = std::io::read_to_string(import.0.stderr.take().expect("its messages"));
+    assert!(said.expect("text").contains("deleting the trial copies"));
 }
 
 /// Starts a follower, and returns it when its output is a full pipe.

@@ -34,6 +34,8 @@ pub struct RequestContext {
     pub method: Method,
     /// The URL without its query.
     pub url: Arc<str>,
+    /// Whether an earlier attempt may have been executed. A refusal concerns only the last one.
+    pub(crate) in_doubt: bool,
 }
 
 impl fmt::Display for RequestContext {
@@ -168,6 +170,9 @@ impl RequestError {
             | Self::Server { outcome_unknown, .. } => *outcome_unknown,
             // An invalid response to a successful request: it was executed.
             Self::Protocol { .. } => true,
+            Self::Unauthorized { context, .. }
+            | Self::Forbidden { context, .. }
+            | Self::RateLimited { context, .. } => context.in_doubt,
             _ => false,
         }
     }
@@ -186,7 +191,7 @@ impl RequestError {
     /// Maps a response that has no operation-specific meaning to an error.
     pub(crate) fn from_response(context: RequestContext, response: &BufferedResponse) -> Self {
         let detail = response.detail();
-        match response.status {
+        let error = match response.status {
             StatusCode::UNAUTHORIZED => Self::Unauthorized { context, detail },
             StatusCode::FORBIDDEN => Self::Forbidden { context, code: response.code(), detail },
             StatusCode::TOO_MANY_REQUESTS => {
@@ -199,7 +204,8 @@ impl RequestError {
                 detail,
                 outcome_unknown: status.is_server_error() && !response.was_refused_early(),
             },
-        }
+        };
+        error.in_doubt(response.in_doubt)
     }
 
     /// Converts the failure of a preparing request into one of `request`, which was not sent.
@@ -211,6 +217,9 @@ impl RequestError {
                 (*context, *outcome_unknown) = (request, false);
             }
             Self::RateLimited { context, .. } => *context = request,
+            Self::Unauthorized { context, .. } | Self::Forbidden { context, .. } => {
+                context.in_doubt = false;
+            }
             _ => {}
         }
         self
@@ -222,6 +231,9 @@ impl RequestError {
             Self::Network { outcome_unknown, .. }
             | Self::Timeout { outcome_unknown, .. }
             | Self::Server { outcome_unknown, .. } => *outcome_unknown |= doubt,
+            Self::Unauthorized { context, .. }
+            | Self::Forbidden { context, .. }
+            | Self::RateLimited { context, .. } => context.in_doubt |= doubt,
             _ => {}
         }
         self

@@ -21,7 +21,7 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    /// Whether a failed attempt may have been executed. Some errors, such as 429, cannot say so.
+    /// Whether a failed attempt may have been executed.
     pub(crate) fn in_doubt(&self) -> bool {
         self.in_doubt
     }

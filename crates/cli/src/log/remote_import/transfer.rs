@@ -45,6 +45,8 @@ pub(super) enum Damage {
     MaybeDeleted,
     /// The outcome of its creation is unknown.
     MaybeCreated,
+    /// The outcome of its last append is unknown.
+    MayLackData,
     LacksData,
 }
 
@@ -52,7 +54,8 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::MaybeDeleted => "may be deleted",
-            Self::MaybeCreated => "may be created without its data, unless it existed before",
+            Self::MaybeCreated => "may be left empty, unless it existed before",
+            Self::MayLackData => "may not be whole",
             Self::LacksData => "is not whole",
         })
     }
@@ -126,7 +129,7 @@ impl Transfer {
         let exists =
             |hint| Err(Failure::new(Code::Conflict, format!("`{name}` exists already; {hint}")));
         match (created, pass) {
-            (Creation::Done, _) => self.damage = Some(Damage::LacksData),
+            (Creation::Done, _) => self.damage = Some(Damage::MayLackData),
             (Creation::Exists, Pass::Create { replace: true }) => {
                 return exists_without_forks(&stream).await.map(|_| Outcome::ToReplace);
             }
@@ -147,7 +150,12 @@ impl Transfer {
                 error: AppendError::NotFound { .. },
                 ..
             })) if self.line.expires_at.is_some() => Outcome::Expired,
-            Err(WriteFailure::Writer(error)) => return Err(error.into()),
+            Err(WriteFailure::Writer(error)) => {
+                if !error.outcome_unknown() {
+                    self.damage = Some(Damage::LacksData);
+                }
+                return Err(error.into());
+            }
             Err(WriteFailure::Export(failure)) => return Err(failure),
         };
         self.damage = None;

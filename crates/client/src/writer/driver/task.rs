@@ -206,7 +206,7 @@ async fn send(shared: Arc<Shared>, stream: Stream, claim: Claim, order: SendOrde
 }
 
 fn context(options: &Options) -> RequestContext {
-    RequestContext { method: Method::POST, url: options.stream.url().into() }
+    RequestContext { method: Method::POST, url: options.stream.url().into(), in_doubt: false }
 }
 
 /// Another writer of this name has used the epoch, and the server takes the items for a repetition.
