@@ -93,23 +93,25 @@ impl Delete {
     async fn delete_all(&self, found: &[(Client, String)], at_once: usize) -> Result<(), Failure> {
         let interruption = interruption();
         let mut waiting = found.iter().map(async |(client, path)| {
+            let stream = client.stream(path);
             let result = tokio::select! {
                 biased;
                 () = interruption.clone() => {
                     Err(Failure::interrupted().with_outcome(Some(Outcome::Unknown)))
                 }
-                result = self.delete(client.stream(path)) => result,
+                result = self.delete(stream.clone()) => result,
             };
-            (client, path, result)
+            match result {
+                // Another client has deleted it, or it has expired.
+                Err(failure) if failure.code == Code::NotFound && self.prefix.is_some() => None,
+                result => Some((stream, or_nearest(client, path, result).await)),
+            }
         });
         let mut running: FuturesOrdered<_> = waiting.by_ref().take(at_once).collect();
         let mut report = Report::new(found.len());
-        while let Some((client, path, result)) = running.next().await {
-            let stream = client.stream(path);
-            match result {
-                // Another client has deleted it, or it has expired.
-                Err(failure) if failure.code == Code::NotFound && self.prefix.is_some() => {}
-                result => report.add(stream.url(), or_nearest(client, path, result).await),
+        while let Some(outcome) = running.next().await {
+            if let Some((stream, result)) = outcome {
+                report.add(stream.url(), result);
             }
             if !report.has_failed() {
                 running.extend(waiting.next());
