@@ -2,7 +2,7 @@
 # Builds the binary and puts it alone into an image: no shell, not root, and it works with a read-only root.
 
 # deploy/build-image replaces this stage by the files of a release, whose binary is faster.
-FROM rust:1.90-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --release --package streamkeeper-cli \

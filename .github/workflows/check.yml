@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.minutes }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Tests make network namespaces, and mount small disks.
       options: --init --privileged
     env:
@@ -39,12 +39,11 @@ jobs:
       - uses: actions/cache@v5
         with:
           key: ${{ inputs.cache }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.github/workflows/check.yml') }}
-          # Without the programs, which every commit builds again.
+          # Without our own crates, which every commit builds again.
           path: |
             /usr/local/cargo/registry
-            target/debug/.fingerprint
-            target/debug/build
-            target/debug/deps/*.*
+            target/debug/build/*
+            !target/debug/build/streamkeeper*
             target/lint/debug
       - name: Choose a new seed
         if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -13,8 +13,8 @@ import { THINK_MS } from "./tokens.js"
 /** The measured process has one core. All others share the second. */
 export const [MEASURED_CORE, SHARED_CORE] = [0, 1]
 export const PYTHON_PACKAGES = [
-  "fastapi==0.168.5",
-  "uvicorn[standard]==0.58.0",
+  "fastapi==0.171.0",
+  "uvicorn[standard]==0.59.1",
   "redis[hiredis]==8.2.1",
 ]
 const DISTANT_MS = 20

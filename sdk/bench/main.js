@@ -123,8 +123,6 @@ async function measure(group, options) {
 async function main() {
   const options = readOptions()
   if (options.help) return console.log(USAGE)
-  if (parseInt(process.versions.node) < 22)
-    throw new Error("the benchmark needs Node.js 22 or newer")
   execFileSync("taskset", ["-cp", `${SHARED_CORE}`, `${process.pid}`])
   // The other threads may end meanwhile, which is no error.
   for (const thread of readdirSync("/proc/self/task"))

@@ -282,13 +282,7 @@ export function mergeAnswer<Message extends { id: string; role: string }>(
  * and `status` returns `failed`.
  */
 export type EndReason =
-  | "done"
-  | "stopped"
-  | "replaced"
-  | "failed"
-  | "interrupted"
-  | "lost"
-  | "unavailable"
+  "done" | "stopped" | "replaced" | "failed" | "interrupted" | "lost" | "unavailable"
 
 /** The argument of `onEnd`. */
 export interface AnswerEnd extends Pick<Run, "save"> {
@@ -437,7 +431,7 @@ export interface NodeResponse {
 export function pipe(response: Response | Promise<Response>, res: NodeResponse): Promise<void>
 
 /**
- * Signs the URL of a stream, so that a browser can use it without a key. Needs Node.js 20 or newer.
+ * Signs the URL of a stream, so that a browser can use it without a key.
  *
  * `sign(answers.url(name) + "?offset=-1&live=raw", key, 600)` lets a browser read an answer directly
  * from the server. Such a browser does not reconnect, or notice if the worker dies.

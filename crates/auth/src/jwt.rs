@@ -5,14 +5,12 @@
 
 mod claims;
 mod fault;
+mod key;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, JwkSet, KeyAlgorithm, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey, crypto};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -20,6 +18,7 @@ use streamkeeper_protocol::Timestamp;
 
 use self::claims::Claims;
 pub use self::fault::{ClaimFault, TokenFault};
+use self::key::{Algorithm, TokenKey};
 use crate::{AccessGrant, Grants, Principal, Rejected};
 
 /// The difference between clocks that is tolerated.
@@ -30,9 +29,6 @@ pub const MAX_TOKEN_BYTES: usize = 16 << 10;
 
 /// The type of `authorization_details` (RFC 9396) that speaks of streams.
 pub const DETAIL_TYPE: &str = "durable_streams";
-
-/// The smallest modulus of an RSA key, in bytes.
-const MIN_RSA_BYTES: usize = 256;
 
 /// The required issuer and audience of tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,13 +56,6 @@ pub struct TokenRules {
 #[derive(Clone, Default)]
 pub struct TokenKeys {
     keys: Vec<TokenKey>,
-}
-
-#[derive(Clone)]
-struct TokenKey {
-    kid: Option<String>,
-    algorithm: Algorithm,
-    key: Arc<DecodingKey>,
 }
 
 /// The header of a token (RFC 7515, section 4.1). Unknown members are ignored.
@@ -102,13 +91,7 @@ impl TokenKeys {
         }
         let (text, ..) = encoding_rs::UTF_8.decode(json);
         let set: Set = serde_json::from_str(&text)?;
-        let keys = set.keys.into_iter().map(with_known_algorithm);
-        let keys = keys.filter_map(|key| serde_json::from_value(key).ok());
-        Ok(Self::of(&JwkSet { keys: keys.collect() }))
-    }
-
-    fn of(set: &JwkSet) -> Self {
-        Self { keys: set.keys.iter().filter_map(TokenKey::of).collect() }
+        Ok(Self { keys: set.keys.iter().filter_map(TokenKey::of).collect() })
     }
 
     /// The number of keys that can verify tokens.
@@ -130,36 +113,9 @@ impl TokenKeys {
         // `kid` is optional in tokens and keys (RFC 7517, section 4.5).
         let fits = move |key: &&TokenKey| {
             let has_other_id = kid.is_some() && key.kid.is_some() && key.kid.as_deref() != kid;
-            key.algorithm == algorithm && !has_other_id
+            key.algorithm() == algorithm && !has_other_id
         };
         self.keys.iter().filter(fits)
-    }
-}
-
-impl TokenKey {
-    fn of(jwk: &Jwk) -> Option<Self> {
-        if matches!(&jwk.common.public_key_use, Some(purpose) if *purpose != PublicKeyUse::Signature)
-        {
-            return None;
-        }
-        let algorithm = match &jwk.algorithm {
-            AlgorithmParameters::OctetKeyPair(_) => Algorithm::EdDSA,
-            AlgorithmParameters::EllipticCurve(_) => Algorithm::ES256,
-            AlgorithmParameters::RSA(key) if is_long(&key.n) => Algorithm::RS256,
-            // A secret that both sides know does not belong into a set that is published.
-            _ => return None,
-        };
-        let said = jwk.common.key_algorithm;
-        let fits = match algorithm {
-            Algorithm::EdDSA => KeyAlgorithm::EdDSA,
-            Algorithm::ES256 => KeyAlgorithm::ES256,
-            _ => KeyAlgorithm::RS256,
-        };
-        if said.is_some_and(|said| said != fits) {
-            return None;
-        }
-        let key = Arc::new(DecodingKey::from_jwk(jwk).ok()?);
-        Some(Self { kid: jwk.common.key_id.clone(), algorithm, key })
     }
 }
 
@@ -225,44 +181,19 @@ fn signed_claims(token: &str, keys: &TokenKeys) -> Result<Vec<u8>, TokenFault> {
     if header.has_extensions || !header.typ.as_deref().is_none_or(is_access_token) {
         return Err(Rejected::Malformed.into());
     }
-    let algorithm = algorithm(&header.alg).ok_or(TokenFault::Algorithm(header.alg))?;
+    let algorithm = Algorithm::named(&header.alg).ok_or(TokenFault::Algorithm(header.alg))?;
     let mut is_known = false;
     for key in keys.candidates(header.kid.as_deref(), algorithm) {
-        match crypto::verify(signature, signed.as_bytes(), &key.key, algorithm) {
-            Ok(true) => return Ok(decode(claims)?),
-            // Without matching ids the signing key may be one that only a newer set has.
-            Ok(false) => is_known |= key.kid.is_some() && key.kid == header.kid,
-            Err(_) => return Err(Rejected::Malformed.into()),
+        if key.has_signed(signed.as_bytes(), &decode(signature)?) {
+            return Ok(decode(claims)?);
         }
+        // Without matching ids the signing key may be one that only a newer set has.
+        is_known |= key.kid.is_some() && key.kid == header.kid;
     }
     Err(if is_known { Rejected::Mismatch.into() } else { TokenFault::UnknownKey })
 }
 
-/// The supported signature algorithms. All are asymmetric.
-fn algorithm(name: &str) -> Option<Algorithm> {
-    match name {
-        // RFC 9864 renames EdDSA to Ed25519.
-        "EdDSA" | "Ed25519" => Some(Algorithm::EdDSA),
-        "ES256" => Some(Algorithm::ES256),
-        "RS256" => Some(Algorithm::RS256),
-        _ => None,
-    }
-}
-
-/// Replaces the new name of an algorithm by the one that `jsonwebtoken` supports.
-fn with_known_algorithm(mut key: Value) -> Value {
-    if let Some(name) = key.get_mut("alg").filter(|name| *name == "Ed25519") {
-        *name = "EdDSA".into();
-    }
-    key
-}
-
-/// Decodes the header or the claims of a token.
+/// Decodes a part of a token, or a number of a key.
 fn decode(text: &str) -> Result<Vec<u8>, Rejected> {
     URL_SAFE_NO_PAD.decode(text).map_err(|_| Rejected::Malformed)
-}
-
-/// Whether the modulus of an RSA key, in base64, has enough bits.
-fn is_long(modulus: &str) -> bool {
-    modulus.len() * 3 / 4 >= MIN_RSA_BYTES
 }

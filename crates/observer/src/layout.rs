@@ -1,11 +1,11 @@
 //! Common parts of all pages: the document, its security headers, and error pages.
 
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{IntoResponse, Response};
 use http::header::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_SECURITY_POLICY, HeaderMap, HeaderName, HeaderValue,
     REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS,
 };
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 /// Restricts pages to files, streams and forms of their own origin.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -19,8 +19,8 @@ pub(crate) struct Page<'a> {
     /// The script to load, if any.
     pub(crate) script: Option<&'static str>,
     /// Shown beside the name in the header.
-    pub(crate) navigation: Markup,
-    pub(crate) content: Markup,
+    pub(crate) navigation: Html,
+    pub(crate) content: Html,
 }
 
 /// Returns the relative path to the root of the site. It is relative so that pages work below any
@@ -60,7 +60,7 @@ impl Page<'_> {
                 }
             }
         };
-        let mut response = Html(document.into_string()).into_response();
+        let mut response = axum::response::Html(document.into_string()).into_response();
         protect(response.headers_mut());
         response
     }
@@ -94,14 +94,14 @@ pub(crate) fn with_page(response: Response, page: Response) -> Response {
 }
 
 /// Renders a page with a short message.
-pub(crate) fn message(path: &str, title: &str, content: Markup) -> Response {
+pub(crate) fn message(path: &str, title: &str, content: Html) -> Response {
     let root = root_of(path);
     let content = html! { section.narrow { h1 { (title) } (content) p { a href={ (root) "./" } { "Home" } } } };
     Page { root: &root, title, script: None, navigation: html! {}, content }.render()
 }
 
 /// Renders a number of messages. The messages of a fork that inherits some are not counted.
-pub(crate) fn message_count(count: Option<u64>) -> Markup {
+pub(crate) fn message_count(count: Option<u64>) -> Html {
     html! {
         @match count {
             Some(count) => (crate::format::count(count)),
@@ -111,7 +111,7 @@ pub(crate) fn message_count(count: Option<u64>) -> Markup {
 }
 
 /// Renders the headings of the columns of messages.
-pub(crate) fn legend() -> Markup {
+pub(crate) fn legend() -> Html {
     html! {
         div.legend aria-hidden="true" {
             span title="The byte at which the message begins. The button copies its whole offset" { "Begins at" }

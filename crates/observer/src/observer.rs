@@ -28,7 +28,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue};
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Streamkeeper, Timestamp};
 use tokio::time::Instant;
@@ -164,7 +164,7 @@ impl ObserverState {
         request: &Parts,
         base: &str,
         title: &str,
-        content: impl Future<Output = Result<Markup, Response>>,
+        content: impl Future<Output = Result<Html, Response>>,
     ) -> Response {
         let begun = Instant::now();
         let path = request.uri.path().strip_prefix(base).unwrap_or_default();
@@ -221,7 +221,7 @@ impl ObserverState {
     }
 
     /// Renders a button for a change, with a confirmation; nothing if changes are not allowed.
-    fn button(&self, root: &str, act: &str, name: &str, label: &str, question: &str) -> Markup {
+    fn button(&self, root: &str, act: &str, name: &str, label: &str, question: &str) -> Html {
         html! {
             @if self.acts {
                 details.confirm id={ "act-" (act) "-" (name) } {

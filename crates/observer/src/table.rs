@@ -1,6 +1,6 @@
 //! Tables. On narrow screens each row becomes a card with the name of its column beside each cell.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// A column of a table. Numbers are aligned to the right, everything else to the left.
 pub(crate) struct Column<'a> {
@@ -39,7 +39,7 @@ impl<'a> Column<'a> {
 
 /// Renders a table. The first cell of each row is its heading. `label` names the table for screen
 /// readers.
-pub(crate) fn render(label: &str, columns: &[Column<'_>], rows: Vec<Vec<Markup>>) -> Markup {
+pub(crate) fn render(label: &str, columns: &[Column<'_>], rows: Vec<Vec<Html>>) -> Html {
     html! {
         div.scroll tabindex="0" role="region" aria-label=(label) {
             table {
@@ -59,7 +59,7 @@ pub(crate) fn render(label: &str, columns: &[Column<'_>], rows: Vec<Vec<Markup>>
     }
 }
 
-fn heading(column: &Column<'_>) -> Markup {
+fn heading(column: &Column<'_>) -> Html {
     let order = column.sorting.as_ref().and_then(|sorting| sorting.order);
     html! {
         th class=[column.class()] scope="col" aria-sort=[order] {

@@ -179,7 +179,7 @@ impl MemoryStorage {
             return Ok(());
         }
         let reserve = |used: u64| used.checked_add(size).filter(|used| *used <= self.limit);
-        let reserved = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserve);
+        let reserved = self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, reserve);
         if reserved.is_err() || self.refused.load(Ordering::Relaxed) > 0 {
             let refused = if reserved.is_err() { size.min(SMALL) } else { 0 };
             self.refused.store(refused, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::{
     AppendError, AppendRequest, CreateError, CreateRequest, DeleteError, ReadError, ReadFrom,
     StreamName, Streamkeeper,

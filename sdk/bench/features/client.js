@@ -233,7 +233,7 @@ const functions = {
   async redis_write() {
     const redis = await connectRedis()
     await timed(async () => {
-      for (let n = 0; n < N; ) {
+      for (let n = 0; n < N;) {
         const pipeline = redis.pipeline()
         for (const end = Math.min(n + PIPELINE, N); n < end; n++)
           pipeline.xadd(NEW, "*", "m", JSON.stringify(message(n)))

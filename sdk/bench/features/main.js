@@ -172,7 +172,7 @@ async function main() {
     CLIENTS: import.meta.dirname,
     NODE: process.execPath,
     PYTHON: installPython("bench", PYTHON_PACKAGES),
-    IOREDIS: installNpm("ioredis", ["ioredis@5.8.2"]),
+    IOREDIS: installNpm("ioredis", ["ioredis@6.2.0"]),
   }))
   console.log(`## Features\n\n${cpus()[0].model}, Node.js ${process.version}.`)
   console.log(`Medians of ${rounds} rounds in milliseconds, as ours / peer.\n`)

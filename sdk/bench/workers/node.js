@@ -69,7 +69,7 @@ const stores = {
       async *GET(name, tokens) {
         // A blocked read occupies its connection.
         const connection = await redis.duplicate().connect()
-        for (let id = "0"; tokens > 0; ) {
+        for (let id = "0"; tokens > 0;) {
           const reply = await connection.xRead({ key: name, id }, { BLOCK: 0 })
           const [{ messages }] =
             /** @type {{ messages: { id: string, message: { event: string } }[] }[]} */ (reply)

@@ -47,4 +47,5 @@ class CatchUp {
   }
 }
 
-module.exports = { CatchUp, parseTarget }
+exports.CatchUp = CatchUp
+exports.parseTarget = parseTarget

@@ -395,4 +395,4 @@ async function stillExists({ stream, id }) {
   return Boolean(current && (!id || current.id === id))
 }
 
-module.exports = { Claim }
+exports.Claim = Claim

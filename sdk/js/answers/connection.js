@@ -195,4 +195,5 @@ class Connection {
 /** @param {string} type */
 const hasEvents = (type) => type.startsWith("text/event-stream")
 
-module.exports = { Connection, hasEvents }
+exports.Connection = Connection
+exports.hasEvents = hasEvents

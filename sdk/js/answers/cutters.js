@@ -114,4 +114,4 @@ function checked(block) {
   return block
 }
 
-module.exports = { Cutter }
+exports.Cutter = Cutter

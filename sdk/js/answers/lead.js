@@ -86,4 +86,4 @@ class Lead {
   }
 }
 
-module.exports = { Lead }
+exports.Lead = Lead

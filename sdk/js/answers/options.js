@@ -164,13 +164,9 @@ function milliseconds(name, seconds, least = 0) {
  * @param {string} text
  */
 function baseUrl(text) {
-  try {
-    const url = new URL(text)
-    if (/^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname)
-      return url.href.replace(/\/+$/, "")
-  } catch {
-    // Node.js 18.0 has no `URL.canParse`.
-  }
+  const url = URL.parse(text)
+  if (url && /^https?:$/.test(url.protocol) && url.href === url.origin + url.pathname)
+    return url.href.replace(/\/+$/, "")
   throw invalid(
     "`url` or STREAM_URL must have the form http://localhost:4437/v1/stream, without a user, a query or a fragment",
   )

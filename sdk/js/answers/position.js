@@ -101,4 +101,7 @@ function checksum(text, contentType) {
   return position.sum
 }
 
-module.exports = { HEADER, Position, WHICH, checksum }
+exports.HEADER = HEADER
+exports.Position = Position
+exports.WHICH = WHICH
+exports.checksum = checksum

@@ -211,4 +211,7 @@ class Presenter {
   }
 }
 
-module.exports = { END, Presenter, eventId, keepAliveOf }
+exports.END = END
+exports.Presenter = Presenter
+exports.eventId = eventId
+exports.keepAliveOf = keepAliveOf

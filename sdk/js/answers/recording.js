@@ -459,4 +459,4 @@ async function causeOf(incarnation, writer, error) {
   }
 }
 
-module.exports = { Recording }
+exports.Recording = Recording

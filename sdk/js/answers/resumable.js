@@ -69,7 +69,7 @@ function withBody(response, body) {
     // Each piece has whole characters.
     const decoder = new TextDecoder()
     let all = ""
-    for (let piece; !(piece = await reader.read()).done; ) all += decoder.decode(piece.value)
+    for (let piece; !(piece = await reader.read()).done;) all += decoder.decode(piece.value)
     return all
   }
   return Object.defineProperties(result, { body: { value: body }, text: { value: text } })

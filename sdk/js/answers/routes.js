@@ -105,7 +105,7 @@ async function* chunksOf({ body }) {
   const reader = body?.getReader()
   const decoder = new TextDecoder()
   const splitter = new Splitter()
-  for (let piece; (piece = await reader?.read()) && !piece.done; ) {
+  for (let piece; (piece = await reader?.read()) && !piece.done;) {
     const blocks = splitter.push(decoder.decode(piece.value, { stream: true }))
     for (const chunk of blocks.map(dataOf)) if (chunk?.type) yield chunk
   }

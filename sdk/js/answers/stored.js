@@ -199,7 +199,7 @@ async function halt({ incarnation, page, format, note }, ending) {
  */
 async function endsWithin(ms, { stream }, offset) {
   try {
-    for (const deadline = performance.now() + ms; performance.now() < deadline; ) {
+    for (const deadline = performance.now() + ms; performance.now() < deadline;) {
       const page = await readPage(stream, offset, {
         waitMs: Math.max(1, deadline - performance.now()),
       })

@@ -15,8 +15,7 @@ export interface AnswerTransportOptions extends ResumableFetchOptions {
   api?: string | URL
   /** A function is called for each request, so it can renew a token. */
   headers?:
-    | RequestInit["headers"]
-    | (() => RequestInit["headers"] | Promise<RequestInit["headers"]>)
+    RequestInit["headers"] | (() => RequestInit["headers"] | Promise<RequestInit["headers"]>)
   credentials?: RequestInit["credentials"]
   /** More members for the body of each question. A function is called for each one. */
   body?: object | (() => object | Promise<object>)

@@ -15,15 +15,7 @@ const PART_RULE =
 const areTexts = (...values) => values.every((value) => typeof value === "string")
 
 /** @param {string} url */
-function isFileUrl(url) {
-  if (!/^https?:\/\//.test(url)) return /^data:[^,]*,/.test(url)
-  // Node.js 18.0 lacks `URL.canParse`.
-  try {
-    return Boolean(new URL(url))
-  } catch {
-    return false
-  }
-}
+const isFileUrl = (url) => (/^https?:\/\//.test(url) ? URL.canParse(url) : /^data:[^,]*,/.test(url))
 
 /**
  * The stored form of a part of a question. Undefined if it breaks `PART_RULE`. Options for the

@@ -66,7 +66,6 @@ function runAsChild(path, flags) {
 
 const path = locate()
 const flags = process.argv.slice(2)
-// Since Node.js 22.15 the binary can take the place of this process.
-if ("execve" in process && typeof process.execve === "function" && isProgram(path))
-  process.execve(path, [path, ...flags], process.env)
+// The binary takes the place of this process, unless another runtime than Node.js lacks `execve`.
+if (process.execve && isProgram(path)) process.execve(path, [path, ...flags], process.env)
 else runAsChild(path, flags)

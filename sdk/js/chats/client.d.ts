@@ -12,8 +12,7 @@ export * from "./types"
 export interface ConnectOptions {
   /** Headers of each request. A function is called for each one, so it can renew a token. */
   headers?:
-    | RequestInit["headers"]
-    | (() => RequestInit["headers"] | Promise<RequestInit["headers"]>)
+    RequestInit["headers"] | (() => RequestInit["headers"] | Promise<RequestInit["headers"]>)
   credentials?: RequestInit["credentials"]
   fetch?: typeof fetch
   /** Members of `body` in each turn. A function is called for each turn. */

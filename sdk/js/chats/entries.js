@@ -54,4 +54,4 @@ class Entry {
   }
 }
 
-module.exports = { Entry }
+exports.Entry = Entry

@@ -32,8 +32,7 @@ export type ChatName = AnswerName
 
 /** A web `Request`, or the request of Node.js, Express or Fastify. */
 export type ChatRequest =
-  | Request
-  | { method?: string; url?: string; headers: object; body?: unknown }
+  Request | { method?: string; url?: string; headers: object; body?: unknown }
 
 type Shared =
   | "url"

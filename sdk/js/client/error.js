@@ -60,4 +60,8 @@ const guarded = (callback, report) => (value) =>
 const guardedOnError = (onError) =>
   guarded(onError, (own, error) => console.error("`onError` has thrown", own, "for", error))
 
-module.exports = { AnswerError, guarded, guardedOnError, hasStatus, isAbort }
+exports.AnswerError = AnswerError
+exports.guarded = guarded
+exports.guardedOnError = guardedOnError
+exports.hasStatus = hasStatus
+exports.isAbort = isAbort

@@ -193,7 +193,7 @@ class Exchange {
     const hasData = status < 300 && (outgoing.result || headers.has("stream-next-offset"))
     const maxBytes = hasData ? Infinity : MAX_ERROR_BYTES
     const pieces = []
-    for (let piece, size = 0; !isLive && (piece = await this.read()); ) {
+    for (let piece, size = 0; !isLive && (piece = await this.read());) {
       pieces.push(piece)
       if ((size += piece.length) > maxBytes) break
     }
@@ -237,7 +237,7 @@ class Exchange {
    */
   async forward(onPiece) {
     if (this.#head) this.#head.body.onPiece = onPiece
-    for (let piece; (piece = await this.read()); ) onPiece(piece)
+    for (let piece; (piece = await this.read());) onPiece(piece)
   }
 
   /**
@@ -276,4 +276,6 @@ class Exchange {
   }
 }
 
-module.exports = { Exchange, NotFromServer, Reply }
+exports.Exchange = Exchange
+exports.NotFromServer = NotFromServer
+exports.Reply = Reply

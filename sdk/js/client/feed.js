@@ -99,4 +99,4 @@ class Feed {
   }
 }
 
-module.exports = { Feed }
+exports.Feed = Feed

@@ -78,7 +78,7 @@ class Follower {
     const { signal } = this.#options
     this.#isUpToDate = page.isUpToDate
     this.accept(page.text, page.offset, page.isClosed)
-    for (let mayListen = true; ; ) {
+    for (let mayListen = true; ;) {
       if (this.#paused) await this.#resume()
       if (this.#isClosed || signal.aborted) return
       const feed = this.#feed()

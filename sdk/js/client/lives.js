@@ -176,4 +176,11 @@ async function replace(stream, settings) {
 const uniqueId = () =>
   Array.from({ length: 3 }, () => Math.random().toString(36).slice(2, 10)).join("")
 
-module.exports = { ASK_FOR_BATCH, GONE, Incarnation, create, creation, find, replace, uniqueId }
+exports.ASK_FOR_BATCH = ASK_FOR_BATCH
+exports.GONE = GONE
+exports.Incarnation = Incarnation
+exports.create = create
+exports.creation = creation
+exports.find = find
+exports.replace = replace
+exports.uniqueId = uniqueId

@@ -164,4 +164,4 @@ class Outlet {
   }
 }
 
-module.exports = { Outlet }
+exports.Outlet = Outlet

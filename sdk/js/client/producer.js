@@ -235,4 +235,4 @@ class Producer {
   }
 }
 
-module.exports = { Producer }
+exports.Producer = Producer

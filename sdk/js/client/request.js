@@ -78,7 +78,7 @@ const isTemporary = (status) =>
  * @returns {Promise<Reply & { isRepeated: boolean }>}
  */
 async function request(stream, init) {
-  for (let backoff, wasUnauthorized = false; ; ) {
+  for (let backoff, wasUnauthorized = false; ;) {
     const reply = await attempt(stream, init)
     if (init.signal?.aborted) throw init.signal.reason
     if (!(reply instanceof Error)) return Object.assign(reply, { isRepeated: Boolean(backoff) })

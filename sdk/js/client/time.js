@@ -69,4 +69,7 @@ class Backoff {
   }
 }
 
-module.exports = { Backoff, deferred, sleep, within }
+exports.Backoff = Backoff
+exports.deferred = deferred
+exports.sleep = sleep
+exports.within = within

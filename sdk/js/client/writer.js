@@ -351,4 +351,6 @@ const isReplaced = (error) => error instanceof AnswerError && error.code === "re
 /** @param {unknown} error */
 const isFenced = (error) => error instanceof AnswerError && error.problem === "stale_epoch"
 
-module.exports = { Writer, isFenced, isReplaced }
+exports.Writer = Writer
+exports.isFenced = isFenced
+exports.isReplaced = isReplaced

@@ -133,14 +133,12 @@ class Content {
   }
 }
 
-module.exports = {
-  Content,
-  NO_BYTES,
-  UTF_8,
-  dataOf,
-  fromBase64,
-  isEmpty,
-  markBlanks,
-  wholeLength,
-  withoutBlanks,
-}
+exports.Content = Content
+exports.NO_BYTES = NO_BYTES
+exports.UTF_8 = UTF_8
+exports.dataOf = dataOf
+exports.fromBase64 = fromBase64
+exports.isEmpty = isEmpty
+exports.markBlanks = markBlanks
+exports.wholeLength = wholeLength
+exports.withoutBlanks = withoutBlanks

@@ -90,4 +90,8 @@ function codeOf(status, problem) {
   return status >= 500 || [307, 308, 408, 429].includes(status) ? "unavailable" : "refused"
 }
 
-module.exports = { Detour, QUERY_ADVICE, StreamError, errorOf, errorOfUnexpected }
+exports.Detour = Detour
+exports.QUERY_ADVICE = QUERY_ADVICE
+exports.StreamError = StreamError
+exports.errorOf = errorOf
+exports.errorOfUnexpected = errorOfUnexpected

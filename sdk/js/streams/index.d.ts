@@ -71,8 +71,7 @@ export interface FollowManyOptions extends ReadOptions {
 
 /** Whether a reader is connected. If it is not, it keeps trying, and `error` is the reason. */
 export type Status =
-  | { connected: true; error?: undefined }
-  | { connected: false; error: StreamError }
+  { connected: true; error?: undefined } | { connected: false; error: StreamError }
 
 /** Data of a stream. The stream's type decides which member contains it; the others are empty. */
 export interface Content<Message = unknown> {

@@ -239,4 +239,4 @@ class OneStream {
   }
 }
 
-module.exports = { OneStream }
+exports.OneStream = OneStream

@@ -138,7 +138,7 @@ class Session {
         this.#report()
         if (batch) yield batch
       }
-      for (let bytes; (bytes = await exchange.read()); ) {
+      for (let bytes; (bytes = await exchange.read());) {
         this.#report()
         for (const event of parser.push(bytes)) {
           throwIfAborted(signal)

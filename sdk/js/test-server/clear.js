@@ -8,7 +8,7 @@ const BATCH = 50
 
 async function clear() {
   const streams = `${process.argv[2]}/v1/stream/`
-  for (let after = ""; after !== undefined; ) {
+  for (let after = ""; after !== undefined;) {
     const listing = await (
       await fetch(`${streams}?limit=${BATCH}&after=${encodeURIComponent(after)}`)
     ).json()

@@ -57,4 +57,6 @@ function damage(fault, body) {
   return damaged
 }
 
-module.exports = { Faults, damage, delay }
+exports.Faults = Faults
+exports.damage = damage
+exports.delay = delay

@@ -129,8 +129,10 @@ test("a save that is not awaited is stored before the end, or reported", async (
 test("a stop reaches a source that never waits", async () => {
   function* blocking() {
     for (;;)
-      yield (Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20),
-      Buffer.from("data: 1\n\n"))
+      yield (
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20),
+        Buffer.from("data: 1\n\n")
+      )
   }
   const client = watch(await worker(server).keep("blocks", typed(ReadableStream.from(blocking()))))
   await client.sees("data: 1")

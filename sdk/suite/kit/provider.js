@@ -72,8 +72,7 @@ export class Model {
 
   /** Breaks the connection, so that the application's client throws. */
   fail() {
-    // An invalid chunk, because `fetch` of Node.js 20 takes a mere close after `Connection: close`
-    // for the end.
+    // An invalid chunk, because a client may take a mere close after `Connection: close` for the end.
     this.#response?.socket?.end("?\r\n")
   }
 }

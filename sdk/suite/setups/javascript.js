@@ -67,22 +67,16 @@ export const JAVASCRIPT = {
   // The command `deno` of npm is a wrapper that does not pass signals on.
   deno: project(
     "deno",
-    ["deno@2.9.6"],
+    ["deno@2.9.10"],
     "node_modules/deno/deno run --allow-net=127.0.0.1 --allow-env --allow-read deno.js",
   ),
   workerd: {
     ...project(
       "workerd",
-      ["workerd@1.20261211.1", "esbuild@0.28.2"],
+      ["workerd@1.20270101.1", "esbuild@0.28.2"],
       "workerd serve workerd.capnp --socket-addr http=127.0.0.1:PORT",
       "esbuild workerd.js --bundle --format=esm --conditions=workerd,worker --log-level=warning --outfile=bundle.js",
     ),
     limits: { hasNoDeadline: true, exitsWithLastClient: true },
   },
-  // Without a limit, this version keeps more garbage than the test of a stalled client allows.
-  "oldest-node": project(
-    "oldest-node",
-    [EXPRESS, `node-linux-${process.arch}@18.0.0`],
-    "node --max-old-space-size=96 -r ./patient-model.cjs express.js",
-  ),
 }

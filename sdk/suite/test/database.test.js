@@ -12,11 +12,11 @@ import { startServer } from "../kit/servers.js"
 
 const PACKAGES = [
   "django==5.2.20",
-  "fastapi==0.168.5",
+  "fastapi==0.171.0",
   "gunicorn==27.0.1",
   "psycopg[binary,pool]~=3.2",
-  "sqlalchemy[asyncio]==2.1.10",
-  "uvicorn==0.58.0",
+  "sqlalchemy[asyncio]==2.1.11",
+  "uvicorn==0.59.1",
   "uvicorn-worker==0.4.0",
 ]
 const TABS = 50

@@ -151,7 +151,7 @@ class Campaign {
     for (const writer of slots) this.watch(this.keepAsking(writer))
     const roles = [servers, writers, readers]
     try {
-      for (let kills = 0; kills < KILLS; ) {
+      for (let kills = 0; kills < KILLS;) {
         // The limit on checks gives readers the time to notice dead workers.
         await this.until(
           "the workers are busy",

@@ -9,7 +9,6 @@ import { test } from "node:test"
 import { promisify } from "node:util"
 import { IS_LONG, ROOT } from "../../js/test/kit/index.mjs"
 import { newCertificate } from "../../js/test/kit/tls-faults.mjs"
-import { newestNode } from "../kit/install.js"
 import { SELECTED, prepare } from "../setups/index.js"
 
 const RUNTIMES = {
@@ -36,8 +35,8 @@ function overTls() {
 }
 
 if (IS_LONG) {
-  test("Node.js 26: the trials of readers pass over TLS", () =>
-    tryReader([newestNode()], join(ROOT, "sdk/js/streams/index.js"), { env: overTls() }))
+  test("Node.js: the trials of readers pass over TLS", () =>
+    tryReader([process.execPath], join(ROOT, "sdk/js/streams/index.js"), { env: overTls() }))
 }
 
 for (const [name, [program, ...flags]] of Object.entries(RUNTIMES)) {

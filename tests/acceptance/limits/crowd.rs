@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Connection, Request, Response, Server, Stream, binary, rig, spawn};
 use tokio::net::TcpStream;

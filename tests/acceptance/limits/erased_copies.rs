@@ -12,7 +12,7 @@ use axum::body::Body;
 use http_body_util::BodyExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::{
     AppendRequest, CreateRequest, EraseRequest, Offset, ReadFrom, StreamName, Streamkeeper,
     SystemConfig,

@@ -60,7 +60,7 @@ async fn live_readers_beyond_the_limit_are_refused_until_it_is_raised() {
         let mut connection = Connection::open(address).await;
         connection.write(&one.get(query).encode()).await;
         let status = connection.head().await.unwrap().status;
-        third = Some(connection).filter(|_| status == 200);
+        third = (status == 200).then_some(connection);
         third.is_some()
     })
     .await;

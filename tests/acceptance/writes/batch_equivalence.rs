@@ -9,7 +9,7 @@ use std::process::Command;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use streamkeeper_testkit::shared::start;
 use streamkeeper_testkit::subscription::body;

@@ -1,9 +1,9 @@
-// Since 7.1.17, the AI SDK lets a tool run while the model continues. For generated answers, the
+// The AI SDK lets a tool run while the model continues. For generated answers, the
 // stored message and the next prompt must equal those of the SDK.
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { convertToModelMessages, readUIMessageStream } from "ai-with-background-tools"
+import { convertToModelMessages, readUIMessageStream } from "ai"
 import { aiSdk } from "streamkeeper/chats"
 import { toPrompt } from "streamkeeper/prompt"
 import { IS_LONG, checkCases } from "../../../sdk/js/test/kit/index.mjs"

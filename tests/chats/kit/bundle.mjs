@@ -29,7 +29,8 @@ const asModules = {
     onLoad({ filter: /\.js$/ }, ({ path }) => ({
       contents: readFileSync(path, "utf8")
         .replace(/^const (\{[^}]*\}) = require\((".*")\)$/gm, "import $1 from $2")
-        .replace(/^module\.exports = /m, "export "),
+        .replace(/^module\.exports = /m, "export ")
+        .replace(/^exports\.(\w+) = \1$/gm, "export { $1 }"),
     })),
 }
 

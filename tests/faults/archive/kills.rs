@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_archive::Restore;
 use streamkeeper_archive::testing::{Effect, Fault, S3Server};
 use streamkeeper_testkit::rig;

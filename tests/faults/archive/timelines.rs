@@ -9,7 +9,7 @@ use std::process::Command;
 
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use streamkeeper_archive::testing::S3Server;
 use streamkeeper_testkit::rig::Signal;
@@ -217,12 +217,12 @@ impl Trial {
     }
 
     async fn check(&mut self, server: &CheckedServer) {
-        for (name, seen) in self.readers.clone().into_iter().choose_multiple(&mut self.random, 12) {
+        for (name, seen) in self.readers.clone().into_iter().sample(&mut self.random, 12) {
             let live = ["", "&live=long-poll", "&live=sse"][self.random.random_range(0..3)];
             self.check_reader(server, &name, &seen, live).await;
         }
         let mut next = None;
-        for (id, seen) in self.groups.clone().into_iter().choose_multiple(&mut self.random, 4) {
+        for (id, seen) in self.groups.clone().into_iter().sample(&mut self.random, 4) {
             next = Some(self.check_group(server, &id, &seen).await);
         }
         self.groups.extend(next.map(|id| (id, self.streams.clone())));

@@ -12,7 +12,7 @@ mod operations;
 use std::env;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::rig::{self, Tool};
 
 use self::conditions::Condition::{self, *};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::{Client, Stream, rig, spawn};
 use tokio::time::sleep;
 

@@ -9,8 +9,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 use streamkeeper_client::{Client, RetryPolicy};
+use streamkeeper_storage_jetstream::NatsOptions;
 use streamkeeper_testkit::rig::{self, Tool};
-use streamkeeper_testkit::{NatsServers, Server, binary};
+use streamkeeper_testkit::{NatsServers, Server, binary, eventually};
 
 use crate::cluster::authority::Authority;
 
@@ -76,6 +77,33 @@ async fn passwords_and_nkeys_over_tls_with_client_certificates() {
     is_refused(&nats, "keeper:hush@", &tls);
     is_refused(&nats, "keeper:hush%3A%20%40%2F@", &tls[..2]);
     is_refused(&nats, "keeper:hush%3A%20%40%2F@", &tls[2..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_with_a_private_ca_moves_to_a_server_that_it_has_discovered() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new();
+    let ca = write(dir.path(), "ca.pem", &authority.pem);
+    let [cert, key] = authority.server().write(dir.path(), "nats");
+    let tls = format!("tls {{ cert_file: {cert:?}, key_file: {key:?} }}");
+    let mut nats = NatsServers::start_with(3, &tls).unwrap();
+    for at in 0..3 {
+        nats.kill(at).unwrap();
+        nats.configure(at, "no_advertise: true", "no_advertise: false").unwrap();
+        nats.restart(at).unwrap();
+    }
+    nats.wait(0).unwrap();
+
+    let servers = nats.urls()[..1].to_vec();
+    let options = NatsOptions { servers, ca: Some(ca.into()), ..NatsOptions::default() };
+    let client = options.connect("test").await.unwrap();
+    eventually("a discovery", async || client.server_info().connect_urls.len() > 1).await;
+    let first = client.server_info().port;
+    nats.kill(0).unwrap();
+    eventually("another server", async || client.server_info().port != first).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

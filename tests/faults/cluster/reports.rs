@@ -100,7 +100,7 @@ async fn the_log_and_doctor_name_nodes_with_other_rules_and_clocks() {
     let bucket = nats.get_key_value("streamkeeper").await.unwrap();
     let url = format!("http://{}", rig::address());
     let heartbeats = streamkeeper_testkit::spawn(async move {
-        for beat in 1.. {
+        for beat in 1..=u64::MAX {
             let time = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(7200);
             let heartbeat = json!({
                 "url": url, "shards": {}, "leaving": true, "start": 1, "beat": beat, "version": 3,

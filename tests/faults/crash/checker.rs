@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::stream::offset;
 use streamkeeper_testkit::{Client, Request, spawn};
 
@@ -94,7 +94,7 @@ pub(crate) async fn check(ledger: &Arc<Ledger>, address: SocketAddr, seed: u64, 
         });
         touched.collect()
     };
-    let sample = ledger.solos.lock().keys().cloned().choose_multiple(&mut rng, SAMPLE);
+    let sample = ledger.solos.lock().keys().cloned().sample(&mut rng, SAMPLE);
     solos.extend(sample);
     let tasks: Vec<_> = (0..CHECKERS)
         .map(|part| {

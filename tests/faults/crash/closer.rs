@@ -1,6 +1,6 @@
 //! Streams that a producer appends to and then closes: no data may follow.
 
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper_testkit::{Client, Request};
 
 use crate::crash::ledger::Ledger;

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::link::Way;
 use streamkeeper_testkit::rig::nats::Damage;
 use streamkeeper_testkit::rig::{self, Signal, Tool};

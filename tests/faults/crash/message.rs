@@ -2,7 +2,7 @@
 //!
 //! Bytes: `KEY:padding;`, JSON: `{"k":"KEY","p":"padding"}`. A key holds no colon and no quote.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 /// The body of an append, and the bytes that it adds to its stream.

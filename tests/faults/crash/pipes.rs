@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::{Client, Request, binary, rig};
 use tempfile::TempDir;
 use tokio::join;

@@ -31,7 +31,7 @@ impl Probe<'_> {
             let shared = self.ledger.shared[self.index].lock();
             let all = shared.producers.iter().map(|(id, last)| (*id, *last));
             let some = if thorough { shared.producers.len() } else { PRODUCER_SAMPLE };
-            all.choose_multiple(rng, some)
+            all.sample(rng, some)
         };
         for (id, (epoch, seq)) in producers {
             let probe = self.append().producer(id, epoch, seq);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::{Client, Request, Response};
 
 use crate::crash::ledger::{Ledger, SEQUENCED, SHARED, count};

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper::supervisor::{Backoff, OnExhausted, StandardPolicy};
 use streamkeeper::{Builder, CrashVerdict, Streamkeeper};
 use tokio::time::sleep;

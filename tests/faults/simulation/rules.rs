@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use streamkeeper::protocol::stream::RetentionRules;
 use streamkeeper::{Retention, RetentionRule, Streamkeeper};

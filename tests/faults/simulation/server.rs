@@ -8,7 +8,7 @@ use axum::Router;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper::server::StoredNotes;
 use streamkeeper::storage::Storage;
 use streamkeeper::{Builder, SteadyClock, StreamName, Streamkeeper};

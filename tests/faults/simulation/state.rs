@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_storage_log::SimEnv;
 use streamkeeper_testkit_embedded::TestClock;
 use tokio::time::{advance, sleep};

@@ -4,7 +4,7 @@ use std::fmt;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 pub(super) const EVENTS: &str = "text/event-stream";
 const JSON: &str = "application/json";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use ring::rand::SystemRandom;
 use streamkeeper::Timestamp;
 use streamkeeper_auth::keys::LockedKeyFile;

@@ -1,6 +1,6 @@
 //! Random messages, their blanks, filters, and the changes that a fold keeps.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde_json::{Value, json};
 

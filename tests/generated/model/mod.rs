@@ -22,7 +22,7 @@ mod view;
 
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::NatsServers;
 use streamkeeper_testkit::rig::{self, Tool};
 

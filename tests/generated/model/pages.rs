@@ -1,6 +1,6 @@
 //! Reads that return one page: forwards, backwards, by number, compressed, by long-poll, and HEAD.
 
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper_testkit::{DEADLINE, Response};
 use tokio::time::{Duration, Instant, sleep};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::{OffsetToken, Request, Response, eventually};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper::server::{GroupUpdate, ServerExt};
 use streamkeeper::{Offset, ReadFrom, StreamName};
 use tokio::time::sleep;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper::supervisor::{ChildSpec, StandardPolicy};
 use streamkeeper::{ListenerStatus, Message, PendingUpdate, ReadError, ReadFrom, Update};
 use tokio::time::sleep;

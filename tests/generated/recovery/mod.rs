@@ -39,7 +39,7 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_testkit::rig;
 
 use self::faults::{Fault, Faults, Plan};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::server::{GroupUpdate, ServerExt};
 use streamkeeper::{
     AppendRequest, CreateRequest, Offset, Projection, ReadFrom, StreamName, Streamkeeper,

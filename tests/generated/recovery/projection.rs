@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper::{LoadError, Offset, Projection, ProjectionError, StreamName};
 use streamkeeper_client::transport::BoxError;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use streamkeeper::CreateRequest;
 use streamkeeper_client::consumer::{ConsumerExit, StreamOffsets};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use streamkeeper_client::{Writer, WriterBuilder, WriterError};
 use streamkeeper_http::HttpConfig;

@@ -16,7 +16,7 @@ use std::time::Duration;
 use axum::Router;
 use futures::FutureExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::server::RunningServer;
 use streamkeeper::{CreateRequest, ProgressError, ReadError, Streamkeeper};
 use streamkeeper_http::serve_until;

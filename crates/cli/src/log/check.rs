@@ -77,7 +77,7 @@ impl Check {
         let report = match checked {
             Ok(report) => report,
             Err(error) => {
-                Failure::general(refused(&self.dir, &error)).report();
+                Failure::general(refused(&self.dir, &error)).print();
                 return ExitCode::from(COULD_NOT_LOOK);
             }
         };

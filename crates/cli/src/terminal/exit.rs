@@ -159,16 +159,19 @@ impl Failure {
 
     /// Prints the message now. What remains is the exit code.
     pub(crate) fn reported(self) -> Self {
-        let code = self.code;
-        self.report();
-        Self { code, ..Self::quiet() }
+        self.print();
+        Self { code: self.code, ..Self::quiet() }
     }
 
     pub(crate) fn report(self) -> ExitCode {
+        self.print();
+        ExitCode::from(self.code as u8)
+    }
+
+    pub(crate) fn print(&self) {
         if !self.quiet {
             note_error(format_args!("streamkeeper: {self}"));
         }
-        ExitCode::from(self.code as u8)
     }
 }
 

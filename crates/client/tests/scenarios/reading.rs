@@ -48,6 +48,8 @@ async fn a_compressed_page_that_breaks_off_is_read_again() {
     let stream = bench.stream("numbers", "text/plain").await;
     let numbers: String = (0..50_000).map(|number| format!("{number},")).collect();
     stream.append(numbers.clone()).await.unwrap();
+    // Otherwise the client may find that the server is near enough for uncompressed pages.
+    let stream = stream.with_header(http::header::ACCEPT_ENCODING, "gzip");
     bench.proxy.script("GET", &[Fault::Truncate(20_000), Fault::Corrupt, Fault::Pass]);
     let all = stream.read_all("-1").await.unwrap();
     assert!(all.text().unwrap() == numbers);

@@ -4,17 +4,17 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-use parking_lot::RwLock;
+use parking_lot::RecursiveRwLock;
 
 use crate::peers::terms::Terms;
 
 /// For each shard, the term whose requests may continue on this node.
-pub(crate) struct Fences(Vec<RwLock<Option<u64>>>);
+pub(crate) struct Fences(Vec<RecursiveRwLock<Option<u64>>>);
 
 impl Fences {
     /// Creates closed fences.
     pub(crate) fn new(shards: u32) -> Self {
-        Self((0..shards).map(|_| RwLock::new(None)).collect())
+        Self((0..shards).map(|_| RecursiveRwLock::new(None)).collect())
     }
 
     /// Lets the requests of a term run.
@@ -33,7 +33,7 @@ impl Fences {
     }
 
     pub(crate) fn is_open(&self, shard: u32, term: u64) -> bool {
-        self.0.get(shard as usize).is_some_and(|open| *open.read_recursive() == Some(term))
+        self.0.get(shard as usize).is_some_and(|open| *open.read() == Some(term))
     }
 
     /// Polls `work` only while the fences are open for all `terms`. Otherwise drops it, and returns
@@ -43,7 +43,7 @@ impl Fences {
         poll_fn(|context| {
             // Recursive, because a fork may ask its own shard for its source.
             let hold = |(shard, term): (&u32, &u64)| {
-                let open = self.0.get(*shard as usize)?.read_recursive();
+                let open = self.0.get(*shard as usize)?.read();
                 (*open == Some(*term)).then_some(open)
             };
             match terms.iter().map(hold).collect::<Option<Vec<_>>>() {

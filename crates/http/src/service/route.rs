@@ -46,7 +46,7 @@ fn destination(api: &Api, target: &mut Target) -> Result<Destination, Problem> {
             return Ok(Destination::Batch);
         }
         // Subscriptions use full stream names and could match streams with other prefixes.
-        let route = Some(route).filter(|_| target.prefix.is_empty());
+        let route = target.prefix.is_empty().then_some(route);
         return route.map(Destination::Control).ok_or_else(Problem::nothing_here);
     }
     let path = below.strip_prefix('/').unwrap_or(below);

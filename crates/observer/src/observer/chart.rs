@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The size of the drawing in its own units.
 const WIDTH: f64 = 300.0;
@@ -26,7 +26,7 @@ pub(super) struct Chart<'a> {
 }
 
 impl Chart<'_> {
-    pub(super) fn render(&self) -> Markup {
+    pub(super) fn render(&self) -> Html {
         let Self { title, cause, unit, idle, lines } = self;
         let top = ceiling(lines.iter().flat_map(|(_, values)| values).copied().fold(0.0, f64::max));
         let now = self.now();

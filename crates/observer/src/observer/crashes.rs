@@ -3,7 +3,7 @@
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::supervisor::ExitReason;
 use streamkeeper::{CrashReport, CrashVerdict, StreamName};
 
@@ -28,7 +28,7 @@ pub(super) fn link(root: &str, name: &str) -> String {
     format!("{root}crashes?stream={}", format::path_of(name))
 }
 
-fn content(state: &ObserverState, name: Option<&StreamName>) -> Markup {
+fn content(state: &ObserverState, name: Option<&StreamName>) -> Html {
     let reports = match name {
         Some(name) => state.keeper.crash_reports_of(name),
         None => state.keeper.crash_reports(),
@@ -46,7 +46,7 @@ fn content(state: &ObserverState, name: Option<&StreamName>) -> Markup {
 }
 
 /// Renders one report.
-pub(super) fn card(state: &ObserverState, root: &str, report: &CrashReport) -> Markup {
+pub(super) fn card(state: &ObserverState, root: &str, report: &CrashReport) -> Html {
     let (class, verdict) = verdict(report);
     let (cause, message) = cause(&report.cause);
     let age = state.keeper.now().since(report.at);

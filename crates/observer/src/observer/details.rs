@@ -1,6 +1,6 @@
 //! Details of one stream: its producers, source, forks and subscriptions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::{ProducerInfo, StreamDetails, StreamName};
 
 use super::ObserverState;
@@ -13,7 +13,7 @@ pub(super) fn sections(
     root: &str,
     name: &StreamName,
     of: &StreamDetails,
-) -> Markup {
+) -> Html {
     html! {
         @if of.producer_count > 0 { (producers(state, of)) }
         @if of.forked_from.is_some() || of.fork_count > 0 { (forks(root, name, of)) }
@@ -28,7 +28,7 @@ pub(super) fn sections(
     }
 }
 
-fn producers(state: &ObserverState, of: &StreamDetails) -> Markup {
+fn producers(state: &ObserverState, of: &StreamDetails) -> Html {
     let left_out = of.producer_count - of.producers.len();
     let columns = [
         Column::text("Id"),
@@ -55,7 +55,7 @@ fn producers(state: &ObserverState, of: &StreamDetails) -> Markup {
 }
 
 /// Renders the fork tree.
-fn forks(root: &str, name: &StreamName, of: &StreamDetails) -> Markup {
+fn forks(root: &str, name: &StreamName, of: &StreamDetails) -> Html {
     let link =
         |name: &StreamName| html! { a href={ (root) "streams/" (format::path(name)) } { (name) } };
     let left_out = of.fork_count - of.forks.len();

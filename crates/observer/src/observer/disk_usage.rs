@@ -2,7 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::{DiskUsage, StreamName, UsageEntry, UsageTotals};
 
 use super::{Mounted, unavailable};
@@ -40,7 +40,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Disk usage", page).await
 }
 
-fn content(usage: &DiskUsage, links_streams: bool) -> Markup {
+fn content(usage: &DiskUsage, links_streams: bool) -> Html {
     let DiskUsage { prefix, total, entries, others, .. } = usage;
     let named = |entry: &UsageEntry| row(name(prefix, entry, links_streams), entry.totals, *total);
     let mut rows: Vec<_> = entries.iter().map(named).collect();
@@ -68,7 +68,7 @@ fn content(usage: &DiskUsage, links_streams: bool) -> Markup {
 }
 
 /// Renders links to the nearest levels above the prefix.
-fn levels(prefix: &str) -> Markup {
+fn levels(prefix: &str) -> Html {
     let mut end = 0;
     let segments = prefix.split_inclusive('/').map(|segment| {
         end += segment.len();
@@ -86,7 +86,7 @@ fn levels(prefix: &str) -> Markup {
 }
 
 /// Renders the name of an entry: a link to the next level, or to the page of its stream.
-fn name(prefix: &str, entry: &UsageEntry, links_streams: bool) -> Markup {
+fn name(prefix: &str, entry: &UsageEntry, links_streams: bool) -> Html {
     let segment = entry.name.strip_prefix(prefix).unwrap_or_default();
     let label = if segment.is_empty() { &entry.name } else { segment };
     let target = if segment.ends_with('/') {
@@ -107,7 +107,7 @@ fn link(prefix: &str) -> String {
     format!("disk-usage?prefix={}", format::path_of(prefix))
 }
 
-fn row(name: Markup, part: UsageTotals, total: UsageTotals) -> Vec<Markup> {
+fn row(name: Html, part: UsageTotals, total: UsageTotals) -> Vec<Html> {
     let size = format::bytes(part.bytes);
     let label = format!("{size} of {}", format::bytes(total.bytes));
     vec![

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, future};
 use http::header::CONTENT_TYPE;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::{QuarantinedStream, SupervisionEvent};
 
 use super::recent_events::{self, RecentEvent};
@@ -25,7 +25,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Events", async { Ok(content(&state)) }).await
 }
 
-fn content(state: &ObserverState) -> Markup {
+fn content(state: &ObserverState) -> Html {
     let quarantined = state.keeper.quarantined();
     html! {
         h1 { "Events" }

@@ -2,7 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::server::ServerExt;
 
 use super::chart::Chart;
@@ -19,7 +19,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Home", async { Ok(content(&state).await) }).await
 }
 
-async fn content(state: &ObserverState) -> Markup {
+async fn content(state: &ObserverState) -> Html {
     let tree = state.keeper.tree().await;
     let readers = state.keeper.reader_count();
     let uptime = state.keeper.now().since(state.started);
@@ -65,7 +65,7 @@ async fn content(state: &ObserverState) -> Markup {
     }
 }
 
-fn charts(state: &ObserverState) -> Markup {
+fn charts(state: &ObserverState) -> Html {
     let points = state.history.points();
     let values = |value: fn(&Point) -> f64| points.iter().map(value).collect::<Vec<f64>>();
     let rate = |title, cause, value| {
@@ -88,7 +88,7 @@ fn charts(state: &ObserverState) -> Markup {
     }
 }
 
-fn health(state: &ObserverState) -> Markup {
+fn health(state: &ObserverState) -> Html {
     let findings = state.source.findings();
     let system = state.keeper.health().err();
     let is_well = system.is_none() && !findings.iter().any(|finding| finding.stops_work);
@@ -121,7 +121,7 @@ fn health(state: &ObserverState) -> Markup {
     }
 }
 
-fn cluster(cluster: &ObservedCluster) -> Markup {
+fn cluster(cluster: &ObservedCluster) -> Html {
     let list =
         |shards: &[u32]| shards.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let columns = [Column::text("Node"), Column::text("Reached at"), Column::text("Shards")];
@@ -140,7 +140,7 @@ fn cluster(cluster: &ObservedCluster) -> Markup {
     }
 }
 
-fn meter(usage: &Usage) -> Markup {
+fn meter(usage: &Usage) -> Html {
     let show = |value: u64| if usage.bytes { format::bytes(value) } else { format::count(value) };
     let text = format!("{} of {}", show(usage.used), show(usage.limit));
     let percent = u128::from(usage.used) * 100 / u128::from(usage.limit).max(1);

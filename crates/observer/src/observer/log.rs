@@ -2,7 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Mounted, ObserverState, act};
 
@@ -14,7 +14,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Log", async { Ok(content(&state)) }).await
 }
 
-fn content(state: &ObserverState) -> Markup {
+fn content(state: &ObserverState) -> Html {
     let filter = state.source.log_filter();
     html! {
         h1 { "Log" }
@@ -34,7 +34,7 @@ fn content(state: &ObserverState) -> Markup {
 }
 
 /// Renders lines of the log, newest first.
-fn lines(lines: &[String]) -> Markup {
+fn lines(lines: &[String]) -> Html {
     html! {
         section {
             h2 { "Last lines" }
@@ -54,7 +54,7 @@ fn has_level(line: &str, level: &str) -> bool {
     line.get(..100.min(line.len())).unwrap_or(line).contains(level)
 }
 
-fn form(state: &ObserverState, filter: &str) -> Markup {
+fn form(state: &ObserverState, filter: &str) -> Html {
     html! {
         form action="log" method="post" {
             label for="filter" { "Log from now on" }

@@ -2,7 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::{RetentionStatus, Timestamp};
 
 use super::{Mounted, ObserverState, stream, unavailable};
@@ -21,7 +21,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Retention", content).await
 }
 
-async fn content(state: &ObserverState, status: &RetentionStatus) -> Markup {
+async fn content(state: &ObserverState, status: &RetentionStatus) -> Html {
     let listing = state.keeper.retention().streams(None, SHOWN);
     let mut rows = Vec::with_capacity(listing.names.len());
     for name in &listing.names {

@@ -1,6 +1,6 @@
 //! The streams with the highest figures: they usually cause the load of a system.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::StreamProcess;
 
 use super::ObserverState;
@@ -17,7 +17,7 @@ const FIGURES: &[(&str, &str)] = &[
 ];
 
 /// Renders the stream with the highest value of each figure, unless that is zero.
-pub(super) fn section(state: &ObserverState) -> Markup {
+pub(super) fn section(state: &ObserverState) -> Html {
     let streams = state.keeper.processes(None, usize::MAX).streams;
     let highest = |(sort, title): &(&str, &str)| {
         let order = ProcessOrder::named(sort)?;
@@ -37,7 +37,7 @@ pub(super) fn section(state: &ObserverState) -> Markup {
     }
 }
 
-fn row(sort: &str, title: &str, stream: &StreamProcess, value: u64) -> Vec<Markup> {
+fn row(sort: &str, title: &str, stream: &StreamProcess, value: u64) -> Vec<Html> {
     let value = if sort == "bytes" { format::bytes(value) } else { format::count(value) };
     vec![
         html! { a href={ "streams?sort=" (sort) "&descending=1" } { (title) } },

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::storage::{CacheStats, DurationCounts, FileStats, StorageStats};
 
 use super::{Mounted, ObserverState};
@@ -16,7 +16,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Storage", async { Ok(content(&state)) }).await
 }
 
-fn content(state: &ObserverState) -> Markup {
+fn content(state: &ObserverState) -> Html {
     html! {
         h1 { "Storage" }
         dl.facts {
@@ -29,7 +29,7 @@ fn content(state: &ObserverState) -> Markup {
     }
 }
 
-fn figures(stats: &StorageStats) -> Markup {
+fn figures(stats: &StorageStats) -> Html {
     let garbage = share(stats.garbage_bytes, stats.segments.bytes);
     html! {
         section {
@@ -62,7 +62,7 @@ fn files(files: FileStats) -> String {
     }
 }
 
-fn cache(cache: CacheStats) -> Markup {
+fn cache(cache: CacheStats) -> Html {
     let reads = cache.hits + cache.misses;
     html! {
         dl.facts {
@@ -80,7 +80,7 @@ fn share(part: u64, whole: u64) -> Option<String> {
 }
 
 /// Renders a bar for each doubling of the time.
-fn histogram(counts: &DurationCounts) -> Markup {
+fn histogram(counts: &DurationCounts) -> Html {
     let mut bars = BTreeMap::<u64, u64>::new();
     for (bound, count) in counts.buckets() {
         let micros = u64::try_from(bound.as_micros()).unwrap_or(u64::MAX);

@@ -6,7 +6,7 @@ use http::StatusCode;
 use http::header::HOST;
 use http::request::Parts;
 use http::uri::Authority;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::server::ServerExt;
 use streamkeeper::{
     Expiry, Limits, Message, Metadata, Offset, ReadError, ReadFrom, Retention, StreamDetails,
@@ -45,7 +45,7 @@ async fn content(
     request: &Parts,
     root: &str,
     name: &StreamName,
-) -> Result<Markup, Response> {
+) -> Result<Html, Response> {
     let stream = state.keeper.metadata(name).await.map_err(|error| match error {
         ReadError::NotFound => StatusCode::NOT_FOUND.into_response(),
         ReadError::Gone => StatusCode::GONE.into_response(),
@@ -111,7 +111,7 @@ fn facts(
     limits: &Limits,
     details: &StreamDetails,
     is_quarantined: bool,
-) -> Markup {
+) -> Html {
     let now = state.keeper.now();
     let left = details.expires_at.map(|at| format::duration(at.since(now)));
     let ends = match (stream.expiry, left) {
@@ -136,7 +136,7 @@ fn facts(
 }
 
 /// Renders what clients and logs call the stream, folded.
-fn identifiers(stream: &Metadata) -> Markup {
+fn identifiers(stream: &Metadata) -> Html {
     html! {
         details.more id="identifiers" {
             summary { "Offsets and identifiers" }
@@ -174,7 +174,7 @@ fn keeps_messages(retention: &Retention) -> String {
     format!("at most {}", limits.join(", "))
 }
 
-fn process_facts(state: &ObserverState, process: &StreamProcess) -> Markup {
+fn process_facts(state: &ObserverState, process: &StreamProcess) -> Html {
     html! {
         dl.facts {
             div { dt { "Live readers" } dd { (format::count(process.readers() as u64)) } }
@@ -193,7 +193,7 @@ async fn messages(
     request: &Parts,
     name: &StreamName,
     stream: &Metadata,
-) -> Result<Markup, Response> {
+) -> Result<Html, Response> {
     let asked = parameter(request, "offset").and_then(|offset| offset.parse::<Offset>().ok());
     if matches!(stream.expiry, Expiry::Ttl(_)) && asked.is_none() {
         let earliest = stream.earliest_offset;
@@ -237,7 +237,7 @@ async fn messages(
     })
 }
 
-fn row(message: &Message, is_json: bool) -> Markup {
+fn row(message: &Message, is_json: bool) -> Html {
     let shown = &message.data[..message.data.len().min(SHOWN_BYTES)];
     let cut = message.data.len() - shown.len();
     let text = std::str::from_utf8(shown).ok().map(str::to_owned);
@@ -271,7 +271,7 @@ fn is_erased(text: &str) -> bool {
 }
 
 /// Renders 16 bytes a line, in two columns that can wrap on a narrow screen.
-fn hex(bytes: &[u8]) -> Markup {
+fn hex(bytes: &[u8]) -> Html {
     let column = |show: fn(&u8) -> String, between: &str| {
         let line = |row: &[u8]| row.iter().map(show).collect::<Vec<_>>().join(between);
         bytes.chunks(16).map(line).collect::<Vec<_>>().join("\n")

@@ -4,7 +4,7 @@
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::{StreamName, StreamProcess, Timestamp};
 
 use super::{Mounted, ObserverState, parameter, tree, unavailable};
@@ -37,7 +37,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Streams", content).await
 }
 
-fn table(state: &ObserverState, request: &Parts) -> Markup {
+fn table(state: &ObserverState, request: &Parts) -> Html {
     let search = parameter(request, "q").unwrap_or_default();
     let sort = parameter(request, "sort").unwrap_or_else(|| "name".to_owned());
     let descends = parameter(request, "descending").is_some();
@@ -76,7 +76,7 @@ fn table(state: &ObserverState, request: &Parts) -> Markup {
     }
 }
 
-fn row(stream: &StreamProcess, now: Timestamp) -> Vec<Markup> {
+fn row(stream: &StreamProcess, now: Timestamp) -> Vec<Html> {
     let count = |count: u64| html! { (format::count(count)) };
     vec![
         html! { a href={ "streams/" (format::path(&stream.name)) } { (stream.name) } },
@@ -92,7 +92,7 @@ fn row(stream: &StreamProcess, now: Timestamp) -> Vec<Markup> {
     ]
 }
 
-fn search_form(search: &str, all: bool) -> Markup {
+fn search_form(search: &str, all: bool) -> Html {
     html! {
         form.search action="streams" method="get" role="search" {
             @if all { input type="hidden" name="all" value="1"; }
@@ -121,7 +121,7 @@ fn link(search: &str, sort: &str, descends: bool, page: usize) -> String {
     format!("streams?{}", link.finish())
 }
 
-async fn names(state: &ObserverState, request: &Parts) -> Result<Markup, Response> {
+async fn names(state: &ObserverState, request: &Parts) -> Result<Html, Response> {
     let prefix = parameter(request, "q").unwrap_or_default();
     let after = parameter(request, "after").and_then(|after| StreamName::new(&after).ok());
     let listing =

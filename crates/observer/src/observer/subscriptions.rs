@@ -4,7 +4,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::SubscriptionError;
 use streamkeeper::protocol::subscription::{
     Backlog, Delivery, Description, LinkPage, LinkType, Status, SubscriptionId,
@@ -25,7 +25,7 @@ pub(super) async fn list(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Subscriptions", table(&state, &request)).await
 }
 
-async fn table(state: &ObserverState, request: &Parts) -> Result<Markup, Response> {
+async fn table(state: &ObserverState, request: &Parts) -> Result<Html, Response> {
     let after = parameter(request, "after").and_then(|after| SubscriptionId::new(&after).ok());
     let subscriptions = state.keeper.subscriptions();
     let ids = subscriptions.list(after.as_ref(), ROWS).await.map_err(|_| unavailable())?;
@@ -34,7 +34,11 @@ async fn table(state: &ObserverState, request: &Parts) -> Result<Markup, Respons
         let page = LinkPage { after: None, limit: 1 };
         // A subscription deleted meanwhile has no row.
         let Ok(found) = subscriptions.get_page(id, page).await else { continue };
-        rows.push(row(&found, subscriptions.backlog(id).await.ok(), failure(state, id)));
+        rows.push(row(
+            &found,
+            subscriptions.backlog(id).await.ok(),
+            failure(state, id).unwrap_or_default(),
+        ));
     }
     let columns = [
         Column::text("Id"),
@@ -55,7 +59,7 @@ async fn table(state: &ObserverState, request: &Parts) -> Result<Markup, Respons
     })
 }
 
-fn row(found: &Description, backlog: Option<Backlog>, failure: Markup) -> Vec<Markup> {
+fn row(found: &Description, backlog: Option<Backlog>, failure: Html) -> Vec<Html> {
     let config = &found.config;
     vec![
         html! { a href={ "subscriptions/" (format::segment(found.id.as_str())) } { (found.id) } },
@@ -86,15 +90,14 @@ fn behind(backlog: Option<Backlog>) -> String {
 }
 
 /// Renders the last failed webhook call; nothing if there was none.
-fn failure(state: &ObserverState, id: &SubscriptionId) -> Markup {
-    html! {
-        @if let Some(failure) = state.keeper.subscriptions().last_webhook_failure(id) {
-            (failure.cause) ", " (format::duration(state.keeper.now().since(failure.at))) " ago"
-        }
-    }
+fn failure(state: &ObserverState, id: &SubscriptionId) -> Option<Html> {
+    let failure = state.keeper.subscriptions().last_webhook_failure(id)?;
+    Some(html! {
+        (failure.cause) ", " (format::duration(state.keeper.now().since(failure.at))) " ago"
+    })
 }
 
-fn delivery(subscription: &Description) -> Markup {
+fn delivery(subscription: &Description) -> Html {
     html! {
         @match &subscription.config.delivery {
             Delivery::Webhook { url } => { "webhook " (url) },
@@ -103,7 +106,7 @@ fn delivery(subscription: &Description) -> Markup {
     }
 }
 
-fn status(status: Status) -> Markup {
+fn status(status: Status) -> Html {
     match status {
         Status::Active => html! { span.badge.good { "active" } },
         Status::Failed => html! { span.badge.bad { "failing" } },
@@ -125,7 +128,7 @@ async fn one(
     state: &ObserverState,
     request: &Parts,
     id: &SubscriptionId,
-) -> Result<Markup, Response> {
+) -> Result<Html, Response> {
     let after = parameter(request, "after").and_then(|after| after.parse().ok());
     let page = LinkPage { after, limit: LINKS };
     let found = state.keeper.subscriptions().get_page(id, page).await;
@@ -143,8 +146,7 @@ async fn one(
             div { dt { "Lease" } dd { (format::duration(found.config.lease_ttl)) } }
             div { dt { "Created" } dd { (format::utc(found.created_at)) " UTC" } }
         }
-        @let failure = failure(state, id);
-        @if !failure.0.is_empty() { p.notice { "Last webhook error: " (failure) } }
+        @if let Some(failure) = failure(state, id) { p.notice { "Last webhook error: " (failure) } }
         section {
             h2 { "Streams" }
             @if found.links.is_empty() { p.muted { "No stream belongs to it." } }
@@ -156,7 +158,7 @@ async fn one(
     })
 }
 
-async fn links(state: &ObserverState, found: &Description) -> Markup {
+async fn links(state: &ObserverState, found: &Description) -> Html {
     let mut ends = Vec::with_capacity(found.links.len());
     for link in &found.links {
         ends.push(state.keeper.metadata(&link.path).await.ok().map(|stream| stream.next_offset));

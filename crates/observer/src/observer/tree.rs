@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::supervisor::{ChildCounts, ChildState};
 use streamkeeper::{NodeKind, StreamActivity, SupervisorInfo, TreeNode};
 
@@ -36,7 +36,7 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     state.show(&request, &base, "Supervision tree", async { Ok(content(&state).await) }).await
 }
 
-async fn content(state: &ObserverState) -> Markup {
+async fn content(state: &ObserverState) -> Html {
     let root = state.keeper.tree_root().await;
     let page = TreePage { state, root: &root };
     html! {
@@ -65,7 +65,7 @@ struct TreePage<'a> {
 }
 
 impl TreePage<'_> {
-    fn node(&self, node: &TreeNode) -> Markup {
+    fn node(&self, node: &TreeNode) -> Html {
         let shown = self.shown_children(node);
         let counts =
             node.supervisor.as_ref().map(|supervisor| supervisor.counts).unwrap_or_default();
@@ -104,7 +104,7 @@ impl TreePage<'_> {
         was_restarted && up_since.elapsed() < HIGHLIGHT
     }
 
-    fn row(&self, node: &TreeNode) -> Markup {
+    fn row(&self, node: &TreeNode) -> Html {
         let (class, state) = describe(&node.state);
         let has_restarted = self.has_just_restarted(node);
         let job = JOBS.iter().find(|(path, _)| *path == node.path).map(|(_, job)| *job);
@@ -129,7 +129,7 @@ impl TreePage<'_> {
         }
     }
 
-    fn button(&self, node: &TreeNode) -> Markup {
+    fn button(&self, node: &TreeNode) -> Html {
         match node.state {
             _ if node.path.is_empty() => html! {},
             ChildState::Running => {
@@ -144,7 +144,7 @@ impl TreePage<'_> {
     }
 }
 
-fn name(node: &TreeNode) -> Markup {
+fn name(node: &TreeNode) -> Html {
     let link = match node.kind {
         NodeKind::Stream => Some(format!("streams/{}", format::path_of(&node.id))),
         NodeKind::Subscription => Some(format!("subscriptions/{}", format::segment(&node.id))),
@@ -158,7 +158,7 @@ fn name(node: &TreeNode) -> Markup {
     }
 }
 
-fn rules(supervisor: &SupervisorInfo) -> Markup {
+fn rules(supervisor: &SupervisorInfo) -> Html {
     html! {
         span.rules {
             code { (supervisor.strategy) } ", "
@@ -171,7 +171,7 @@ fn rules(supervisor: &SupervisorInfo) -> Markup {
 }
 
 /// Renders the numbers of children that are down. The page may not have a row for each.
-fn troubles(counts: ChildCounts) -> Markup {
+fn troubles(counts: ChildCounts) -> Html {
     html! {
         @if counts.quarantined > 0 { a.badge.bad href="events" { (format::count(counts.quarantined as u64)) " in quarantine" } }
         @if counts.restarting > 0 { span.badge.warn { (format::count(counts.restarting as u64)) " restarting" } }
@@ -179,7 +179,7 @@ fn troubles(counts: ChildCounts) -> Markup {
 }
 
 /// Renders the number of restarts. That of a stream is a link to its crash reports.
-fn restarts(node: &TreeNode) -> Markup {
+fn restarts(node: &TreeNode) -> Html {
     let text = match node.restarts {
         0 if node.last_exit.is_none() => return html! {},
         0 => "crashed".to_owned(),
@@ -194,7 +194,7 @@ fn restarts(node: &TreeNode) -> Markup {
 }
 
 /// Renders the number of children without a row, with a link to their list.
-fn others(kind: NodeKind, count: usize) -> Markup {
+fn others(kind: NodeKind, count: usize) -> Html {
     let page = match kind {
         NodeKind::Stream => "streams",
         NodeKind::Subscription => "subscriptions",
@@ -230,7 +230,7 @@ fn describe(state: &ChildState) -> (&'static str, &'static str) {
 }
 
 /// Renders the state of a stream.
-pub(super) fn badge(state: &StreamActivity) -> Markup {
+pub(super) fn badge(state: &StreamActivity) -> Html {
     let (class, text) = match state {
         StreamActivity::Running => ("good", "running"),
         StreamActivity::Starting => ("warn", "starting"),

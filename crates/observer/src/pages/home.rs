@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use http::HeaderMap;
 use http::header::{ACCEPT, HOST};
 use http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::{Metadata, StreamName};
 
 use super::{Site, parameter};
@@ -159,7 +159,7 @@ async fn listing(site: &Site, request: &Parts, tenant: &str) -> Option<Streams> 
     Some(Streams { prefix, rows, next: next.as_ref().and_then(shown) })
 }
 
-fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: bool) -> Markup {
+fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: bool) -> Html {
     // Commands to try come first until there are streams.
     let is_new = streams.is_none_or(|list| list.rows.is_empty() && list.prefix.is_empty());
     html! {
@@ -201,7 +201,7 @@ fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: boo
 
 /// Renders commands that can be pasted into a shell. The script replaces the address by that of the
 /// page, which a proxy may have changed. Unless the server is open to everyone, they need a key.
-fn commands(site: &Site, request: &Parts, is_open: bool) -> Markup {
+fn commands(site: &Site, request: &Parts, is_open: bool) -> Html {
     let host = request.headers.get(HOST).and_then(|host| host.to_str().ok());
     let host = host.or(request.uri.authority().map(|host| host.as_str()));
     let address = html! {
@@ -225,7 +225,7 @@ fn commands(site: &Site, request: &Parts, is_open: bool) -> Markup {
     }
 }
 
-fn table(site: &Site, streams: &Streams) -> Markup {
+fn table(site: &Site, streams: &Streams) -> Html {
     let Streams { prefix, rows, next } = streams;
     let now = site.keeper.now();
     let link = |prefix: &str, after: Option<&StreamName>| {

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::request::Parts;
-use maud::{Markup, html};
+use maud::{Html, html};
 use streamkeeper::{Expiry, Metadata, Offset, ReadError, StreamName};
 
 use super::{Site, parameter, recent_offset};
@@ -121,7 +121,7 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    fn content(&self) -> Markup {
+    fn content(&self) -> Html {
         let Self { name, stream, .. } = self;
         let kind = stream.content_type.as_str();
         let mode = self.mode();
@@ -191,7 +191,7 @@ impl View<'_> {
     }
 
     /// Renders a notice if the page does not begin with the first message. An image is shown whole.
-    fn older(&self) -> Markup {
+    fn older(&self) -> Html {
         let earliest = self.stream.earliest_offset.position();
         html! {
             @if self.mode() != "image" && self.start().position() > earliest {
@@ -200,7 +200,7 @@ impl View<'_> {
         }
     }
 
-    fn append_form(&self) -> Markup {
+    fn append_form(&self) -> Html {
         let kind = &self.stream.content_type;
         let takes_file = !self.is_text() && !kind.is_json();
         html! {
@@ -315,7 +315,7 @@ fn size(stream: &Metadata) -> String {
 
 /// Renders the expiry. The script counts down to a fixed time. A TTL restarts with each read,
 /// including those of the page.
-fn ends(stream: &Metadata) -> Markup {
+fn ends(stream: &Metadata) -> Html {
     let text = match stream.expiry {
         Expiry::Never => "never".to_owned(),
         Expiry::Ttl(ttl) => format!("{} after its last use", format::duration(ttl.duration())),

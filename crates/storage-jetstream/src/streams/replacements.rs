@@ -30,7 +30,8 @@ impl Replacements {
 
     /// The replacements of a checkpoint, with `copies` in the form of [`copies`](Self::copies).
     pub(crate) fn of(copies: &[u64], obsolete: Vec<u64>) -> Self {
-        let copies = copies.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+        let copies =
+            copies.as_chunks().0.iter().map(|&[original, copy]| (original, copy)).collect();
         Self { copies, obsolete, is_announced: false }
     }
 

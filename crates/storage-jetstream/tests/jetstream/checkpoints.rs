@@ -5,7 +5,7 @@
 
 use async_nats::HeaderMap;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage};
 use streamkeeper_testkit::rig::{self, Tool};

@@ -4,7 +4,7 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_storage_jetstream::JetStreamOptions;
 use streamkeeper_testkit::NatsServers;
 use streamkeeper_testkit::rig::nats::Damage;

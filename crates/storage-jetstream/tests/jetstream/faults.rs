@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_storage::{Storage, StorageError};
 use streamkeeper_storage_jetstream::JetStreamStorage;

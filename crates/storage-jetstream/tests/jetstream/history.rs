@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::{Record, StreamId};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_nats::jetstream::stream::{Config, Stream};
 use futures::future::join_all;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Storage, StorageError};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamSnapshot, JetStreamStorage};

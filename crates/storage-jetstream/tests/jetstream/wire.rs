@@ -69,7 +69,7 @@ async fn carry(
         let is_read = start.contains("Sk: ") && start.contains("Nats-Sequence");
         let is_lost = (is_read || start.contains(FRAGILE))
             && until_loss
-                .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+                .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
                 .is_ok_and(|left| left == 1);
         let time = per_megabyte * (operation.len() >> 10) as u32 / 1024;
         if !time.is_zero() {

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Record, StreamState};
 use streamkeeper_storage::{Range, Storage};

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::FutureExt;
-use parking_lot::RwLock;
+use parking_lot::RecursiveRwLock;
 use streamkeeper_protocol::stream::{Numbered, Run, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
@@ -42,7 +42,7 @@ const CALL_CHECKS: (u32, Duration) = (200, Duration::from_millis(5));
 /// Forwards to a storage while one is attached.
 pub(crate) struct AttachedStorage {
     /// The backend, or the error of all calls.
-    backend: RwLock<Outcome<Backend>>,
+    backend: RecursiveRwLock<Outcome<Backend>>,
     /// The runtime for the calls of threads that have none.
     executor: Handle,
     /// The time limit of a call, if there is one.
@@ -57,7 +57,7 @@ impl AttachedStorage {
     pub(super) fn new(executor: Handle, time_limit: Duration) -> Self {
         let time_limit = Some(time_limit).filter(|time_limit| !time_limit.is_zero());
         Self {
-            backend: RwLock::new(Err(not_open())),
+            backend: RecursiveRwLock::new(Err(not_open())),
             commits: time_limit
                 .map(|time_limit| CommitDeadlines::new(executor.clone(), time_limit)),
             executor,
@@ -116,12 +116,12 @@ impl AttachedStorage {
     }
 
     fn get(&self) -> Outcome<Backend> {
-        self.backend.read_recursive().clone()
+        self.backend.read().clone()
     }
 
     /// Makes a call that does not block. A panic unwinds.
     fn with<T>(&self, call: impl FnOnce(&dyn Storage) -> T) -> Outcome<T> {
-        match &*self.backend.read_recursive() {
+        match &*self.backend.read() {
             Ok(storage) => Ok(call(&***storage)),
             Err(error) => Err(error.clone()),
         }

@@ -157,7 +157,7 @@ impl Pool {
 
     fn take(&self, bytes: usize) -> Result<(), Unavailable> {
         let take = |left: usize| left.checked_sub(bytes);
-        let taken = self.left.fetch_update(Ordering::Acquire, Ordering::Relaxed, take);
+        let taken = self.left.try_update(Ordering::Acquire, Ordering::Relaxed, take);
         taken.map(|_| ()).map_err(|_| Unavailable::Overloaded)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng as _, SeedableRng};
 use streamkeeper_protocol::Timestamp;
 use streamkeeper_protocol::stream::StreamId;
 use uuid::Builder;

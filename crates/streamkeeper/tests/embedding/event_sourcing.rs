@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::storage::StorageError;
 use streamkeeper::supervisor::Supervisor;
 use streamkeeper::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::server::ServerExt;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{ReadFrom, StreamName, Streamkeeper};

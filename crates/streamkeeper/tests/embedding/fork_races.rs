@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{AppendError, CreateRequest, DeleteError, ReadError, StreamName, Streamkeeper};
 use streamkeeper_testkit::spawn;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper::{
     CreateRequest, Listener, ListenerStatus, Offset, ReadError, ReadFrom, Retention, Streamkeeper,

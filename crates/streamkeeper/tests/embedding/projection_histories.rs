@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::supervisor::{
     Backoff, Intensity, NoObserver, StandardPolicy, Supervisor, SupervisorFlags,
 };

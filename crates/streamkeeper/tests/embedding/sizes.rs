@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::storage_log::{Repair, check};
 use streamkeeper::{
     AppendRequest, CreateRequest, ReadFrom, Retention, RetentionRule, StreamName, Streamkeeper,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::Streamkeeper;
 use streamkeeper::supervisor::{Backoff, StandardPolicy};
 use streamkeeper_testkit::spawn;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::protocol::subscription::SubscriptionId;
 use streamkeeper::server::ServerExt;
 use streamkeeper::storage::{Storage, StorageError};

@@ -1,6 +1,6 @@
 //! Generates scenarios. The comments name what they avoid, because it has no imitation.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use streamkeeper_supervisor::Restart::{Permanent, Temporary, Transient};

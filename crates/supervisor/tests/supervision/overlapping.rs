@@ -151,7 +151,7 @@ async fn a_child_that_keeps_failing_waits_each_time_and_reaches_the_limit() {
     let began = Instant::now();
     recorder.started("b", 1).await.kill();
     let crash_often = async {
-        for starts in 1.. {
+        for starts in 1..=usize::MAX {
             sleep(7 * SECOND).await;
             recorder.started("a", starts).await.kill();
         }

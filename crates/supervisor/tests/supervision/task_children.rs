@@ -149,7 +149,7 @@ async fn a_task_past_its_intensity_is_quarantined_and_can_be_lifted() {
     let left = fails.clone();
     let policy = eager().intensity(2, Duration::from_secs(60));
     let spec = ChildSpec::task("a", policy, move |context| {
-        let failed = left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
+        let failed = left.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1));
         async move {
             if failed.is_ok() {
                 return Err(ChildFailure::new("not yet"));

@@ -12,9 +12,8 @@ pub fn repository() -> &'static Path {
 
 /// The target directory of cargo, where the programs that tests need are installed.
 pub(crate) fn target_dir() -> io::Result<PathBuf> {
-    // target/debug/deps/test, target/debug/examples/example or target/release/program
+    // A test is in target/debug/build/PACKAGE/HASH/out, and a program in target/debug or below it.
     let executable = env::current_exe()?;
-    let is_profile = |folder: &&Path| !folder.ends_with("deps") && !folder.ends_with("examples");
-    let profile = executable.ancestors().skip(1).find(is_profile);
+    let profile = executable.ancestors().find(|folder| folder.join("build").is_dir());
     Ok(profile.and_then(Path::parent).ok_or(io::ErrorKind::NotFound)?.to_owned())
 }

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::SystemTime;
 
-/// The oldest Node.js version that the pinned vitest supports.
-pub const OLDEST: (u32, u32) = (20, 19);
+/// The oldest major version of Node.js that the npm package supports.
+const OLDEST: u32 = 26;
 
 /// The reason why the JavaScript tests cannot run here; `None` if they can.
 fn missing() -> Option<String> {
@@ -17,16 +17,14 @@ fn missing() -> Option<String> {
     };
     let version = String::from_utf8_lossy(&output.stdout);
     let version = version.trim();
-    let (major, minor) = OLDEST;
     match parse(version) {
         Some(found) if found >= OLDEST => None,
-        _ => Some(format!("Node.js {major}.{minor} or newer is needed, found {version:?}")),
+        _ => Some(format!("Node.js {OLDEST} or newer is needed, found {version:?}")),
     }
 }
 
-fn parse(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.strip_prefix('v')?.split('.').map(|number| number.parse().ok());
-    Some((numbers.next()??, numbers.next()??))
+fn parse(version: &str) -> Option<u32> {
+    version.strip_prefix('v')?.split('.').next()?.parse().ok()
 }
 
 /// Installs the packages pinned by the `package-lock.json` of a folder, unless they are installed
@@ -75,7 +73,7 @@ mod tests {
 
     #[test]
     fn versions_compare_by_number() {
-        assert_eq!(parse("v20.19.2"), Some((20, 19)));
+        assert_eq!(parse("v20.19.2"), Some(20));
         assert!(parse("v20.9.0") < Some(OLDEST));
         assert!(parse("v100.0.0") >= Some(OLDEST));
         assert_eq!(parse("command not found"), None);

@@ -197,4 +197,4 @@ class Page {
   }
 }
 
-module.exports = { Page }
+exports.Page = Page

@@ -78,7 +78,7 @@ class Route {
         await this.#fetch(url, { signal: connection.signal }, "text/event-stream")
       ).body?.getReader()
       const parser = new EventParser()
-      for (let piece; (piece = await reader?.read()) && !piece.done && !signal.aborted; ) {
+      for (let piece; (piece = await reader?.read()) && !piece.done && !signal.aborted;) {
         for (const { data } of parser.push(piece.value)) {
           const frame = JSON.parse(data)
           silenceMs ??= Math.max(LEAST_SILENCE_MS, MISSED_HEARTBEATS * frame.heartbeat)

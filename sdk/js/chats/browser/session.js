@@ -226,7 +226,7 @@ class Session {
   /** @param {AbortSignal} left */
   async #follow(left) {
     onPresence(() => this.#attempt.abort(), left)
-    for (let failures = 0; !left.aborted; ) {
+    for (let failures = 0; !left.aborted;) {
       const attempt = (this.#attempt = new AbortController())
       let pauseMs
       try {
@@ -329,4 +329,4 @@ function pause(ms, signal) {
   })
 }
 
-module.exports = { Session }
+exports.Session = Session

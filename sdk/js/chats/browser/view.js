@@ -136,4 +136,4 @@ class View {
   }
 }
 
-module.exports = { View }
+exports.View = View

@@ -291,4 +291,4 @@ class Feed {
   }
 }
 
-module.exports = { Feed }
+exports.Feed = Feed

@@ -17,7 +17,7 @@ async function namesBelow(parent) {
   /** @type {string[]} */
   const names = []
   try {
-    for (let after; ; ) {
+    for (let after; ;) {
       const page = await readPage(folder, after)
       for (const { name } of page.streams) names.push(name)
       if (page.next === undefined) return names

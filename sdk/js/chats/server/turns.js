@@ -257,4 +257,6 @@ async function preventContinuation(chat, log, record) {
   }
 }
 
-module.exports = { Claim, stop, storeAnswers }
+exports.Claim = Claim
+exports.stop = stop
+exports.storeAnswers = storeAnswers

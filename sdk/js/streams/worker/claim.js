@@ -99,7 +99,7 @@ class Claim {
     const { path } = item
     let cursor = item.acked_offset
     let reader = new OneStream({ offset: cursor })
-    for (let isAtEnd = false; !isAtEnd && !this.#isOver; ) {
+    for (let isAtEnd = false; !isAtEnd && !this.#isOver;) {
       const page = await this.#read(path, reader, signal)
       if (this.#isOver || this.#refused.has(path)) return
       if (page instanceof StreamError) {
@@ -195,4 +195,4 @@ class Claim {
   }
 }
 
-module.exports = { Claim }
+exports.Claim = Claim

@@ -147,4 +147,4 @@ class Lease {
   }
 }
 
-module.exports = { Lease }
+exports.Lease = Lease

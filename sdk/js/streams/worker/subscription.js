@@ -158,7 +158,7 @@ class Subscription {
   async read(name, reader, signal) {
     const url = this.#urlOf(name)
     // Text that begins inside a character takes further requests.
-    for (const { offset } = reader; reader.offset === offset; ) {
+    for (const { offset } = reader; reader.offset === offset;) {
       const parameters = new URLSearchParams()
       if (reader.prepare(parameters, 0).isLive) break
       const query = Object.fromEntries(parameters)
@@ -208,4 +208,5 @@ class Subscription {
 const malformed = (url, cause) =>
   new StreamError("unavailable", `GET ${url}: the response is malformed`, { status: 200, cause })
 
-module.exports = { Subscription, retryAfterOf }
+exports.Subscription = Subscription
+exports.retryAfterOf = retryAfterOf

@@ -131,4 +131,4 @@ class Unfinished {
   }
 }
 
-module.exports = { Unfinished }
+exports.Unfinished = Unfinished

@@ -197,4 +197,5 @@ class Link {
   }
 }
 
-module.exports = { FRESH_MS, Link }
+exports.FRESH_MS = FRESH_MS
+exports.Link = Link

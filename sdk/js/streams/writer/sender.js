@@ -261,4 +261,4 @@ class Sender extends Producer {
   }
 }
 
-module.exports = { Sender }
+exports.Sender = Sender

@@ -57,7 +57,8 @@ export class Trial {
       const hasMissed = this.#faults.some(({ done }) => !done)
       assert.ok(!hasMissed, "a fault has not happened")
     } catch (error) {
-      throw new Error([error.message, ...this.#jobs.map(({ errors }) => errors)].join("\n"))
+      const said = [error.message, ...this.#jobs.map(({ errors }) => errors)]
+      throw new Error(said.join("\n"), { cause: error })
     } finally {
       for (const { child } of this.#jobs) child.kill("SIGKILL")
       this.#network.stop()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{LocalBoxFuture, join_all};
 use futures::{FutureExt, StreamExt, stream};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{Request, Stream, rig, until};

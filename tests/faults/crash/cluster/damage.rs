@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, SyncCheck};
 use streamkeeper_testkit::rig::nats::Damage;
 use tokio::task::block_in_place;

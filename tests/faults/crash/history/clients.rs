@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use streamkeeper_testkit::{Client, Request, Response, spawn};
 use tokio::task::JoinHandle;

@@ -1,6 +1,6 @@
 //! Readers: each program reads from where the last one was interrupted, until the stream is closed.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::io::AsyncReadExt;
 use tokio::process::Command;

@@ -1,7 +1,7 @@
 //! The data that a stream gets, known in advance: at any time the stream is a prefix of it.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Content types that cut the body of a live append into messages in different ways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use streamkeeper_testkit::token::position;
 use streamkeeper_testkit::{Client, Request};

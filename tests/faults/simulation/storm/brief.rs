@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper::StreamName;
 use streamkeeper_testkit::Response;
 use streamkeeper_testkit_embedded::history::{CallResult, Seen};

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper_protocol::stream::Record;
 use streamkeeper_testkit::Response;
 use streamkeeper_testkit_embedded::history::{self, Call, CallResult, Durable, Seen};

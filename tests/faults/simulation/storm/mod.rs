@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper::storage::Storage;
 use streamkeeper_testkit::{Request, Response};
 use streamkeeper_testkit_embedded::racing;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_storage::{Entry, StorageError};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use streamkeeper_testkit_embedded::racing::{Embedded, Racer, Target};
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crc32c::crc32c_append;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::server::ServerExt;
 use streamkeeper::{Offset, Page, ReadError, ReadFrom, Unavailable};
 use tokio::time::{sleep, timeout};

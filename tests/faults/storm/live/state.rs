@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::{ContentType, StreamName, Streamkeeper};
 use streamkeeper_testkit_embedded::FaultyStorage;
 use tokio::time::sleep;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::storage::StorageError;
 use streamkeeper::{AppendError, AppendOutcome, AppendRequest, Producer, Unavailable};
 use streamkeeper_protocol::ProducerId;

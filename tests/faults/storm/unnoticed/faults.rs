@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::server::ServerExt;
 use streamkeeper::{NodeKind, StreamName};
 use streamkeeper_testkit_embedded::FaultyStorage;

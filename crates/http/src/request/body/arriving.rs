@@ -35,7 +35,7 @@ impl Pool {
     /// in the same step. Otherwise the last two bodies could refuse each other.
     fn take(&self, more: usize, held: usize) -> bool {
         let take = |left: usize| Some(left.checked_sub(more).unwrap_or_else(|| left + held));
-        let before = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let before = self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         before.is_ok_and(|left| left >= more)
     }
 

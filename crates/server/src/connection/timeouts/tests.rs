@@ -185,7 +185,7 @@ fn with_queued_data() -> Vec<(Watched, Option<OpenRequest>, (u32, CloseReason))>
         (true, false, false, (40, CloseReason::PingTimeout)),
     ] {
         let mut watched = Watched::new();
-        let request = Some(OpenRequest::begin(&watched.activity, true)).filter(|_| is_open);
+        let request = is_open.then_some(OpenRequest::begin(&watched.activity, true));
         watched.queue(1 << 20);
         if is_blocked {
             watched.activity.sent(None);

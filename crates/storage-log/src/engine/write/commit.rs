@@ -8,7 +8,7 @@ use streamkeeper_protocol::stream::Record;
 use streamkeeper_storage::{Entry, StorageError, is_note};
 use tokio::time::Instant;
 
-use super::batch::{Batch, Staged, Submission};
+use super::batch::{Batch, Submission};
 use crate::engine::index::slot::{JournalRef, Slot};
 use crate::engine::index::stream::Stream;
 use crate::engine::{CurrentSegment, Engine};
@@ -182,8 +182,8 @@ impl Engine {
             .iter()
             .map(|pending| pending.stream.as_ref().map(|stream| stream.name.clone()))
             .collect();
-        let staged: Vec<Staged> = batch.staged.drain(..).collect();
-        let completers: Vec<_> = batch.completers.drain(..).collect();
+        let staged = std::mem::take(&mut batch.staged);
+        let completers = std::mem::take(&mut batch.completers);
         let mut refused = std::mem::take(&mut batch.refused);
         batch.clear();
         for (staged, completer) in staged.into_iter().zip(completers) {

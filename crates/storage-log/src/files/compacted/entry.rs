@@ -231,7 +231,7 @@ pub(crate) fn unknown_version(file: &dyn File) -> io::Result<Option<u8>> {
     let Some((header, salts)) = begin.split_at_checked(HEADER_BYTES as usize) else {
         return Ok(None);
     };
-    let is_intact = salts.chunks_exact(SALT_COPY_BYTES).any(|copy| {
+    let is_intact = salts.as_chunks::<SALT_COPY_BYTES>().0.iter().any(|copy| {
         let (salt, crc) = copy.split_at(8);
         crc.starts_with(&crc32c::append(crc32c::of(header), salt).to_le_bytes())
     });

@@ -4,7 +4,7 @@
 //! `STREAMKEEPER_CLOCK_HISTORIES` sets the number of histories.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, Timestamp};
 use streamkeeper_testkit::rig;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::{Offset, Projection, ProjectionError, StreamName};
 use tokio::time::sleep;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use streamkeeper::protocol::subscription::{ClaimRequest, Claimed};
 use streamkeeper::{AckError, Offset, ReadFrom, Streamkeeper};
 use streamkeeper_testkit::{rig, spawn};
