@@ -9,7 +9,7 @@ export interface Options {
   /** URL below which each store has its stream, for example `http://localhost:4437/v1/stream/stores`. */
   url: string
   /** Returns headers for a request, for example `Authorization`. Gets the `syncPayload` of the store. */
-  headers?: (payload: Schema.JsonValue | undefined) => Record<string, string>
+  headers?: (payload: Schema.Json | undefined) => Record<string, string>
 }
 
 /** Metadata of an event. A read from `offset` returns all later events, and possibly some earlier ones. */
@@ -28,14 +28,18 @@ const PAGE_BYTES = "1048576"
 const MAX_COMPARED = 1000
 
 /** 12 retries in about 25 seconds, which is longer than a restart of the server. */
-const retries = Schedule.exponential("100 millis").pipe(
-  Schedule.union(Schedule.spaced("3 seconds")),
+const retries = Schedule.min([Schedule.exponential("100 millis"), Schedule.spaced("3 seconds")]).pipe(
   Schedule.jittered,
-  Schedule.intersect(Schedule.recurs(12)),
+  Schedule.upTo({ times: 12 }),
 )
 
-const Events = Schema.parseJson(Schema.Array(LiveStoreEvent.Global.Encoded))
-const Problem = Schema.parseJson(Schema.Struct({ code: Schema.String }))
+/** JSON omits `args` if it is `undefined`, but the schema of LiveStore requires the key. */
+const StoredEvent = Schema.Struct({
+  ...LiveStoreEvent.Global.Encoded.fields,
+  args: Schema.Any.pipe(Schema.withDecodingDefaultKey(Effect.undefined)),
+})
+const Events = Schema.fromJsonString(Schema.Array(StoredEvent))
+const Problem = Schema.fromJsonString(Schema.Struct({ code: Schema.String }))
 
 /** Whether a later request may succeed. 507 is excluded: the stream or the disk is full. */
 const isTemporary = (status: number) => status === 408 || status === 429 || (status >= 500 && status !== 507)
@@ -53,7 +57,7 @@ export const makeSyncBackend =
       const stream = `${url}/${encodeURIComponent(storeId)}`
       const isConnected = yield* SubscriptionRef.make(false)
       const setConnected = (value: boolean) =>
-        Effect.flatMap(isConnected.get, (old) => (old === value ? Effect.void : SubscriptionRef.set(isConnected, value)))
+        SubscriptionRef.updateSome(isConnected, (old) => (old === value ? Option.none() : Option.some(value)))
 
       /** Sends a request once. Temporary failures are `IsOfflineError`. */
       const send = (request: Request) =>
@@ -69,7 +73,8 @@ export const makeSyncBackend =
         }).pipe(
           Effect.timeout(REQUEST_TIMEOUT),
           Effect.mapError((cause) => {
-            const isInvalid = cause._tag === "RequestError" && cause.reason !== "Transport"
+            const reason = cause._tag === "HttpClientError" ? cause.reason._tag : undefined
+            const isInvalid = reason === "InvalidUrlError" || reason === "EncodeError"
             return isInvalid ? new UnknownError({ cause }) : new IsOfflineError({ cause })
           }),
           Effect.filterOrFail(
@@ -102,9 +107,9 @@ export const makeSyncBackend =
       const read = (offset: string, parameters: Record<string, string> = {}) =>
         exchange(HttpClientRequest.get(stream, { urlParams: { offset, ...parameters } })).pipe(
           Effect.repeat({ until: ({ status, isClosed }) => status !== 204 || isClosed }),
-          Effect.flatMap((page) => Effect.map(Schema.decode(Events)(page.body || "[]"), (events) => ({ ...page, events }))),
+          Effect.bind("events", ({ body }) => Schema.decodeEffect(Events)(body || "[]")),
           Effect.mapError((cause) => {
-            if (cause._tag === "ParseError") return new UnknownError({ cause, note: `${stream} has data other than events` })
+            if (cause._tag === "SchemaError") return new UnknownError({ cause, note: `${stream} has data other than events` })
             if (cause._tag !== "UnknownError" || cause.payload?.code !== "offset_stale") return cause
             // The stream was deleted and created again, without the events that this client has.
             return new BackendIdMismatchError({ expected: "an offset of the current stream", received: offset })
@@ -159,13 +164,13 @@ export const makeSyncBackend =
         Effect.catchIf(
           append(batch),
           (error) => error._tag === "UnknownError" && error.payload?.status === 413 && batch.length > 1,
-          () => Effect.zipRight(push(batch.slice(0, batch.length / 2)), push(batch.slice(batch.length / 2))),
+          () => Effect.andThen(push(batch.slice(0, batch.length / 2)), push(batch.slice(batch.length / 2))),
         )
 
       const pull: SyncBackend.SyncBackend<Position>["pull"] = (cursor, options) => {
         const after = Option.match(cursor, { onNone: () => 0, onSome: (_) => _.eventSequenceNumber })
         const start = Option.match(Option.flatMap(cursor, (_) => _.metadata), { onNone: () => "-1", onSome: (_) => _.offset })
-        return Stream.paginateEffect({ offset: start, isLive: false }, ({ offset, isLive }) =>
+        return Stream.paginate({ offset: start, isLive: false }, ({ offset, isLive }) =>
           Effect.map(read(offset, { "page-size": PAGE_BYTES, ...(isLive ? LONG_POLL : {}) }), (page) => {
             const { events, next, isUpToDate, isClosed } = page
             const batch = events.map((eventEncoded, index) => ({
@@ -177,14 +182,15 @@ export const makeSyncBackend =
               pageInfo: isUpToDate ? SyncBackend.pageInfoNoMore : SyncBackend.pageInfoMoreUnknown,
             }
             const isLast = isUpToDate && (options?.live !== true || isClosed)
-            return [item, isLast ? Option.none() : Option.some({ offset: next, isLive: isUpToDate })]
+            return [[item], isLast ? Option.none() : Option.some({ offset: next, isLive: isUpToDate })]
           }),
         )
       }
 
       const ping = Effect.asVoid(attempt(HttpClientRequest.head(stream)))
       // LiveStore pushes only while `isConnected`, so a push cannot notice that the server is back.
-      yield* Effect.whenEffect(ping, Effect.negate(isConnected.get)).pipe(
+      const isOffline = Effect.map(SubscriptionRef.get(isConnected), (value) => !value)
+      yield* Effect.when(ping, isOffline).pipe(
         Effect.ignore,
         Effect.schedule(Schedule.spaced("5 seconds")),
         Effect.forkScoped,

@@ -18,9 +18,9 @@ const layer = Effect.gen(function* () {
     makeProvider: makeSyncBackend({ url: `http://127.0.0.1:${port}/v1/stream/stores` }),
     turnBackendOffline: stop,
     turnBackendOnline: start,
-    providerSpecific: undefined,
+    providerSpecific: {},
   }
-}).pipe(Layer.scoped(SyncProviderImpl), UnknownError.mapToUnknownErrorLayer)
+}).pipe(Layer.effect(SyncProviderImpl), UnknownError.mapToUnknownErrorLayer)
 
 export const providerRegistry = { streamkeeper: { name: "Streamkeeper", layer, prepare: Effect.void } }
-export const providerKeys = ["streamkeeper"] as const
+export const selectedProviderKeys = () => ["streamkeeper"] as const

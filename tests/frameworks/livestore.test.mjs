@@ -12,10 +12,11 @@ import { freePort } from "../../sdk/js/test/kit/index.mjs"
 const example = join(import.meta.dirname, "../../examples/livestore")
 const { resolve } = createRequire(join(example, "package.json"))
 
-execFileSync(process.execPath, [resolve("typescript/bin/tsc")], { cwd: example, stdio: "inherit" })
+execFileSync(process.execPath, ["node_modules/typescript/bin/tsc"], { cwd: example, stdio: "inherit" })
 const { makeSyncBackend } = await import(pathToFileURL(join(example, "dist/provider.js")))
 const effect = await import(pathToFileURL(resolve("@livestore/utils/effect")))
-const { Effect, Exit, FetchHttpClient, HttpClient, HttpClientError, HttpClientResponse, Option, Scope, Stream } = effect
+const { Effect, Exit, Option, Scope, Stream, SubscriptionRef } = effect
+const { FetchHttpClient, HttpClient, HttpClientError, HttpClientResponse } = effect
 
 // With port 0, each start would pick another one.
 const port = await freePort()
@@ -34,7 +35,7 @@ function connect(storeId, transform = (response) => response) {
   return makeSyncBackend({ url })({ storeId, clientId: "client", payload: undefined }).pipe(
     Effect.updateService(HttpClient.HttpClient, HttpClient.transform(transform)),
     Effect.provide(FetchHttpClient.layer),
-    Scope.extend(scope),
+    Scope.provide(scope),
     Effect.runPromise,
   )
 }
@@ -46,14 +47,13 @@ const events = (first, last, clientId = "a") =>
     return { name: "added", args: { text: `${seqNum} ü` }, seqNum, parentSeqNum: seqNum - 1, clientId, sessionId: "s" }
   })
 
-const push = (backend, batch) => Effect.runPromise(Effect.either(backend.push(batch)))
-const pushed = async (backend, batch) => assert.equal((await push(backend, batch))._tag, "Right")
-const failure = (result) => (assert.equal(result._tag, "Left"), result.left)
+const push = (backend, batch) => Effect.runPromise(Effect.result(backend.push(batch)))
+const pushed = async (backend, batch) => assert.equal((await push(backend, batch))._tag, "Success")
+const failure = (result) => (assert.equal(result._tag, "Failure"), result.failure)
+const isConnected = (backend) => Effect.runPromise(SubscriptionRef.get(backend.isConnected))
 
 /** All pages of a pull. */
-const pull = async (backend, cursor = Option.none()) => [
-  ...(await Effect.runPromise(Stream.runCollect(backend.pull(cursor)))),
-]
+const pull = (backend, cursor = Option.none()) => Effect.runPromise(Stream.runCollect(backend.pull(cursor)))
 const pulled = async (backend, cursor) =>
   (await pull(backend, cursor)).flatMap(({ batch }) => batch.map((_) => _.eventEncoded))
 
@@ -65,7 +65,7 @@ function follow(backend, count, cursor = Option.none()) {
     Stream.take(count),
     Stream.runCollect,
   )
-  return Effect.runPromise(Effect.map(events, (all) => [...all].map((_) => _.eventEncoded)))
+  return Effect.runPromise(Effect.map(events, (all) => all.map((_) => _.eventEncoded)))
 }
 const cursorOf = ({ eventEncoded, metadata }) => Option.some({ eventSequenceNumber: eventEncoded.seqNum, metadata })
 
@@ -87,6 +87,26 @@ test("a client gets the events after its cursor", async () => {
   }
 })
 
+test("events are stored and read in the form that the provider for LiveStore 0.4 wrote", async () => {
+  const stored = [
+    '{"name":"added","args":{"text":"ü"},"seqNum":1,"parentSeqNum":0,"clientId":"a","sessionId":"s"}',
+    '{"name":"added","args":null,"seqNum":2,"parentSeqNum":1,"clientId":"a","sessionId":"s"}',
+    '{"name":"added","seqNum":3,"parentSeqNum":2,"clientId":"a","sessionId":"s"}',
+  ]
+  const body = `[${stored}]`
+  const args = [{ text: "ü" }, null, undefined]
+  const batch = events(1, 3).map((event, index) => ({ ...event, args: args[index] }))
+
+  await fetch(`${url}/earlier`, { method: "PUT", headers: { "content-type": "application/json" }, body })
+  const backend = await connect("earlier")
+  assert.deepEqual(await pulled(backend), batch)
+  await pushed(backend, [...batch, ...events(4, 4)])
+  assert.deepEqual(await pulled(backend), [...batch, ...events(4, 4)])
+
+  await pushed(await connect("current"), batch)
+  assert.equal(await (await fetch(`${url}/current?offset=-1`)).text(), body)
+})
+
 test("of two clients with the same parent, one is told that the server is ahead", async () => {
   const [one, other] = [await connect("conflict"), await connect("conflict")]
   await pushed(one, events(1, 2))
@@ -96,8 +116,8 @@ test("of two clients with the same parent, one is told that the server is ahead"
   const results = await Promise.all(
     [one, other].map((backend, index) => push(backend, events(4, 5, `client ${index}`))),
   )
-  assert.deepEqual(results.map((_) => _._tag).sort(), ["Left", "Right"])
-  const winner = results.findIndex((_) => _._tag === "Right")
+  assert.deepEqual(results.map((_) => _._tag).sort(), ["Failure", "Success"])
+  const winner = results.findIndex((_) => _._tag === "Success")
   assert.equal(failure(results[1 - winner])._tag, "ServerAheadError")
   assert.deepEqual(await pulled(one), [...events(1, 2), ...events(3, 3, "b"), ...events(4, 5, `client ${winner}`)])
 })
@@ -108,10 +128,10 @@ test("events are stored once if the response to their push is lost", async () =>
   const backend = await connect("lost", (response, request) => {
     if (request.method !== "POST" || lost === 0) return response
     lost--
-    const error = new HttpClientError.RequestError({ request, reason: "Transport" })
+    const error = new HttpClientError.HttpClientError({ reason: new HttpClientError.TransportError({ request }) })
     return response.pipe(
       Effect.tap(() => Effect.promise(async () => meanwhile())),
-      Effect.zipRight(Effect.fail(error)),
+      Effect.andThen(Effect.fail(error)),
     )
   })
   const other = await connect("lost")
@@ -140,13 +160,13 @@ test("a live pull survives a restart of the server", async () => {
   const all = follow(reader, 4)
   await pushed(writer, events(3, 3))
   await server.stop()
-  const error = failure(await Effect.runPromise(Effect.either(writer.ping)))
+  const error = failure(await Effect.runPromise(Effect.result(writer.ping)))
   assert.equal(error._tag, "IsOfflineError")
-  assert.equal(await Effect.runPromise(writer.isConnected.get), false)
+  assert.equal(await isConnected(writer), false)
   const push = pushed(writer, events(4, 4))
   await server.start()
   await push
-  assert.equal(await Effect.runPromise(writer.isConnected.get), true)
+  assert.equal(await isConnected(writer), true)
   assert.deepEqual(await all, events(1, 4))
 })
 
@@ -189,6 +209,14 @@ test("other data in the stream is an error, and its end ends a live pull", async
   assert.deepEqual([error._tag, error.note], ["UnknownError", `${url}/other has data other than events`])
 })
 
+test("an invalid URL is an error, and not a reason to try again", async () => {
+  const backend = await connect("invalid", (_, request) => {
+    const reason = new HttpClientError.InvalidUrlError({ request })
+    return Effect.fail(new HttpClientError.HttpClientError({ reason }))
+  })
+  assert.equal(failure(await push(backend, events(1, 1)))._tag, "UnknownError")
+})
+
 test("a request is repeated if the server is overloaded, but not if the stream is full", async () => {
   let requests = 0
   const answers = [503, 429]
@@ -203,5 +231,5 @@ test("a request is repeated if the server is overloaded, but not if the stream i
   assert.deepEqual([answers, requests], [[], 4])
   const { payload } = failure(await push(backend, events(2, 3)))
   assert.deepEqual([payload, requests], [{ status: 507, code: "stream_limit_reached" }, 5])
-  assert.equal(await Effect.runPromise(backend.isConnected.get), true)
+  assert.equal(await isConnected(backend), true)
 })
