@@ -37,8 +37,20 @@ const retries = Schedule.min([Schedule.exponential("100 millis"), Schedule.space
 const StoredEvent = Schema.Struct({
   ...LiveStoreEvent.Global.Encoded.fields,
   args: Schema.Any.pipe(Schema.withDecodingDefaultKey(Effect.undefined)),
+  exactArgs: Schema.optionalKey(Schema.fromJsonString(Schema.Any)),
 })
 const Events = Schema.fromJsonString(Schema.Array(StoredEvent))
+
+/**
+ * The server replaces half of a surrogate pair. LiveStore would not recognize the changed event, and push it again
+ * endlessly. So such arguments are also stored as a string of JSON, in which the half is only an escape.
+ */
+const toStored = (event: Event) => {
+  const exactArgs = JSON.stringify(event.args ?? null)
+  return /\\ud[89a-f]/.test(exactArgs) ? { ...event, exactArgs } : event
+}
+const fromStored = ({ exactArgs, ...event }: typeof StoredEvent.Type): Event => ({ ...event, args: exactArgs ?? event.args })
+
 const Problem = Schema.fromJsonString(Schema.Struct({ code: Schema.String }))
 
 /** Whether a later request may succeed. 507 is excluded: the stream or the disk is full. */
@@ -107,7 +119,7 @@ export const makeSyncBackend =
       const read = (offset: string, parameters: Record<string, string> = {}) =>
         exchange(HttpClientRequest.get(stream, { urlParams: { offset, ...parameters } })).pipe(
           Effect.repeat({ until: ({ status, isClosed }) => status !== 204 || isClosed }),
-          Effect.bind("events", ({ body }) => Schema.decodeEffect(Events)(body || "[]")),
+          Effect.bind("events", ({ body }) => Effect.map(Schema.decodeEffect(Events)(body || "[]"), (all) => all.map(fromStored))),
           Effect.mapError((cause) => {
             if (cause._tag === "SchemaError") return new UnknownError({ cause, note: `${stream} has data other than events` })
             if (cause._tag !== "UnknownError" || cause.payload?.code !== "offset_stale") return cause
@@ -148,7 +160,8 @@ export const makeSyncBackend =
               continue
             }
             const request = HttpClientRequest.post(stream, { headers: { "if-match": end.offset } })
-            const { status, next } = yield* exchange(HttpClientRequest.bodyText(request, JSON.stringify(rest), "application/json"))
+            const body = JSON.stringify(rest.map(toStored))
+            const { status, next } = yield* exchange(HttpClientRequest.bodyText(request, body, "application/json"))
             if (status !== 412) {
               tail = { offset: next, seqNum: rest.at(-1)!.seqNum }
               return

@@ -107,6 +107,15 @@ test("events are stored and read in the form that the provider for LiveStore 0.4
   assert.equal(await (await fetch(`${url}/current?offset=-1`)).text(), body)
 })
 
+test("an event with half of a surrogate pair is read back exactly, and stored once", async () => {
+  const backend = await connect("halves")
+  const batch = events(1, 2).map((event) => ({ ...event, args: { "\ude00": "x😀".slice(0, event.seqNum + 1) } }))
+  await pushed(backend, batch)
+  assert.deepEqual(await pulled(backend), batch)
+  await pushed(await connect("halves"), batch)
+  assert.deepEqual(await pulled(backend), batch)
+})
+
 test("of two clients with the same parent, one is told that the server is ahead", async () => {
   const [one, other] = [await connect("conflict"), await connect("conflict")]
   await pushed(one, events(1, 2))
