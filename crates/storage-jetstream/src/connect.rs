@@ -11,6 +11,7 @@ use async_nats::jetstream::{self, Context, kv};
 use bytes::Bytes;
 use tokio::time::sleep;
 
+use crate::format::limits::PAYLOAD;
 use crate::format::names::ClusterNames;
 use crate::format::{
     FORMAT_KEY, ID_KEY, IMPORTING, LATEST, MAX_SHARDS, RESTORE_KEY, SHARDS, check_format,
@@ -18,7 +19,6 @@ use crate::format::{
 };
 use crate::nats::link::NatsLink;
 use crate::nats::options::{ConnectError, JetStreamOptions};
-use crate::nats::payload;
 use crate::nats::retry::{TIMEOUT, is_not_ready, lacks_servers, patiently, reason};
 use crate::servers::{ServerCheck, check_connected};
 use crate::shards::ShardStreams;
@@ -70,7 +70,6 @@ pub(crate) async fn open(
     let mut link = NatsLink::connect(&options.nats, "streamkeeper").await?;
     if purpose != Purpose::Read {
         check_connected(&link.client)?;
-        link.account_payload = Some(payload::accepted_bytes(&options.nats).await?);
     }
     let servers = match purpose {
         Purpose::Serve => Some(ServerCheck::pass(&link.client, options).await?),
@@ -78,6 +77,11 @@ pub(crate) async fn open(
     };
     let jetstream = jetstream::new(link.client.clone());
     let bucket = open_bucket(&jetstream, &names, options, purpose).await?;
+    // NATS announces the account's limit after the login, and so before any reply.
+    link.account_payload = link.client.max_payload();
+    if purpose != Purpose::Read && link.account_payload < PAYLOAD.0 {
+        return Err(ConnectError::MaxPayload);
+    }
     let stored = StoredFormat::of(&link.client, names.clone());
     let format = agree_on_format(&link, &bucket, &stored, purpose).await?;
     let shards = agree_on_shards(&link, &bucket, options.shards, format, purpose).await?;

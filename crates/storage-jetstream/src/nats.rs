@@ -9,7 +9,6 @@ pub(crate) mod hedging;
 pub(crate) mod limit;
 pub(crate) mod link;
 pub(crate) mod options;
-pub(crate) mod payload;
 pub(crate) mod retry;
 pub(crate) mod scan;
 pub(crate) mod settings;
@@ -118,7 +117,9 @@ impl NatsOptions {
             credentials.check().await.map_err(failed)?;
         }
         if let Some(ca) = &self.ca {
-            connect = connect.add_root_certificates(ca.clone()).require_tls(true);
+            // Servers announce each other by their addresses, for which the operator's CA vouches.
+            connect = connect.add_root_certificates(ca.clone()).verify_discovered_servers_by_ip();
+            connect = connect.require_tls(true);
         }
         connect = match (&self.certificate, &self.key) {
             (Some(certificate), Some(key)) => {

@@ -37,8 +37,9 @@ const REFUSALS: usize = 128;
 #[derive(Debug)]
 pub struct NatsLink {
     pub(crate) client: Client,
-    /// The size of messages that the account accepts, if that was tried out.
-    pub(crate) account_payload: Option<usize>,
+    /// The size of messages that the account accepts. Just after a reconnect, the client knows only
+    /// the server's limit, and a message above the account's would close the connection.
+    pub(crate) account_payload: usize,
     confirmations: Confirmations,
     /// The errors that the server reports on the connection.
     refusals: broadcast::Sender<String>,
@@ -63,7 +64,7 @@ impl NatsLink {
         let client = nats.connect_reporting(name, refusals.clone()).await?;
         Ok(Self {
             client,
-            account_payload: None,
+            account_payload: usize::MAX,
             confirmations: Confirmations::default(),
             refusals,
             asked: Limit::new(ASKED_KIB),
@@ -80,7 +81,7 @@ impl NatsLink {
 
     /// The maximum size of a message in bytes, headers included.
     pub(crate) fn max_payload(&self) -> usize {
-        self.client.max_payload().min(self.account_payload.unwrap_or(usize::MAX))
+        self.client.max_payload().min(self.account_payload)
     }
 
     /// Records whether JetStream has confirmed a write that was sent at `sent`.
