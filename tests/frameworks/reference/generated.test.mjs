@@ -4,7 +4,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { DurableStream, IdempotentProducer, stream } from "@durable-streams/client"
-import fc from "fast-check"
+import * as fc from "fast-check"
 import { IS_LONG, SEED } from "../../../sdk/js/test/kit/index.mjs"
 import { programs } from "./programs.mjs"
 import { ours, reference } from "./servers.mjs"

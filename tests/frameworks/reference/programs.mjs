@@ -1,7 +1,7 @@
 // Generates programs that write a stream with the official client. They avoid the differences that
 // docs/start/coming-from.md lists, except for halves of surrogate pairs.
 
-import fc from "fast-check"
+import * as fc from "fast-check"
 
 const { array, boolean, constant, constantFrom, nat, oneof, record, tuple } = fc
 
@@ -37,8 +37,10 @@ const stateMessage = record({
     record({ control: constantFrom("reset", "snapshot-start", null) }),
   ),
 })
+/** Some typed arrays contain bigints. */
+const withoutBigInts = (_, member) => (typeof member === "bigint" ? Number(member) : member)
 const json = tuple(oneof(text, anything, stateMessage), constantFrom(0, 2, "\t")).map(
-  ([value, indent]) => JSON.stringify(value, null, indent) ?? "null",
+  ([value, indent]) => JSON.stringify(value, withoutBigInts, indent) ?? "null",
 )
 const nonEmptyText = text.filter((value) => value !== "")
 

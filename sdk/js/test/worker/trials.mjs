@@ -71,8 +71,21 @@ class Site {
     return (await fetch(`${this.server.url}${this.path}/claim`, init)).json()
   }
 
+  async isAcknowledged() {
+    const { url } = this.server
+    const { streams } = await (await fetch(url + this.path, { headers: this.headers })).json()
+    for (const { path, acked_offset } of streams) {
+      const name = path.split("/").map(encodeURIComponent).join("/")
+      const end = await fetch(`${url}/v1/stream/${name}`, { method: "HEAD", headers: this.headers })
+      if (end.ok && end.headers.get("stream-next-offset") !== acked_offset) return false
+    }
+    return true
+  }
+
   /** Stops a worker, which must have left no work and no lease. */
   async finish(worker) {
+    // A signal would interrupt a synchronous handler that has only just printed its end.
+    await patiently("the acknowledgements", () => this.isAcknowledged())
     await worker.stop()
     assert.equal((await this.claim()).code, "no_pending_work")
   }
