@@ -201,7 +201,9 @@ async fn a_limit_that_prevents_the_start_is_named() {
         ("`max_consumers`", 3, "jetstream { max_consumers: 1 }"),
     ] {
         let servers = with_account(replicas as usize, account);
-        let Err(error) = JetStreamStorage::connect(options(&servers, replicas)).await else {
+        let options = options(&servers, replicas);
+        let _other = options.nats.connect("another node").await.expect("it connects");
+        let Err(error) = JetStreamStorage::connect(options).await else {
             panic!("it connects with {account}")
         };
         assert!(error.to_string().contains(setting), "{error}");
