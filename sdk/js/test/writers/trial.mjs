@@ -232,13 +232,13 @@ export class Trial {
     await this.startServer()
   }
 
-  /** Gives the job a new key. */
+  /** Gives the job a new key, but only when the server knows it: the job may send at any time. */
   async grant(grant) {
     const token = this.#createKey(grant)
+    if (this.#server) await this.#reloadKeys(token, (status) => status !== 401)
     this.#token = token
     writeFileSync(`${this.#tokenFile}.new`, token)
     renameSync(`${this.#tokenFile}.new`, this.#tokenFile)
-    if (this.#server) await this.#reloadKeys(token, (status) => status !== 401)
   }
 
   /** Revokes the job's key, after giving it a new one if `isRenewed`. */
