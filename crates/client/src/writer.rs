@@ -125,10 +125,10 @@ impl Future for ReceiptFuture {
 ///
 /// Items are collected into a batch, which is sent when it is full or after `linger`. A batch with
 /// an unknown outcome is sent again unchanged, and the server drops duplicates. If a batch is
-/// refused, or the client's [`RetryPolicy`](crate::RetryPolicy) gives up, the writer fails: it
-/// sends nothing more, and all pending receipts and later calls return the error. To continue after
-/// an outage, call [`resume`](Self::resume). After other errors, create a writer with a higher
-/// epoch.
+/// refused, or the client's [`RetryPolicy`](crate::RetryPolicy) gives up, the writer first
+/// completes the earlier batches. Then it fails: it sends nothing more, and all pending receipts
+/// and later calls return the error. To continue after an outage, call [`resume`](Self::resume).
+/// After other errors, create a writer with a higher epoch.
 ///
 /// With its first item the writer [binds](Stream::bind) itself to the stream that has the name. If
 /// that stream is replaced, the writer fails with

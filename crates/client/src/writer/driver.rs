@@ -354,9 +354,7 @@ impl Shared {
                 true
             }
             Outcome::Failed { error, unwritten } => {
-                core.failure = Some(error.clone());
-                drop(core);
-                self.report_failure(&error, unwritten);
+                self.fail(core, &error, unwritten);
                 false
             }
         }

@@ -3,8 +3,9 @@
 //!
 //! Batches get their sequence numbers in order when they are first sent. Up to `max_in_flight` are
 //! sent at a time, but only one until the server has confirmed the epoch. A batch that arrived
-//! before an earlier one is sent again when those before it are done. Anything that cannot be
-//! repaired by sending the same batches again ends the writer.
+//! before an earlier one is sent again when those before it are done. So is one that has failed,
+//! because the end of the writer would drop the earlier ones. Anything that cannot be repaired by
+//! sending the same batches again ends the writer.
 
 mod epoch;
 mod failure;
@@ -67,6 +68,8 @@ pub(crate) enum BatchOutcome<E> {
     Gap { expected: u64, error: E },
     /// The server knows a later epoch.
     Stale { current: u64, error: E },
+    /// The batch is in a later stream of the name, so it must not be sent again.
+    Misplaced(E),
     /// Anything else. The last attempt may have been executed if `in_doubt` says so.
     Failed(E),
 }
@@ -100,7 +103,7 @@ struct InFlight<R> {
 enum Status {
     ToSend,
     Sent,
-    /// The server misses batches before it.
+    /// It waits for the batches before it.
     Early,
     Done,
 }
@@ -235,7 +238,7 @@ impl<R> Machine<R> {
             return Some(SendOrder::of(self.epoch.number(), batch.seq, batch.batch.as_ref()?));
         }
         let capacity = if self.claimed { self.limits.max_in_flight } else { 1 };
-        // While the server misses batches, more of them would only come too early as well.
+        // While a batch waits for earlier ones, the server would accept no later one.
         let early = self.in_flight.iter().any(|batch| batch.status == Status::Early);
         if early || self.in_flight.len() >= capacity || self.next_seq > MAX_NUMBER {
             return None;
@@ -274,10 +277,15 @@ impl<R> Machine<R> {
             return Outcome::Nothing;
         }
         self.in_flight[at].in_doubt |= in_doubt;
+        if at > 0 && matches!(kind, BatchOutcome::Stale { .. } | BatchOutcome::Failed(_)) {
+            self.in_flight[at].status = Status::Early;
+            return Outcome::Nothing;
+        }
         if let BatchOutcome::Stale { current, .. } = kind
-            && self.can_renew(at, current)
+            && self.can_renew(current)
         {
-            return self.renew(at, current);
+            self.renew(current);
+            return Outcome::Nothing;
         }
         let is_own = self.claimed || matches!(self.epoch, Epoch::Offered(_));
         let batch = &mut self.in_flight[at];
@@ -300,6 +308,7 @@ impl<R> Machine<R> {
             }
             BatchOutcome::Gap { error, .. }
             | BatchOutcome::Stale { error, .. }
+            | BatchOutcome::Misplaced(error)
             | BatchOutcome::Failed(error) => {
                 // The outcome of this attempt is known. Only earlier ones may be in doubt.
                 batch.status = Status::ToSend;

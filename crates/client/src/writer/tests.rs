@@ -16,6 +16,8 @@ struct ModelServer {
     stream: Vec<u8>,
     state: Option<(u64, u64)>,
     closed_by: Option<(u64, u64)>,
+    /// The item whose batch is refused before the producer is checked, as one that is too large.
+    refused_item: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -25,19 +27,24 @@ enum Reply {
     Gap(u64),
     Stale(u64),
     Refused,
+    Conflict,
 }
 
 impl ModelServer {
     fn receive(&mut self, order: &SendOrder) -> Reply {
         let epoch = order.epoch;
         let seq = order.seq;
+        let mut items = order.body.chunks(item(0).len());
+        if self.refused_item.is_some_and(|refused| items.any(|each| each == item(refused))) {
+            return Reply::Refused;
+        }
         match self.state {
             Some((known, last)) if epoch == known => {
                 if seq <= last {
                     return Reply::Repeated(last);
                 }
                 if self.closed_by.is_some() {
-                    return Reply::Refused;
+                    return Reply::Conflict;
                 }
                 if seq > last + 1 {
                     return Reply::Gap(last + 1);
@@ -46,7 +53,7 @@ impl ModelServer {
             Some((known, _)) if epoch < known => return Reply::Stale(known),
             // A new producer, or a new epoch.
             _ if self.closed_by.is_some() || (self.state.is_some() && seq != 0) => {
-                return Reply::Refused;
+                return Reply::Conflict;
             }
             _ if seq != 0 => return Reply::Gap(0),
             _ => {}
@@ -105,6 +112,8 @@ struct WriterSimulation {
     ghosts: Vec<SendOrder>,
     appended: u64,
     confirmed: Vec<u64>,
+    /// The items that the failure of the writer has reported.
+    unwritten: Option<Vec<u64>>,
 }
 
 /// Items have a fixed size, so that the stream can be cut again.
@@ -121,12 +130,13 @@ impl WriterSimulation {
         let carried = BTreeMap::new();
         let ghosts = Vec::new();
         let confirmed = Vec::new();
-        Self { server, machine, carried, ghosts, appended: 0, confirmed }
+        Self { server, machine, carried, ghosts, appended: 0, confirmed, unwritten: None }
     }
 
     fn append(&mut self) {
-        assert!(self.machine.push(&item(self.appended), Some(self.appended)));
-        self.appended += 1;
+        let is_accepted = self.machine.push(&item(self.appended), Some(self.appended));
+        assert_eq!(is_accepted, self.unwritten.is_none());
+        self.appended += u64::from(is_accepted);
     }
 
     fn take_orders(&mut self, limits: BatchLimits) {
@@ -161,13 +171,20 @@ impl WriterSimulation {
             Reply::Gap(expected) => BatchOutcome::Gap { expected, error: "gap" },
             Reply::Stale(current) => BatchOutcome::Stale { current, error: "stale" },
             Reply::Refused => BatchOutcome::Failed("refused"),
+            Reply::Conflict => BatchOutcome::Failed("conflict"),
         };
         let epoch = order.epoch;
         let seq = order.seq;
         match self.machine.complete(BatchResult { epoch, seq, kind, in_doubt }) {
             Outcome::Nothing => {}
             Outcome::Written(batch) => self.confirmed.extend(batch.receipts),
-            Outcome::Failed { error, .. } => panic!("the writer failed: {error}"),
+            Outcome::Failed { error, unwritten } => {
+                assert_eq!(error, "refused");
+                let items = unwritten.into_iter().flat_map(|(batch, _)| batch.receipts);
+                self.unwritten = Some(items.collect());
+                // The driver drops its requests.
+                self.carried.clear();
+            }
         }
     }
 
@@ -251,6 +268,28 @@ proptest! {
         prop_assert_eq!(&sim.confirmed, &(0..sim.appended).collect::<Vec<_>>());
         prop_assert_eq!(sim.machine.settled(), sim.appended);
         prop_assert_eq!(sim.server.closed_by.is_some(), close);
+    }
+
+    #[test]
+    fn every_batch_before_a_refused_one_is_stored_and_confirmed(
+        steps in steps(), limits in limits(), claim in claim(), refused in 0_u64..30,
+    ) {
+        let server =
+            ModelServer { state: claim, refused_item: Some(refused), ..ModelServer::default() };
+        let mut sim = WriterSimulation::new(limits, server);
+        sim.run(&steps, limits);
+        while sim.appended <= refused {
+            sim.append();
+        }
+        sim.machine.stop();
+        sim.finish(limits);
+        let stored = sim.machine.settled();
+        prop_assert!(stored <= refused && refused < stored + limits.max_items as u64);
+        let expected: Vec<u8> = (0..stored).flat_map(|number| item(number).to_vec()).collect();
+        prop_assert_eq!(&sim.server.stream, &expected);
+        sim.confirmed.sort_unstable();
+        prop_assert_eq!(&sim.confirmed, &(0..stored).collect::<Vec<_>>());
+        prop_assert_eq!(sim.unwritten, Some((stored..sim.appended).collect()));
     }
 }
 
@@ -353,12 +392,32 @@ fn batches_after_a_rejected_one_were_not_written() {
     machine.complete(result(0, BatchOutcome::Written, false));
     while machine.next_order().is_some() {}
     let outcome = machine.complete(result(2, BatchOutcome::Failed("too large"), false));
+    assert!(matches!(outcome, Outcome::Nothing) && machine.next_order().is_none());
+    let outcome = machine.abort("stopped");
     let Outcome::Failed { unwritten, .. } = outcome else { panic!("{outcome:?}") };
     let doubts: Vec<_> =
         unwritten.iter().map(|(batch, doubt)| (batch.receipts[0], *doubt)).collect();
     // 1 is under way; 2 was refused, so 3 cannot have been accepted; 4 was never sent.
     assert_eq!(doubts, [(1, true), (2, false), (3, false), (4, false)]);
     assert!(!machine.push(&item(9), None) && machine.next_order().is_none());
+}
+
+#[test]
+fn a_failed_batch_waits_for_earlier_ones_unless_it_is_misplaced() {
+    for (kind, ends) in [
+        (BatchOutcome::Failed("failed"), false),
+        (BatchOutcome::Stale { current: 1, error: "stale" }, false),
+        (BatchOutcome::Misplaced("replaced"), true),
+    ] {
+        let mut machine = Machine::<()>::new(ONE_EACH, 0, Replay::Nothing);
+        machine.begin(Epoch::Taken { epoch: 0, seq: 0 });
+        (0..2).for_each(|number| assert!(machine.push(&item(number), None)));
+        while machine.next_order().is_some() {}
+        let outcome = machine.complete(result(2, kind, false));
+        assert_eq!(matches!(outcome, Outcome::Failed { .. }), ends, "{outcome:?}");
+        machine.complete(result(1, BatchOutcome::Written, false));
+        assert_eq!(machine.next_order().map(|order| order.seq), (!ends).then_some(2));
+    }
 }
 
 #[test]

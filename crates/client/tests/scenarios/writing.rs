@@ -163,6 +163,20 @@ async fn a_batch_remains_in_doubt_after_a_rate_limit_and_is_resumed_once() {
 }
 
 #[tokio::test]
+async fn a_batch_remains_in_doubt_if_it_is_refused_after_a_resumption() {
+    let bench = Bench::with(Setup::default(), quick().max_retries(Some(0))).await;
+    let stream = bench.stream("a", "text/plain").await;
+    bench.proxy.script("POST", &[Fault::DropAnswer, Fault::Answer(413, "")]);
+    let writer = stream.writer("w").epoch(0).start().unwrap();
+    writer.append("1").await.unwrap();
+    assert!(writer.flush().await.unwrap_err().is_retryable());
+    writer.resume().unwrap();
+    let error = writer.flush().await.unwrap_err();
+    assert!(!error.is_retryable() && error.outcome_unknown(), "{error}");
+    assert_eq!(bench.content("a").await, "1");
+}
+
+#[tokio::test]
 async fn a_claim_raises_the_epoch() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;

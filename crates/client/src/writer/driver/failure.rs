@@ -2,6 +2,8 @@
 
 use std::panic::AssertUnwindSafe;
 
+use parking_lot::MutexGuard;
+
 use super::{Core, ReceiptSender, Shared};
 use crate::AppendError;
 use crate::writer::machine::Outcome;
@@ -16,9 +18,7 @@ impl Shared {
             return;
         }
         if let Outcome::Failed { error, unwritten } = core.machine.abort(why) {
-            core.failure = Some(error.clone());
-            drop(core);
-            self.report_failure(&error, unwritten);
+            self.fail(core, &error, unwritten);
         }
     }
 
@@ -39,11 +39,18 @@ impl Shared {
         error.unwrap_or(WriterError::Stopped)
     }
 
-    pub(super) fn report_failure(
+    /// Records the failure, and reports it after releasing the lock.
+    pub(super) fn fail(
         &self,
+        mut core: MutexGuard<'_, Core>,
         error: &WriterError,
         unwritten: Vec<(SealedBatch<ReceiptSender>, bool)>,
     ) {
+        // The error knows only its own request, but a batch may have been sent before.
+        let in_doubt = error.outcome_unknown() || unwritten.iter().any(|(_, in_doubt)| *in_doubt);
+        let error = error.with_doubt(in_doubt);
+        core.failure = Some(error.clone());
+        drop(core);
         let mut lists = Vec::new();
         for (mut batch, outcome_unknown) in unwritten {
             for sender in batch.receipts.drain(..) {
@@ -56,7 +63,7 @@ impl Shared {
         self.progress.notify_waiters();
         let Some(on_error) = &self.options.on_error else { return };
         // This may run while a panic unwinds, and all receipts are already resolved.
-        let called = std::panic::catch_unwind(AssertUnwindSafe(|| on_error(error, lists)));
+        let called = std::panic::catch_unwind(AssertUnwindSafe(|| on_error(&error, lists)));
         if called.is_err() {
             tracing::error!(stream = self.options.stream.url(), "the writer's on_error panicked");
         }

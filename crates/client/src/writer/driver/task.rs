@@ -179,7 +179,8 @@ async fn send(shared: Arc<Shared>, stream: Stream, claim: Claim, order: SendOrde
             if has_items && end <= confirmed =>
         {
             in_doubt = true;
-            (failed(AppendError::Replaced { context: context(options) }, in_doubt), None)
+            let error = AppendError::Replaced { context: context(options) };
+            (BatchOutcome::Misplaced(WriterError::Failed { error, outcome_unknown: true }), None)
         }
         // The stream has not grown since the writer began, so no attempt has written the batch.
         Ok(Appended { duplicate: true, next_offset: end @ Some(_), .. })

@@ -4,7 +4,7 @@
 //! that id, so the writer takes the next epoch and numbers its unconfirmed batches from zero. That
 //! is safe only if no attempt can have written them.
 
-use super::{MAX_NUMBER, Machine, Outcome, Status};
+use super::{MAX_NUMBER, Machine};
 
 /// An epoch, and its origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,24 +38,21 @@ impl<R> Machine<R> {
         self.next_seq = if let Epoch::Taken { seq, .. } = epoch { seq + 1 } else { 0 };
     }
 
-    /// Whether the writer can continue although the server has rejected the epoch of a batch.
-    pub(super) fn can_renew(&self, at: usize, current: u64) -> bool {
+    /// Whether the writer can continue although the server has rejected the epoch of the first
+    /// unconfirmed batch.
+    pub(super) fn can_renew(&self, current: u64) -> bool {
         let may_rise = match self.epoch {
             Epoch::Offered(_) => true,
             Epoch::Guessed(_) => !self.claimed,
             Epoch::Chosen(_) | Epoch::Taken { .. } => false,
         };
-        let is_first_in_doubt = at == 0 && self.in_flight[at].in_doubt;
+        let is_first_in_doubt = self.in_flight[0].in_doubt;
         may_rise && (self.epoch.number()..MAX_NUMBER).contains(&current) && !is_first_in_doubt
     }
 
     /// Takes the epoch after `current`. Only the first unconfirmed batch decides that: if it is not
     /// written, then none of the later ones is.
-    pub(super) fn renew<E>(&mut self, at: usize, current: u64) -> Outcome<R, E> {
-        if at > 0 {
-            self.in_flight[at].status = Status::Early;
-            return Outcome::Nothing;
-        }
+    pub(super) fn renew(&mut self, current: u64) {
         while let Some(unconfirmed) = self.in_flight.pop_back() {
             if let Some(batch) = unconfirmed.batch {
                 self.sealed.push_front(batch);
@@ -65,6 +62,5 @@ impl<R> Machine<R> {
             Epoch::Offered(_) => Epoch::Offered(current + 1),
             _ => Epoch::Guessed(current + 1),
         });
-        Outcome::Nothing
     }
 }
