@@ -301,7 +301,8 @@ impl From<AppendError> for Failure {
                 (Code::Conflict, context, format!("not written, because {why}"), next)
             }
             AppendError::TooLarge { context, detail } => {
-                let next = "Smaller messages, or a lower --batch, may fit";
+                let next = "Raise the server's --max-body or the limit of its proxy, or use \
+                            `append` with smaller messages or a lower --batch";
                 (Code::General, context, format!("not written: {detail}"), next)
             }
             AppendError::ContentTypeMismatch { context, sent, detail } => {
@@ -366,7 +367,7 @@ impl From<WriterError> for Failure {
             error => Self::general(error),
         };
         if doubt {
-            failure.after("the last data may or may not have been written")
+            failure.with_outcome(None).after("the last data may or may not have been written")
         } else {
             failure
         }

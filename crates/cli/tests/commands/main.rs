@@ -22,6 +22,7 @@ mod ordinary;
 mod outputs;
 mod producers;
 mod proxies;
+mod refused_appends;
 mod reloads;
 mod replaced;
 mod servers;

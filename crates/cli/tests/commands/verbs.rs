@@ -317,6 +317,7 @@ fn a_second_ctrl_c_stops_at_once_and_says_what_is_in_doubt() {
     assert_eq!(append.0.wait().expect("it ends").code(), Some(130), "{said}");
     assert!(said.contains("acknowledged: 0 of 1 lines"), "{said}");
     assert!(said.contains("stopped before all was acknowledged"), "{said}");
+    assert!(said.contains("may or may not have been written"), "{said}");
 }
 
 #[test]

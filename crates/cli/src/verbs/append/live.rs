@@ -30,9 +30,7 @@ pub(super) async fn append(stream: &Stream, input: Input, closes: bool) -> Resul
         let pieces = pieces.map(|pieces| Bytes::from(pieces.concat()));
         tokio::select! {
             biased;
-            () = interrupted_twice() => {
-                return Err(Failure::new(Code::Interrupted, "stopped before all was acknowledged"));
-            }
+            () = interrupted_twice() => return Err(super::stopped_at_once()),
             appended = stream.append_live(pieces) => appended,
         }
     };
