@@ -270,14 +270,6 @@ def test_options_that_no_retry_can_correct_are_refused(url, options):
 ENDINGS = {
     "script": "write()",
     "asyncio": "async def main(): await (await open_writer(url)).append(1)\nasyncio.run(main())",
-    "renewal": """
-async def main():
-    writer = await open_writer(url, headers=lambda: asyncio.sleep(0.3, {}))
-    await asyncio.sleep(1)
-    await writer.append(1)
-    await asyncio.sleep(0.1)
-asyncio.run(main())
-""",
     "thread": "threading.Thread(target=lambda: (threading.main_thread().join(), write())).start()",
     "child": "child = multiprocessing.get_context('fork').Process(target=write)\nchild.start()",
     "gevent": "write()",
@@ -303,6 +295,48 @@ def test_a_program_that_ends_without_close_stays_until_its_messages_are_stored(
     with Gateway(server.url, delay) as gateway:
         result = run(patch + PROGRAM + ENDINGS[ending], f"{gateway.url}/{name}")
         assert (result.returncode, result.stderr, stored(url)) == (0, "", ([1], False))
+
+
+RENEWAL = """
+calls = []
+async def headers():
+    calls.append(asyncio.get_running_loop())
+    # After the opening, a call in the program's loop outlasts that loop.
+    return await asyncio.sleep(100 if calls[-1] is calls[0] and is_open.is_set() else 0, {})
+async def until_calls(count):
+    while len(calls) < count:
+        await asyncio.sleep(0.01)
+async def lingering(count):
+    try:
+        yield
+    finally:
+        await until_calls(count)
+async def main(calls_before_end, calls_at_end):
+    global generator
+    writer = await open_writer(url, headers=headers)
+    is_open.set()
+    await asyncio.sleep(1.1)
+    count = len(calls) + calls_before_end
+    await writer.append(1)
+    await until_calls(count)
+    generator = lingering(count + calls_at_end)
+    await generator.asend(None)
+is_open = threading.Event()
+"""
+LOOP_ENDINGS = {
+    "cancels": "asyncio.run(main(1, 0))",
+    # The writer repeats the cancelled call while the loop closes its generators.
+    "lingers": "asyncio.run(main(1, 1))",
+    # The first call has timed out, and the loop stops during the second one.
+    "stops": "asyncio.new_event_loop().run_until_complete(main(2, 0))",
+}
+
+
+@pytest.mark.parametrize("ending", LOOP_ENDINGS)
+def test_messages_are_stored_if_the_event_loop_ends_during_a_renewal(url, ending):
+    result = run(PROGRAM + RENEWAL + LOOP_ENDINGS[ending], url)
+    assert (result.returncode, stored(url)) == (0, ([1], False)), result.stderr
+    assert "not confirmed" not in result.stderr
 
 
 def test_a_program_that_ends_reports_what_is_not_stored(url):

@@ -25,6 +25,9 @@ from .._types import Status
 FRESH_SECONDS = 1.0
 """Time for which shared requests reuse the results of the functions `url` and `headers`."""
 
+_POLL_SECONDS = 0.1
+"""Time after which a writer notices that the application's event loop has stopped."""
+
 _AMBIGUOUS = (400, 409, 412)
 """Statuses that other servers of the protocol send in plain text, but so may a proxy."""
 
@@ -170,11 +173,14 @@ class Link:
             return await work
         done = asyncio.wrap_future(self._context.run(asyncio.run_coroutine_threadsafe, run(), loop))
         try:
-            await asyncio.wait([done])
+            # A loop that stops tells nobody, and may never finish the function.
+            while not done.done() and loop.is_running():
+                await asyncio.wait([done], timeout=_POLL_SECONDS)
         finally:
-            done.cancel()
+            if loop.is_running():
+                done.cancel()
         # The end of `asyncio.run` cancels the function, but must not cancel the writer.
-        if done.cancelled():
+        if done.cancelled() or not done.done():
             raise RuntimeError("its event loop has ended")
         return done.result()
 
