@@ -178,7 +178,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self.outcome.map_or("", Outcome::sentence) {
-            "" if self.advice.is_empty() => self.message.clone(),
+            "" if self.advice.is_empty() && self.missing.is_none() => self.message.clone(),
             outcome => sentences(&[&self.message, outcome, &self.advice]),
         };
         f.write_str(&without_numbers(&text))?;

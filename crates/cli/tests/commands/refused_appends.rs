@@ -40,6 +40,7 @@ fn a_refusal_says_that_nothing_was_changed_unless_a_response_was_lost() {
         let output = command(&proxy.origin, &["append", "a", "hello"]).output().expect("it runs");
         let said = text(&output.stderr);
         assert_eq!(output.status.code(), Some(3), "{said}");
+        assert!(said.contains("the stream does not exist. "), "{said}");
         assert_eq!(said.contains("may or may not have been written"), is_lost, "{said}");
         assert_eq!(said.contains("Nothing was changed"), !is_lost, "{said}");
     }
