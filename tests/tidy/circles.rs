@@ -46,7 +46,7 @@ fn a_circle_of_imports_is_found() {
 fn imports(source: &str) -> BTreeMap<String, BTreeSet<String>> {
     let files = sources(source);
     let module = |file: &str| {
-        let inside = file.strip_prefix(source).unwrap_or(file).trim_start_matches('/');
+        let inside = file.trim_prefix(source).trim_start_matches('/');
         inside.split(['/', '.']).next().unwrap_or_default().to_owned()
     };
     let modules: BTreeSet<String> = files.iter().map(|file| module(file)).collect();

@@ -45,7 +45,7 @@ impl Pinning {
             .args(["-a", "-c", "-p", load, &std::process::id().to_string()])
             .stdout(Stdio::null())
             .status()?;
-        if status.success() { Ok(()) } else { Err(io::Error::other(format!("taskset: {status}"))) }
+        status.success().ok_or_else(|| io::Error::other(format!("taskset: {status}")))
     }
 
     /// Returns the command that runs a server on its cores. `taskset` replaces itself by the

@@ -71,10 +71,9 @@ fn show(
     let Some(matches) = matches else { return Ok(()) };
     for flag in flags(cli) {
         let (Some(name), id) = (flag.get_long(), flag.get_id().as_str()) else { continue };
-        let values: Vec<String> = matches
-            .get_raw(id)
-            .map(|values| values.map(|value| value.to_string_lossy().into_owned()).collect())
-            .unwrap_or_default();
+        let values: Vec<String> = matches.get_raw(id).map_or_default(|values| {
+            values.map(|value| value.to_string_lossy().into_owned()).collect()
+        });
         let is_given = file.source(matches, flag) != Source::Default;
         let source = match file.source(matches, flag) {
             Source::Flag => format!("--{name}"),

@@ -137,7 +137,7 @@ impl Client {
     /// ```
     pub fn folder(&self, path: &str) -> Self {
         let folder = self.stream(path);
-        let base = folder.url().strip_suffix('/').unwrap_or(folder.url()).to_owned();
+        let base = folder.url().trim_suffix('/').to_owned();
         Self(Arc::new(Shared { base, is_folder: true, ..self.shared() }))
     }
 

@@ -1,6 +1,8 @@
 //! Objects of an archive: a decoded object is encoded again to the same value, and a changed one is
 //! refused.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use streamkeeper_archive::format::{Keys, LogObject, Manifest, Name, Step, Unreadable, checksum};
 
@@ -19,9 +21,9 @@ pub(crate) fn decode(input: &[u8]) {
         round_trip(&object, Keys::decode, |keys| keys.encode().1),
     ];
     assert!(kinds.iter().filter(|is_read| **is_read).count() <= 1, "an object has one kind");
-    for file in Keys::decode(&object).map(|keys| keys.files).unwrap_or_default() {
+    for file in Keys::decode(&object).map_or_default(|keys| keys.files) {
         let parts = Vec::from_iter(std::path::Path::new(&file.name).components());
-        assert!(matches!(parts[..], [std::path::Component::Normal(_)]), "{:?}", file.name);
+        assert_matches!(parts[..], [std::path::Component::Normal(_)], "{:?}", file.name);
     }
 }
 

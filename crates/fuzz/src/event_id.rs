@@ -1,7 +1,8 @@
 //! The event id of many streams: a reader continues at any id that is accepted, without a gap. The
 //! id that it gets then repeats nothing.
 
-use data_encoding::BASE64URL_NOPAD;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Request;
 use serde_json::Value;
 
@@ -12,10 +13,10 @@ pub(crate) fn resume(input: &[u8]) {
     with_service(async |service| {
         let (all, real) = follow(service, None).await.expect("a read from the start");
         assert_eq!(all.len(), MESSAGES);
-        let mut changed = BASE64URL_NOPAD.decode(real.as_bytes()).unwrap();
+        let mut changed = URL_SAFE_NO_PAD.decode(real.as_bytes()).unwrap();
         changed.resize(changed.len().max(input.len()), 0);
         changed.iter_mut().zip(input).for_each(|(byte, change)| *byte ^= change);
-        for id in [input, BASE64URL_NOPAD.encode(&changed).as_bytes()] {
+        for id in [input, URL_SAFE_NO_PAD.encode(&changed).as_bytes()] {
             let Some((messages, next)) = follow(service, Some(id)).await else { continue };
             let last = Vec::from_iter((MESSAGES - messages.len()..MESSAGES).map(message));
             assert_eq!(messages, last);

@@ -32,7 +32,7 @@ fn whole(lines: &[u8]) -> Vec<u8> {
         "{{\"format\":\"streamkeeper-export\",\"version\":1,\"streams\":{streams},\"bytes\":{bytes}}}\n"
     );
     let mut all = [header.as_bytes(), lines].concat();
-    let checksum = json!(format!("{:08x}", crc32c::crc32c(&all)));
+    let checksum = json!(format!("{:08x}", crc_fast::crc32_iscsi(&all)));
     all.extend(format!("{{\"end\":true,\"streams\":{streams},\"crc32c\":{checksum}}}\n").bytes());
     all
 }

@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use crc_fast::crc32_iscsi;
 use streamkeeper_storage_log::{OpenError, Repair, check, export};
 
 /// The salt of the checksums. That of a real segment is random.
@@ -39,7 +40,7 @@ fn segment(mut input: &[u8]) -> Vec<u8> {
     let mut header = b"SKJRNL\0\x01".to_vec();
     header.extend(1_u64.to_le_bytes());
     header.extend(SALT.to_le_bytes());
-    header.extend(crc32c::crc32c(&header).to_le_bytes());
+    header.extend(crc32_iscsi(&header).to_le_bytes());
     header.extend([0; 4]);
     let mut segment = header.repeat(2);
     while let Some((length, rest)) = input.split_first() {
@@ -47,8 +48,8 @@ fn segment(mut input: &[u8]) -> Vec<u8> {
         input = rest;
         let offset = (segment.len() as u64).to_le_bytes();
         let length = (body.len() as u32).to_le_bytes();
-        let salt = crc32c::crc32c(&[SALT.to_le_bytes(), offset].concat());
-        let checksum = crc32c::crc32c_append(salt, &[&length, body].concat());
+        let salt = [SALT.to_le_bytes(), offset].concat();
+        let checksum = crc32_iscsi(&[&salt[..], &length, body].concat());
         segment.extend([&length[..], &checksum.to_le_bytes(), body].concat());
     }
     segment

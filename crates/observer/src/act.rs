@@ -74,10 +74,8 @@ impl Act {
 
     async fn carry_out(&self, keeper: &Streamkeeper) -> Result<(), ActError> {
         match self {
-            Self::Kill(name) => keeper.kill(name).then_some(()).ok_or(ActError::NoActor),
-            Self::KillNode(path) => {
-                keeper.kill_node(path).await.then_some(()).ok_or(ActError::NoNode)
-            }
+            Self::Kill(name) => keeper.kill(name).ok_or(ActError::NoActor),
+            Self::KillNode(path) => keeper.kill_node(path).await.ok_or(ActError::NoNode),
             Self::LiftQuarantine(name) => {
                 if keeper.lift_quarantine(name).await? {
                     Ok(())

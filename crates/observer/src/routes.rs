@@ -100,6 +100,6 @@ impl fmt::Debug for ObserverRoutes {
 #[async_trait]
 impl Gate for Operators {
     async fn admit(&self, request: &Parts, _: Wish<'_>) -> Result<(), Response> {
-        if (self.0)(request) { Ok(()) } else { Err(StatusCode::FORBIDDEN.into_response()) }
+        (self.0)(request).ok_or_else(|| StatusCode::FORBIDDEN.into_response())
     }
 }

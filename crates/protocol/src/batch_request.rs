@@ -99,7 +99,7 @@ pub enum InvalidBatch {
 impl BatchRequest {
     /// Parses a body. The values that stand for headers are checked later, for each entry.
     pub fn parse(body: &[u8]) -> Result<Self, InvalidBatch> {
-        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+        let body = body.trim_prefix("\u{feff}".as_bytes());
         let request = json::parse(body).map_err(InvalidBatch::Malformed)?;
         if request.entries.len() > MAX_ENTRIES {
             return Err(InvalidBatch::TooManyEntries);

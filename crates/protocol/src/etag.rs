@@ -1,5 +1,6 @@
 //! Entity tags: the cache validators of reads (PROTOCOL.md section 10.1).
 
+use core::fmt::NumBuffer;
 use std::fmt::{self, Write};
 
 use crate::Offset;
@@ -22,7 +23,7 @@ impl ETag {
         let _ = write!(tag, "{stream_id}");
         for position in [start.position(), end.position()] {
             tag.push(':');
-            tag.push_str(itoa::Buffer::new().format(position));
+            tag.push_str(position.format_into(&mut NumBuffer::new()));
         }
         if closed {
             tag.push_str(":c");

@@ -209,6 +209,8 @@ fn find<'a>(message: &'a [u8], path: &[Box<str>]) -> Option<&'a [u8]> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const MESSAGE: &[u8] = br#"{"type":"order","key":"17","value":{"n":12,"big":9007199254740993,"at":"2026-11-27T12:00:00Z","name":"a,b|\"c\"","paid":true,"note":null,"tags":["x"],"a":{"b":{"c":"d"}}},"headers":{"operation":"insert"}}"#;
@@ -297,10 +299,10 @@ mod tests {
         for filter in
             ["", "type", "=order", "a..b=1", ".a=1", "a!1", "a^b", "a=1,", "a=1,,b=2", "\"a=1"]
         {
-            assert!(matches!(error(filter), InvalidFilter::NotACondition(_)), "{filter}");
+            assert_matches!(error(filter), InvalidFilter::NotACondition(_), "{filter}");
         }
         for filter in ["a=\"b", "a=\"b\"c", "a=\"\\x\""] {
-            assert!(matches!(error(filter), InvalidFilter::InvalidText(_)), "{filter}");
+            assert_matches!(error(filter), InvalidFilter::InvalidText(_), "{filter}");
         }
         assert_eq!(error("a<1|2"), InvalidFilter::ManyValues("a<1|2".to_owned()));
         let no_operator =
@@ -315,7 +317,7 @@ mod tests {
         assert_eq!(conditions(MAX_CONDITIONS + 1), Err(InvalidFilter::TooManyConditions));
         let path = |names: usize| format!("{}=1", vec!["a"; names].join(".")).parse::<Filter>();
         assert!(path(MAX_PATH_NAMES).is_ok());
-        assert!(matches!(path(MAX_PATH_NAMES + 1), Err(InvalidFilter::PathTooLong(_))));
+        assert_matches!(path(MAX_PATH_NAMES + 1), Err(InvalidFilter::PathTooLong(_)));
         let length = |bytes: usize| format!("a={}", "x".repeat(bytes - 2)).parse::<Filter>();
         assert!(length(MAX_FILTER_BYTES).is_ok());
         assert_eq!(length(MAX_FILTER_BYTES + 1), Err(InvalidFilter::TooLong));

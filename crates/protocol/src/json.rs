@@ -47,7 +47,7 @@ pub struct InvalidJson {
 /// assert_eq!(without_mark(b"[1]"), b"[1]");
 /// ```
 pub fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+    text.trim_prefix("\u{feff}".as_bytes())
 }
 
 /// Frames a request body: one JSON value. Exactly one level of array is flattened.

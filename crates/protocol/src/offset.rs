@@ -1,5 +1,6 @@
 //! Offsets: tokens for positions in a stream (PROTOCOL.md section 8).
 
+use core::fmt::NumBuffer;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -124,8 +125,8 @@ impl Offset {
 
 /// Writes a number right-aligned over the zeros in `half`.
 fn write_half(half: &mut [u8], number: u64) {
-    let mut digits = itoa::Buffer::new();
-    let digits = digits.format(number.min(MAX_POSITION)).as_bytes();
+    let mut digits = NumBuffer::new();
+    let digits = number.min(MAX_POSITION).format_into(&mut digits).as_bytes();
     half[HALF - digits.len()..].copy_from_slice(digits);
 }
 

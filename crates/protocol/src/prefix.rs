@@ -53,7 +53,7 @@ impl Prefix {
     ///
     /// The text ends with neither `/` nor `*`, or has a `*` before its end.
     pub fn new(written: &str) -> Result<Self, InvalidPrefix> {
-        let plain = written.strip_suffix('*').unwrap_or(written);
+        let plain = written.trim_suffix('*');
         if plain.contains('*') {
             Err(InvalidPrefix::Wildcard(written.to_owned()))
         } else if written.ends_with(['/', '*']) {

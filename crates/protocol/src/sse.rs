@@ -188,7 +188,7 @@ mod tests {
         assert_eq!((head, tail), ("event: data", &["", ""][..]));
         let data = lines[1..lines.len() - 2].iter().map(|line| {
             let value = line.strip_prefix("data:").unwrap();
-            value.strip_prefix(' ').unwrap_or(value)
+            value.trim_prefix(' ')
         });
         data.collect::<Vec<_>>().join("\n")
     }

@@ -201,6 +201,8 @@ fn next(servers: &[Server], tried: Option<&ServerAddr>) -> Option<ServerAddr> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -233,6 +235,6 @@ mod tests {
     async fn half_a_client_certificate_is_refused() {
         let certificate = Some("client.pem".into());
         let options = NatsOptions { certificate, ..NatsOptions::default() };
-        assert!(matches!(options.connect("test").await, Err(ConnectError::Option(_))));
+        assert_matches!(options.connect("test").await, Err(ConnectError::Option(_)));
     }
 }

@@ -290,7 +290,7 @@ impl Node {
     /// Checks a result of "not found" for a name: it is only valid if the node owned the shard the
     /// whole time.
     fn still_owns(&self, name: &StreamName, owned: &Arc<Owned>) -> Result<(), StorageError> {
-        if Arc::ptr_eq(&self.owner_of(name)?, owned) { Ok(()) } else { Err(StorageError::Fenced) }
+        Arc::ptr_eq(&self.owner_of(name)?, owned).ok_or(StorageError::Fenced)
     }
 
     /// Handles the end of a shard's writer.

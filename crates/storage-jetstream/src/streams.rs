@@ -96,7 +96,7 @@ impl Streams {
     /// Waits until messages of a shard may be removed. Fails if this node has lost it.
     pub(crate) async fn wait_for_removal(&self, shard: u32) -> Result<(), StorageError> {
         self.snapshots.wait(&self.source).await;
-        if self.sweeper.owns(shard) { Ok(()) } else { Err(StorageError::Fenced) }
+        self.sweeper.owns(shard).ok_or(StorageError::Fenced)
     }
 
     /// The state of a stream, from memory or from JetStream; `None` if it has ended.

@@ -168,6 +168,8 @@ impl fmt::Debug for State {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use std::sync::mpsc;
 
@@ -212,6 +214,6 @@ mod tests {
     async fn a_commit_that_is_given_up_fails() {
         let (completer, commit) = Commit::pending();
         drop(completer);
-        assert!(matches!(commit.await, Err(StorageError::Unavailable(_))));
+        assert_matches!(commit.await, Err(StorageError::Unavailable(_)));
     }
 }

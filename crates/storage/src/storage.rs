@@ -187,7 +187,7 @@ pub trait Storage: Send + Sync + 'static {
     /// have no gaps, and end with a whole message. They may cover only a part of the range, or
     /// nothing: `read` the rest. Does not block on a disk or a network.
     fn find_in_files(&self, range: &Range) -> Vec<FilePart> {
-        self.wrapped().map(|wrapped| wrapped.find_in_files(range)).unwrap_or_default()
+        self.wrapped().map_or_default(|wrapped| wrapped.find_in_files(range))
     }
 
     /// Returns a message boundary at or before a position, as close as possible, with its number:
@@ -347,7 +347,7 @@ pub trait Storage: Send + Sync + 'static {
     /// neither the stream nor any of its forks can read them. Quotas do not count them. Does not
     /// block on a disk or a network. Default: none.
     fn unread_ranges(&self, id: StreamId) -> Vec<std::ops::Range<u64>> {
-        self.wrapped().map(|wrapped| wrapped.unread_ranges(id)).unwrap_or_default()
+        self.wrapped().map_or_default(|wrapped| wrapped.unread_ranges(id))
     }
 
     /// Changes the maximum size of the read cache in bytes. Does not block on a disk or a network.

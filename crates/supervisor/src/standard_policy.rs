@@ -207,6 +207,8 @@ impl<P: RestartPolicy> RestartPolicy for FittedDelays<P> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::ExitReason;
 
@@ -242,7 +244,7 @@ mod tests {
             let policy = StandardPolicy::transient().on_exhausted(end);
             let mut incident = Incident::first("c", &ExitReason::Killed);
             incident.restarts_in_period = 4;
-            assert!(matches!(policy.decide(&incident), Verdict::Restart { .. }));
+            assert_matches!(policy.decide(&incident), Verdict::Restart { .. });
             incident.restarts_in_period = 5;
             assert_eq!(policy.decide(&incident), verdict);
             // A normal exit causes no restart, so it cannot exceed the limit.

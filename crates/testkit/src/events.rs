@@ -126,7 +126,7 @@ impl Event {
         // A browser ends a line at CRLF, CR and LF alike, so an unescaped CR would show here.
         for line in raw.split(['\n', '\r']) {
             let (field, value) = line.split_once(':').unwrap_or((line, ""));
-            let value = value.strip_prefix(' ').unwrap_or(value);
+            let value = value.trim_prefix(' ');
             match field {
                 "event" => name = value.to_owned(),
                 "data" => data.push(value),

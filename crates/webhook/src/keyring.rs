@@ -148,13 +148,13 @@ impl Keyring {
 
     /// The id of the active key.
     pub fn kid(&self, now: Timestamp) -> String {
-        self.keys().active(now).map_or_else(String::new, |key| key.kid().to_owned())
+        self.keys().active(now).map_or_default(|key| key.kid().to_owned())
     }
 
     /// Signs a body that is sent now. Returns the value of `Webhook-Signature` (PROTOCOL.md section
     /// 7.1).
     pub fn signature(&self, body: &[u8], now: Timestamp) -> String {
-        self.keys().active(now).map_or_else(String::new, |key| key.signature(body, now))
+        self.keys().active(now).map_or_default(|key| key.signature(body, now))
     }
 
     /// The public keys as a JWK Set, in JSON (PROTOCOL.md section 6.5).

@@ -1,6 +1,7 @@
 //! Storage failures: a failed write has no effect, a retry is written once, and a full disk does
 //! not end the stream.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper::SystemConfig;
@@ -171,7 +172,7 @@ async fn a_storage_that_learns_late_that_it_is_full_does_not_cost_the_stream() {
     for _ in 0..12 {
         server.storage.fail_next(StorageError::Full);
         let response = stream.send(&stream.post("x")).await;
-        assert!(matches!(response.status, 503 | 507), "{response:?}");
+        assert_matches!(response.status, 503 | 507, "{response:?}");
     }
     // There is space again.
     let response = stream.send(&stream.post(" after")).await;
@@ -208,7 +209,7 @@ async fn a_restart_waits_for_commits_that_are_still_in_flight() {
     stream.send(&panic).await.expect(503);
     // The client of the first append got no response, or 503, and retries.
     let crashed = answer(first).await;
-    assert!(matches!(crashed.status, 200 | 503), "{crashed:?}");
+    assert_matches!(crashed.status, 200 | 503, "{crashed:?}");
     let again = stream.post("first\n").producer("p", 0, 0);
     let next = stream.post("second\n").producer("p", 0, 1);
     for request in [again, next] {

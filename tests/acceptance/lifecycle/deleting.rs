@@ -1,5 +1,7 @@
 //! Deleting a stream ends its live readers, and a new stream under the old name is another stream.
 
+use std::assert_matches;
+
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::answer;
 use streamkeeper_testkit::{Request, Stream, spawn};
@@ -126,7 +128,7 @@ async fn concurrent_creations_and_deletions_leave_a_stream_or_none() {
                     _ => Request::new("DELETE", &stream.path),
                 };
                 let status = stream.send(&request).await.status;
-                assert!(matches!(status, 200 | 201 | 204 | 404), "{request:?}: {status}");
+                assert_matches!(status, 200 | 201 | 204 | 404, "{request:?}: {status}");
             }
         })
     });
@@ -134,7 +136,7 @@ async fn concurrent_creations_and_deletions_leave_a_stream_or_none() {
         worker.await.unwrap();
     }
     let status = stream.head().await.status;
-    assert!(matches!(status, 200 | 404));
+    assert_matches!(status, 200 | 404);
     stream.send(&stream.put()).await;
     stream.append("still works").await;
     stream.delete().await.expect(204);

@@ -1,6 +1,7 @@
 //! Expiry: every use extends a TTL, but not an expiry date, and an expired stream no longer exists.
 //! The tests set the clock, so they do not depend on the speed of the machine.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
@@ -209,7 +210,7 @@ async fn a_fork_outlives_its_expired_source_and_holds_its_data() {
     server.clock.advance(seconds(6));
     // The source has expired while forks refer to it. It is gone, but its name stays in use until
     // they are deleted.
-    assert!(matches!(source.head().await.status, 404 | 410));
+    assert_matches!(source.head().await.status, 404 | 410);
     assert_eq!(fork.text().await, "from the source, from the fork");
     server.clock.advance(seconds(6));
     assert_eq!(fork.read(&format!("offset={}", offset(0))).await.expect(200).body.len(), 30);

@@ -1,5 +1,7 @@
 //! Deletion of streams with forks: soft deletion, and the final deletion with the last fork.
 
+use std::assert_matches;
+
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::answer;
 use streamkeeper_testkit::{Stream, eventually, spawn};
@@ -169,7 +171,7 @@ async fn forks_deletions_and_creations_at_once_end_in_order() {
                 }
                 let fork = Stream::fresh(source.address, "text/plain");
                 let status = fork.send(&fork.put_fork(&source)).await.status;
-                assert!(matches!(status, 201 | 404 | 409), "{status}");
+                assert_matches!(status, 201 | 404 | 409);
                 if status == 201 {
                     // An existing fork stays readable, whatever happens to its source.
                     let text = fork.read("").await.expect(200).text();

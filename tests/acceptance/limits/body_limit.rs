@@ -1,6 +1,8 @@
 //! Bodies at and beyond `--max-body`: larger ones are refused with a response that the client can
 //! read.
 
+use std::assert_matches;
+
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::shared::Shared;
 use streamkeeper_testkit::{Connection, Stream, spawn};
@@ -61,10 +63,10 @@ async fn the_error_comes_whoever_the_body_was_for() {
     let server = Shared::with(FLAGS);
     let missing = Stream::fresh(server.address(), "text/plain");
     let response = missing.send(&missing.post(vec![b'x'; LIMIT + 1])).await;
-    assert!(matches!(response.status, 404 | 413), "{response:?}");
+    assert_matches!(response.status, 404 | 413, "{response:?}");
     let reserved = Stream::at(server.address(), "/v1/stream/__ds/x", "text/plain");
     let response = reserved.send(&reserved.post(vec![b'x'; 10 << 20])).await;
-    assert!(matches!(response.status, 404 | 413), "{response:?}");
+    assert_matches!(response.status, 404 | 413, "{response:?}");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Malformed HTTP: the server responds with an error or disconnects, misinterprets nothing, and
 //! keeps serving other clients.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
@@ -181,7 +182,7 @@ async fn a_path_in_raw_utf8_is_the_encoded_path_or_refused() {
     let encoded = Stream::at(server.address(), format!("/v1/stream/{name}/%C3%A9"), "text/plain");
     encoded.send(&encoded.put()).await.expect(201);
     let raw = Stream::at(server.address(), format!("/v1/stream/{name}/é"), "text/plain");
-    assert!(matches!(raw.head().await.status, 200 | 400));
+    assert_matches!(raw.head().await.status, 200 | 400);
     let mut connection = Connection::open(server.address()).await;
     connection.write(b"GET /v1/stream/\xff\xfe HTTP/1.1\r\nHost: x\r\n\r\n").await;
     let answered = connection.try_response("GET").await;

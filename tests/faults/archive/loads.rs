@@ -1,6 +1,7 @@
 //! The requests and the bytes that typical loads cause, with the default settings. The figures are
 //! printed; `crates/archive/README.md` has those of a longer run.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ impl Load {
             let request =
                 request.content("application/octet-stream", vec![b'x'; self.bytes as usize]);
             let response = client.send(&request).await.expect("a response");
-            assert!(matches!(response.status, 200 | 201), "{}", response.summary());
+            assert_matches!(response.status, 200 | 201, "{}", response.summary());
         }
     }
 

@@ -1,5 +1,6 @@
 //! Streams with a writer each: what they sent, and what a server must have of it.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 
 use futures::future::join_all;
@@ -85,7 +86,7 @@ impl Written {
         let mut client = Client::new(address);
         let create = Request::stream("PUT", &name(writer)).content("application/octet-stream", "");
         let created = client.send(&create).await.expect("a response");
-        assert!(matches!(created.status, 200 | 201), "{}", created.summary());
+        assert_matches!(created.status, 200 | 201, "{}", created.summary());
 
         let served = read_all(&mut client, &name(writer)).await;
         let acknowledged = self.appends.len();

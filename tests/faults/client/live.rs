@@ -1,5 +1,6 @@
 //! Live appends while the server is killed: the stream gets the input once and in order.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -79,6 +80,6 @@ async fn a_foreign_append_ends_a_live_append() {
         }
     });
     let failed = stream.append_live(input).await.unwrap_err();
-    assert!(matches!(failed.error, AppendError::OffsetMismatch { .. }), "{failed}");
+    assert_matches!(failed.error, AppendError::OffsetMismatch { .. }, "{failed}");
     assert_eq!(stream.read_all("-1").await.unwrap().text().unwrap(), "before 0 foreign");
 }

@@ -9,6 +9,7 @@ mod forward;
 mod live;
 mod official;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -87,7 +88,7 @@ async fn receipts_and_consumers_survive_kills() {
     }
     for consumer in consumers {
         let exit = consumer.join().await;
-        assert!(matches!(exit, ConsumerExit::EndOfStream { .. }), "{exit:?}");
+        assert_matches!(exit, ConsumerExit::EndOfStream { .. });
     }
 
     for (number, stream) in streams.iter().enumerate() {

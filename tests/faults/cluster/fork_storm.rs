@@ -3,6 +3,7 @@
 //!
 //! `STREAMKEEPER_FORK_STORM_KILLS` sets how often a node is killed (default: 3).
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -92,7 +93,7 @@ async fn forks_and_sources_agree_though_nodes_are_killed() {
         let Some(fork) = fork else { continue };
         inherits(&client, fork).await;
         let head = client.stream(source).head().await;
-        assert!(matches!(head, Err(StreamError::Deleted { .. })), "{source}: {head:?}");
+        assert_matches!(head, Err(StreamError::Deleted { .. }), "{source}: {head:?}");
         delete(&client, fork).await;
     }
     for (source, _) in &left {

@@ -1,5 +1,6 @@
 //! Forwarded writes whose term ends: with a pause of their owner, and with an orderly handover.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -34,7 +35,7 @@ async fn until_balanced(nodes: &[Node; 2]) {
 async fn created(owner: &Node, name: &str, through: &Node) -> Stream {
     let stream = Stream { address: through.address(), ..owner.fresh(name, "text/plain").await };
     let put = stream.put().body("old;");
-    assert!(matches!(stream.send(&put).await.status, 200 | 201));
+    assert_matches!(stream.send(&put).await.status, 200 | 201);
     stream
 }
 

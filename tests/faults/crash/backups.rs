@@ -110,5 +110,5 @@ async fn outcome(command: &mut Child, dir: &Path) -> Result<(), String> {
         status.success() || said.contains("streamkeeper: "),
         "{status} without a reason: {said}"
     );
-    if status.success() { Ok(()) } else { Err(said) }
+    status.success().ok_or(said)
 }

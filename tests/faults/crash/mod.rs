@@ -208,7 +208,7 @@ impl TestRun {
     }
 
     fn fail(&mut self, what: &str) -> ! {
-        let kept = self.dir.take().map(TempDir::keep).unwrap_or_default();
+        let kept = self.dir.take().map_or_default(TempDir::keep);
         let seed = self.seed;
         let cycle = self.cycle;
         let figures = self.figures();

@@ -60,7 +60,7 @@ impl Probe<'_> {
         let name = self.ledger.shared[self.index].lock().name.clone();
         self.expect(Request::stream("HEAD", &name), 200, ("", 0)).await.and_then(|answer| {
             let said = answer.position();
-            (said == Some(tail)).then_some(()).ok_or(format!("HEAD: tail {said:?}, not {tail}"))
+            (said == Some(tail)).ok_or(format!("HEAD: tail {said:?}, not {tail}"))
         })
     }
 

@@ -283,7 +283,7 @@ fn events(text: &str, is_json: bool) -> Page {
     let mut end = None;
     for event in text.split("\n\n") {
         let data = event.lines().find_map(|line| line.strip_prefix("data:")).unwrap_or_default();
-        let data = data.strip_prefix(' ').unwrap_or(data);
+        let data = data.trim_prefix(' ');
         if event.contains("event: data") {
             parts.push(unwrapped(data, is_json));
         } else if let Ok(control) = serde_json::from_str::<Value>(data) {
@@ -298,5 +298,5 @@ fn unwrapped(body: &str, is_json: bool) -> &str {
 }
 
 fn ensure(holds: bool, reason: impl Into<String>) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(reason.into()) }
+    holds.ok_or_else(|| reason.into())
 }

@@ -45,7 +45,7 @@ impl Rules {
     /// Returns the rule with the longest prefix of a name.
     pub(super) fn of(&self, name: &str) -> Rule {
         let longest = self.0.iter().rfind(|(prefix, _)| name.starts_with(**prefix));
-        longest.map(|(_, rule)| *rule).unwrap_or_default()
+        longest.map_or_default(|(_, rule)| *rule)
     }
 
     /// The rules for the day after these were lost: those that keep data, without their limits.

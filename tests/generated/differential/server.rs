@@ -107,7 +107,7 @@ impl Reply {
 impl fmt::Debug for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { status, headers, body } = self;
-        let sum = crc32c::crc32c(body);
+        let sum = crc_fast::crc32_iscsi(body);
         let end = body[body.len().saturating_sub(40)..].escape_ascii();
         write!(f, "{status} {headers:?}, {} bytes ({sum:x}) up to `{end}`", body.len())
     }

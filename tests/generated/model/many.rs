@@ -1,6 +1,7 @@
 //! Readers of all streams on one connection: new ones, one that continues at its event id after
 //! each step, and one that waits during a step.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
@@ -72,7 +73,7 @@ impl Progress {
         if status == Some("trimmed") {
             assert!(from < next && next <= view.stream.first, "from {from}: {update}");
         } else {
-            assert!(matches!(status, None | Some("closed")), "{name}: {status:?}");
+            assert_matches!(status, None | Some("closed"), "{name}: {status:?}");
             view.assert(from..next, &content(view.stream.kind, update));
         }
         assert!(!is_closed, "{name}: an update after the closure");

@@ -1,5 +1,7 @@
 //! Reads that return one page: forwards, backwards, by number, compressed, by long-poll, and HEAD.
 
+use std::assert_matches;
+
 use rand::RngExt;
 use streamkeeper_testkit::{DEADLINE, Response};
 use tokio::time::{Duration, Instant, sleep};
@@ -18,7 +20,7 @@ const FOLD_TIME: Duration = Duration::from_secs(1);
 /// Compares a page that begins at a message. Returns the number of the message after it.
 #[track_caller]
 pub(super) fn compare_page(view: &View<'_>, from: usize, page: &Response) -> usize {
-    assert!(matches!(page.status, 200 | 204), "{page:?}");
+    assert_matches!(page.status, 200 | 204, "{page:?}");
     let next = view.number(&page.next_offset());
     let stream = view.stream;
     view.assert(from..next, &Content::of(stream.kind, &page.body));

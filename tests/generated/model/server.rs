@@ -280,7 +280,7 @@ impl Drop for ModelledServer {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let reads = &self.reads[self.reads.len().saturating_sub(4)..];
-            eprintln!("server log:\n{}", self.server.as_ref().map(Server::log).unwrap_or_default());
+            eprintln!("server log:\n{}", self.server.as_ref().map_or_default(Server::log));
             eprintln!("steps:\n{}\n\nlast reads:\n{}\n", self.steps.join("\n"), reads.join("\n"));
             eprintln!("STREAMKEEPER_SEED={} with {}", self.seed, self.flags.join(" "));
         }

@@ -364,7 +364,7 @@ impl Run {
             }
         }
         let filter = (stream.kind == Kind::Json && self.chance(30)).then(|| self.pick(FILTERS));
-        let query = filter.map(|(text, _)| format!("?where={text}")).unwrap_or_default();
+        let query = filter.map_or_default(|(text, _)| format!("?where={text}"));
         let patch = request("PATCH", &format!("{}{query}", stream.name));
         let list = items.join(",") + filter.map_or("", |_| "; filtered");
         let response = self.server.write(&patch.header("Stream-Erase", list)).await;

@@ -22,7 +22,7 @@ impl Selection {
     pub(super) const AS_STORED: Self = Self { filter: None, fold: false, as_stored: true };
 
     pub(super) fn query(self) -> String {
-        let filter = self.filter.map(|(text, _)| format!("&where={text}")).unwrap_or_default();
+        let filter = self.filter.map_or_default(|(text, _)| format!("&where={text}"));
         let fold = if self.fold { "&fold=key" } else { "" };
         format!("{filter}{fold}{}", if self.as_stored { "&message-offsets=false" } else { "" })
     }

@@ -60,7 +60,7 @@ struct Row {
 
 impl Table {
     pub(super) fn bookings(&self, account: &str) -> Vec<u64> {
-        self.0.lock().get(account).map(|row| row.bookings.clone()).unwrap_or_default()
+        self.0.lock().get(account).map_or_default(|row| row.bookings.clone())
     }
 }
 

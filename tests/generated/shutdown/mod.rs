@@ -6,6 +6,7 @@
 mod answers;
 mod application;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::net::SocketAddr;
@@ -279,7 +280,7 @@ async fn check_peer(address: SocketAddr) {
 async fn check_projection_has_ended(app: &Application) {
     let late = app.keeper.create("accounts/late", CreateRequest::json().body("1")).await.unwrap();
     let reached = app.progress.reached("accounts/late", late.next_offset, DEADLINE).await;
-    assert!(matches!(reached, Err(ProgressError::Ended)), "{reached:?}");
+    assert_matches!(reached, Err(ProgressError::Ended));
 }
 
 /// The projection equals the ledger, and each confirmed booking is stored once, with its receipt.

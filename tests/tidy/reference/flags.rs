@@ -43,7 +43,7 @@ fn help(flag: &Arg) -> String {
 fn the_configuration_page_lists_every_flag() {
     let mut rows = Vec::new();
     for flag in flags(&command()) {
-        let default = default(flag).map(|value| format!("`{value}`")).unwrap_or_default();
+        let default = default(flag).map_or_default(|value| format!("`{value}`"));
         let meaning = flag.get_help().expect("a doc comment").to_string();
         rows.push(Row { cells: vec![format!("`--{}`", name(flag)), default], meaning });
     }

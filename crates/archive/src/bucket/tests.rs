@@ -1,5 +1,6 @@
 //! Requests to the test server, with its faults.
 
+use std::assert_matches;
 use std::io;
 use std::time::Duration;
 
@@ -93,7 +94,7 @@ async fn the_404_of_a_proxy_is_a_passing_error() {
     }
     server.heal();
     let error = bucket.get_range(Name::Step(2), 0..1).await.unwrap_err();
-    assert!(matches!(error.cause, Cause::Missing), "{error:?}");
+    assert_matches!(error.cause, Cause::Missing, "{error:?}");
 }
 
 #[tokio::test]
@@ -140,7 +141,7 @@ async fn missing_credentials_are_an_error_of_their_own() {
         .with_metadata_endpoint("http://127.0.0.1:1");
     let bucket = Bucket::s3(store, Path::default(), RetryConfig::default()).unwrap();
     let error = bucket.get(STEP).await.unwrap_err();
-    assert!(matches!(error.cause, Cause::Refused(Refusal::NoCredentials)), "{error:?}");
+    assert_matches!(error.cause, Cause::Refused(Refusal::NoCredentials), "{error:?}");
 }
 
 struct File(Bytes);
@@ -192,7 +193,7 @@ async fn a_failed_part_is_sent_again_alone_unless_it_is_refused() {
     );
     assert!(bucket.get(Name::Keys(1)).await.unwrap() == Some(content.clone()));
     server.inject(Fault::new("PUT", 1, Effect::Refuse(403, "AccessDenied")));
-    assert!(matches!(upload().await.unwrap_err().cause, Cause::Refused(_)));
+    assert_matches!(upload().await.unwrap_err().cause, Cause::Refused(_));
 }
 
 #[test]

@@ -87,6 +87,8 @@ fn sum(identity: &[u8], body: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const KIND: Kind = *b"SKTEST\0";
@@ -101,12 +103,12 @@ mod tests {
     fn damage_and_newer_versions_are_distinguished() {
         let object = seal(KIND, b"body");
         assert_eq!(open(KIND, &object).unwrap(), "body");
-        assert!(matches!(open(*b"SKOTHER", &object), Err(Unreadable::Damaged(_))));
+        assert_matches!(open(*b"SKOTHER", &object), Err(Unreadable::Damaged(_)));
         for at in 0..object.len() {
             let mut damaged = object.to_vec();
             damaged[at] ^= 1;
-            assert!(matches!(open(KIND, &damaged.into()), Err(Unreadable::Damaged(_))), "{at}");
-            assert!(matches!(open(KIND, &object.slice(..at)), Err(Unreadable::Damaged(_))), "{at}");
+            assert_matches!(open(KIND, &damaged.into()), Err(Unreadable::Damaged(_)), "{at}");
+            assert_matches!(open(KIND, &object.slice(..at)), Err(Unreadable::Damaged(_)), "{at}");
         }
         let mut newer = object.to_vec();
         newer[7] = 2;

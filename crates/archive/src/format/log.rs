@@ -70,6 +70,8 @@ fn checksum_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -84,7 +86,7 @@ mod tests {
         assert_eq!(LogObject::decode(&newer.into()), Err(Unreadable::Newer(12)));
         for text in ["", "streamkeeper-archive 0\n", "streamkeeper-archive 1\n", "<html>"] {
             let damaged = LogObject::decode(&Bytes::from_static(text.as_bytes()));
-            assert!(matches!(damaged, Err(Unreadable::Damaged(_))), "{text}");
+            assert_matches!(damaged, Err(Unreadable::Damaged(_)), "{text}");
         }
     }
 
@@ -95,7 +97,7 @@ mod tests {
             let mut damaged = object.to_vec();
             damaged[bit / 8] ^= 1 << (bit % 8);
             let read = LogObject::decode(&damaged.into());
-            assert!(matches!(read, Err(Unreadable::Damaged(_))), "{bit}: {read:?}");
+            assert_matches!(read, Err(Unreadable::Damaged(_)), "{bit}: {read:?}");
         }
     }
 }

@@ -268,7 +268,7 @@ fn report_loss(local: Local, end: Option<End>) {
         Local::Older => "the archived data that this log lacks",
         _ => "all streams of the log that the archive had",
     };
-    let last = end.map(|end| end.time.to_rfc3339()).unwrap_or_default();
+    let last = end.map_or_default(|end| end.time.to_rfc3339());
     tracing::warn!(
         "--archive-take-over gives up {lost}. Until --archive-history has passed, \
          `streamkeeper restore --at {last}` restores that state"
@@ -279,7 +279,7 @@ fn report_loss(local: Local, end: Option<End>) {
 pub(super) async fn fence(bucket: &Bucket, survey: &Survey) -> Result<u64, ArchiveError> {
     let mut number = survey.next_step;
     let mut term = survey.term() + 1;
-    let mut time = survey.step.as_ref().map(|(_, step)| step.time).unwrap_or_default();
+    let mut time = survey.step.as_ref().map_or_default(|(_, step)| step.time);
     loop {
         let name = Name::Step(number);
         let claim = Step::new(term, rand::random(), WriterKind::Server, time);

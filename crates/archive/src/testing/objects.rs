@@ -85,7 +85,7 @@ impl Objects {
     }
 
     fn list(&self, query: &BTreeMap<String, String>) -> Reply {
-        let parameter = |name: &str| query.get(name).map(String::as_str).unwrap_or_default();
+        let parameter = |name: &str| query.get(name).map_or_default(String::as_str);
         let prefix = parameter("prefix");
         let after = parameter("continuation-token").max(parameter("start-after"));
         let found = self.stored.iter().filter(|(key, _)| key.starts_with(prefix));

@@ -295,6 +295,8 @@ fn give_to_owner_of(other: &Metadata, file: &File) -> io::Result<()> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a failed test panics")]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -319,7 +321,7 @@ mod tests {
         fs::write(&path, newer).unwrap();
         for refused in [KeyFile::read(&path).unwrap_err(), LockedKeyFile::open(&path).unwrap_err()]
         {
-            assert!(matches!(refused, KeyFileError::Version { version: 2, .. }), "{refused}");
+            assert_matches!(refused, KeyFileError::Version { version: 2, .. });
         }
         let revoked = crate::keys::revoke(&path, "a", Timestamp::from_millis(0));
         assert!(revoked.unwrap_err().to_string().contains("version 2"));

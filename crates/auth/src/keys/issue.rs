@@ -71,7 +71,7 @@ impl NewKey {
         let entry = if self.signs { entry.may_sign(parts) } else { entry };
         let entry = KeyEntry {
             name: self.name,
-            tenant: tenant.map(Prefix::into_string).unwrap_or_default(),
+            tenant: tenant.map_or_default(Prefix::into_string),
             expires_at: self.lifetime.map(|time| now.plus(time).to_rfc3339()),
             ..entry
         };

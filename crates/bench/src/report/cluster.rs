@@ -26,9 +26,7 @@ pub(crate) fn print(about: String, (unit, figure): (&str, fn(&Sample) -> f64), a
         rows.push(vec![
             cluster.target.clone(),
             median(figure),
-            spread.map_or_else(String::new, |all| {
-                format!("{} - {}", number(all.min), number(all.max))
-            }),
+            spread.map_or_default(|all| format!("{} - {}", number(all.min), number(all.max))),
             ratio(figure),
             median(|sample| sample.p50_us),
             median(|sample| sample.p99_us),

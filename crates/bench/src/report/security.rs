@@ -32,7 +32,7 @@ pub(crate) fn print<const WAYS: usize>(
     let mut rows = vec![HEAD.map(str::to_owned).to_vec()];
     for (way, unasked) in measured.iter().zip(unasked) {
         let median = |figure: fn(&Sample) -> f64| {
-            way.summary(figure).map_or_else(String::new, |summary| number(summary.median))
+            way.summary(figure).map_or_default(|summary| number(summary.median))
         };
         let ratio = |other: &Measured, figure: fn(&Sample) -> f64| {
             let of =

@@ -91,10 +91,10 @@ fn row(comparison: &Comparison, references: &[&str], measured: &Measured) -> Vec
     let limited = measured.samples.iter().any(Sample::load_was_the_limit);
     let mark = if limited { "*" } else { "" };
     let mut row = vec![measured.target.clone(), format!("{mark}{}", median(value))];
-    row.push(measured.summary(value).as_ref().map_or_else(String::new, spread));
+    row.push(measured.summary(value).as_ref().map_or_default(spread));
     for reference in references {
         let ratio = comparison.ratio(measured, reference, value);
-        row.push(ratio.as_ref().map_or_else(String::new, with_interval));
+        row.push(ratio.as_ref().map_or_default(with_interval));
     }
     row.extend([
         latency(|sample| sample.p50_us),

@@ -60,6 +60,6 @@ fn row(step: &Step, first: Option<&Step>, streams: usize) -> Vec<String> {
         lives.then_some(step.open_files as f64),
         Some(step.disk_mib),
     ];
-    let cells = cells.into_iter().map(|cell| cell.map_or_else(String::new, number));
+    let cells = cells.into_iter().map(|cell| cell.map_or_default(number));
     [step.what.to_owned()].into_iter().chain(cells).collect()
 }

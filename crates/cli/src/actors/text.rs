@@ -103,7 +103,7 @@ fn add_node(rows: &mut Vec<[String; 5]>, node: &Value, branch: &str, indent: &st
 fn rules(node: &Value) -> String {
     let supervisor = &node["supervisor"];
     let Some(strategy) = supervisor["strategy"].as_str() else {
-        return node["policy"].as_str().map(one_line).unwrap_or_default();
+        return node["policy"].as_str().map_or_default(one_line);
     };
     let limit = &supervisor["limit"];
     let Some(period) = seconds(&limit["period"]) else { return one_line(strategy) };

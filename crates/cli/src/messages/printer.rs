@@ -93,8 +93,8 @@ impl Printer {
 
 /// The data of an item without its line end.
 fn line(item: &Item) -> &[u8] {
-    let line = item.data.strip_suffix(b"\n").unwrap_or(&item.data);
-    line.strip_suffix(b"\r").unwrap_or(line)
+    let line = item.data.trim_suffix(b"\n");
+    line.trim_suffix(b"\r")
 }
 
 /// An item as a line with a JSON object.
@@ -105,7 +105,7 @@ fn object(stream: Option<&str>, item: &Item) -> String {
         Ok(text) => format!("\"data\":{}", json!(text)),
         Err(_) => format!("\"base64\":\"{}\"", BASE64_STANDARD.encode(&item.data)),
     };
-    let stream = stream.map_or_else(String::new, |stream| format!("\"stream\":{},", json!(stream)));
+    let stream = stream.map_or_default(|stream| format!("\"stream\":{},", json!(stream)));
     let offset = json!(item.offset().as_ref().map(StreamOffset::as_str));
     format!("{{{stream}\"offset\":{offset},{member}}}\n")
 }

@@ -110,7 +110,7 @@ fn network_hint(source: &TransportError) -> &'static str {
 /// The hint that a request went through a proxy of the environment.
 fn proxy_hint(context: &RequestContext) -> String {
     let proxy = environment_proxy(&context.url);
-    proxy.map_or_else(String::new, |proxy| {
+    proxy.map_or_default(|proxy| {
         let next = "add the host to NO_PROXY to bypass it";
         format!("The request used the proxy {proxy} from the environment; {next}")
     })
@@ -146,7 +146,7 @@ impl From<RequestError> for Failure {
                 "Try again later",
             ),
             RequestError::RateLimited { context, retry_after } => {
-                let when = retry_after.map_or_else(String::new, |time| format!(" for {time:?}"));
+                let when = retry_after.map_or_default(|time| format!(" for {time:?}"));
                 let what = format!("too many requests (429); the server accepts no more{when}");
                 (Code::Unavailable, context, what, "Try again later")
             }

@@ -188,7 +188,7 @@ async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Fail
         None => (stream.clone().with_parameter(PAGE_SIZE, "1"), 1),
     };
     // The erasure reports a wrong position.
-    let page = match reader.read(from.strip_suffix("+1").unwrap_or(from)).await {
+    let page = match reader.read(from.trim_suffix("+1")).await {
         Err(ReadError::Request(error)) if is_outage(&error) => return Err(error.into()),
         Err(_) => return Ok(()),
         Ok(page) => page,

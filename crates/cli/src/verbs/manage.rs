@@ -309,7 +309,7 @@ impl Close {
         let (client, path) = self.connection.locate(&self.stream)?;
         let stream = self.binding.apply(client.stream(&path)).await?;
         let closed = or_nearest(&client, &path, stream.close().await).await?;
-        let end = closed.next_offset.map_or_else(String::new, |end| format!(" at {end}"));
+        let end = closed.next_offset.map_or_default(|end| format!(" at {end}"));
         note(format_args!("closed: {}{end}", stream.url()));
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! What the binary tells an operator who runs it as a service of systemd.
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
+use std::assert_matches;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
@@ -42,7 +43,7 @@ fn line_with<'a>(log: &'a str, text: &str) -> &'a str {
 fn a_busy_port_causes_one_error() {
     let log = log_of_failed_start("", Destination::Redirected);
     let lines: Vec<_> = log.lines().skip_while(|line| !line.contains("opened the log")).collect();
-    assert!(matches!(lines[..], [_, error] if error.contains("cannot listen")), "{log}");
+    assert_matches!(lines[..], [_, error] if error.contains("cannot listen"), "{log}");
 }
 
 #[test]

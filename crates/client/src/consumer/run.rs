@@ -241,7 +241,7 @@ impl<H: BatchHandler> Run<H> {
             self.handler.handle_batch(&empty).await.map_err(handler_error)?;
         }
         self.ask_handler().await?;
-        if self.progress.has_own_offset() { Ok(()) } else { Err(ConsumerError::NoStoredOffset) }
+        self.progress.has_own_offset().ok_or(ConsumerError::NoStoredOffset)
     }
 
     async fn save_in_store(

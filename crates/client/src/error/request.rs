@@ -141,7 +141,7 @@ pub enum RequestError {
 }
 
 fn after(retry_after: &Option<Duration>) -> String {
-    retry_after.map_or_else(String::new, |after| format!(", try again in {after:?}"))
+    retry_after.map_or_default(|after| format!(", try again in {after:?}"))
 }
 
 impl RequestError {

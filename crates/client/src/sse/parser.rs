@@ -96,7 +96,7 @@ impl Parser {
         let mut line = std::mem::take(&mut self.line);
         let mut content = line.as_slice();
         if std::mem::take(&mut self.first_line) {
-            content = content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content);
+            content = content.trim_prefix("\u{feff}".as_bytes());
         }
         if content.is_empty() {
             self.dispatch(events);
@@ -106,7 +106,7 @@ impl Parser {
                 Some(at) => (&content[..at], &content[at + 1..]),
                 None => (content, &b""[..]),
             };
-            let value = value.strip_prefix(b" ").unwrap_or(value);
+            let value = value.trim_prefix(b" ");
             match name {
                 b"data" => self.add_data(value)?,
                 b"event" => self.kind = Some(String::from_utf8_lossy(value).into_owned()),

@@ -10,6 +10,8 @@
 //! | `200:1c291ca3` | [`Replay::UnfinishedRun`] | a run has stored 200 items with this [digest](Progress::add) |
 //! | `finished` | the same | the last run has stored all of its items |
 
+use crc_fast::{CrcAlgorithm, Digest};
+
 /// The note of a name that has stored nothing.
 pub(super) const FIRST: &str = "0";
 
@@ -39,8 +41,11 @@ impl Progress {
     pub(super) fn add(&mut self, item: &[u8]) {
         self.items += 1;
         if let Some(digest) = &mut self.digest {
-            let length = (item.len() as u64).to_le_bytes();
-            *digest = crc32c::crc32c_append(crc32c::crc32c_append(*digest, &length), item);
+            let mut crc =
+                Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!*digest));
+            crc.update(&(item.len() as u64).to_le_bytes());
+            crc.update(item);
+            *digest = crc.finalize() as u32;
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The machine against a model of a server behind a network that loses, delays, duplicates and
 //! reorders requests and answers: what was confirmed is in the stream exactly once, in order.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
@@ -327,7 +328,7 @@ fn first_result(kind: BatchOutcome<&'static str>, in_doubt: bool) -> Outcome<(),
 fn an_epoch_that_was_used_before_is_an_error() {
     let repeated = |last_seq| BatchOutcome::Repeated { last_seq, is_bound: true, error: "used" };
     // An attempt whose answer was lost, and then its repetition.
-    assert!(matches!(first_result(repeated(0), true), Outcome::Written(_)));
+    assert_matches!(first_result(repeated(0), true), Outcome::Written(_));
     // Never sent before; or sent, but the server knows more than this writer has sent.
     for (last_seq, in_doubt) in [(0, false), (5, false), (5, true)] {
         let outcome = first_result(repeated(last_seq), in_doubt);
@@ -378,10 +379,7 @@ fn a_gap_in_front_is_a_loss_of_the_server() {
     machine.complete(result(0, BatchOutcome::Written, false));
     machine.next_order();
     let gap = BatchOutcome::Gap { expected: 0, error: "gap" };
-    assert!(matches!(
-        machine.complete(result(1, gap, false)),
-        Outcome::Failed { error: "gap", .. }
-    ));
+    assert_matches!(machine.complete(result(1, gap, false)), Outcome::Failed { error: "gap", .. });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Many appends in one request.
 
+use std::assert_matches;
+
 use streamkeeper_client::{AppendError, RequestError};
 
 use crate::kit::{Bench, Fault};
@@ -31,7 +33,7 @@ async fn each_append_has_its_own_result() {
 
     let other = a.with_header(http::header::AUTHORIZATION, "Bearer other");
     let refused = bench.client.append_many([other.close()]).await;
-    assert!(matches!(refused, Err(RequestError::Invalid { .. })), "{refused:?}");
+    assert_matches!(refused, Err(RequestError::Invalid { .. }));
 }
 
 /// The other client may have another credential, or another server with a stream of the same name.
@@ -41,7 +43,7 @@ async fn a_stream_of_another_client_is_refused() {
     let own = bench.stream("a", "text/plain").await;
     let other = streamkeeper_client::Client::new(bench.client.url()).unwrap();
     let refused = bench.client.append_many([own.append("1"), other.stream("a").append("2")]).await;
-    assert!(matches!(refused, Err(RequestError::Invalid { .. })), "{refused:?}");
+    assert_matches!(refused, Err(RequestError::Invalid { .. }));
     assert!(own.read_all("-1").await.unwrap().data.is_empty());
 
     let results = bench.client.clone().append_many([own.append("3")]).await.unwrap();
@@ -61,6 +63,6 @@ async fn a_request_is_repeated_only_if_all_appends_allow_it() {
     assert!(lost.unwrap_err().outcome_unknown());
     bench.proxy.script("POST", &[Fault::Answer(200, "")]);
     let foreign = client.append_many([a.append("4")]).await;
-    assert!(matches!(foreign, Err(RequestError::Network { .. })), "{foreign:?}");
+    assert_matches!(foreign, Err(RequestError::Network { .. }));
     assert_eq!(a.read_all("-1").await.unwrap().text().unwrap(), "123");
 }

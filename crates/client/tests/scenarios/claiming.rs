@@ -1,5 +1,7 @@
 //! The claim of a writer: the newer one wins, and learns how many items its name has stored.
 
+use std::assert_matches;
+
 use streamkeeper_client::{AppendError, Writer, WriterBuilder, WriterError};
 
 use crate::kit::{Bench, Fault};
@@ -24,7 +26,7 @@ async fn a_successor_counts_the_items_of_its_name_and_stops_the_predecessor() {
     assert_eq!(new.count().await.unwrap(), Some(3));
     old.append("late").await.unwrap();
     let error = old.flush().await.unwrap_err();
-    assert!(matches!(error, WriterError::Failed { error: AppendError::StaleEpoch { .. }, .. }));
+    assert_matches!(error, WriterError::Failed { error: AppendError::StaleEpoch { .. }, .. });
     new.close_with("d").await.unwrap();
     assert_eq!(new.count().await.unwrap(), Some(4));
     assert_eq!(stream.writer("w").start().unwrap().count().await.unwrap(), Some(4));
@@ -47,7 +49,7 @@ async fn a_replay_stores_each_item_once_whatever_its_claim_meets() {
             assert_eq!((writer.stats().skipped, writer.count().await.unwrap()), (skipped, Some(4)));
         }
         let more = write(stream.writer("w").replay(), &["a", "b", "c", "d", "e"]).await;
-        assert!(matches!(more, Err(WriterError::Failed { error: AppendError::Closed { .. }, .. })));
+        assert_matches!(more, Err(WriterError::Failed { error: AppendError::Closed { .. }, .. }));
         assert_eq!(bench.content("a").await, "abcd");
     }
 }
@@ -58,7 +60,7 @@ async fn a_replay_with_an_unknown_count_is_refused_and_stops_nobody() {
     let stream = bench.stream("a", "text/plain").await;
     let old = write(stream.writer("w").epoch(0), &["a"]).await.unwrap();
     let refused = write(stream.writer("w").replay(), &["a", "b"]).await;
-    assert!(matches!(refused, Err(WriterError::UnknownCount)), "{refused:?}");
+    assert_matches!(refused, Err(WriterError::UnknownCount));
     old.append("b").await.unwrap();
     old.flush().await.unwrap();
     for _ in 0..2 {
@@ -83,7 +85,7 @@ async fn a_writer_works_with_a_server_without_claims() {
     for replaying in [stream.writer("w").replay(), stream.writer("w").replay_unfinished()] {
         bench.proxy.script("POST", &[NO_CLAIMS]);
         let refused = write(replaying, &["e"]).await;
-        assert!(matches!(refused, Err(WriterError::UnknownCount)), "{refused:?}");
+        assert_matches!(refused, Err(WriterError::UnknownCount));
     }
     assert_eq!(bench.content("a").await, "abcd");
 }

@@ -1,5 +1,6 @@
 //! Consumers handle each batch, and their offset only advances after it was handled.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ async fn a_batch_that_failed_is_handled_again() {
     stream.append("two,").await.unwrap();
     stream.append("three").close().await.unwrap();
     let exit = running.join().await;
-    assert!(matches!(exit, ConsumerExit::EndOfStream { .. }), "{exit:?}");
+    assert_matches!(exit, ConsumerExit::EndOfStream { .. });
     assert_eq!(*text.lock(), "one,two,three");
     let errors = errors.lock();
     assert!(errors.iter().any(|error| error.contains("500")), "{errors:?}");
@@ -100,7 +101,7 @@ async fn offsets_are_kept_over_restarts() {
         let running = consumer(stream.clone()).offsets(store).start(handler);
         up_to_date.notified().await;
         let exit = running.stop().await;
-        assert!(matches!(exit, ConsumerExit::Stopped { offset: Some(_) }), "{exit:?}");
+        assert_matches!(exit, ConsumerExit::Stopped { offset: Some(_) });
         assert_eq!(*text.lock(), "one,");
     }
     stream.append("two").close().await.unwrap();
@@ -158,7 +159,7 @@ async fn a_trim_of_a_forks_first_batch_is_reported() {
     fork.trim(StreamOffset::last(1)).await.unwrap();
     let handler = Collect { stops: true, ..Collect::default() };
     let exit = consumer(fork).offsets(store).run(handler).await;
-    assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Read(_))), "{exit:?}");
+    assert_matches!(exit, ConsumerExit::Failed(ConsumerError::Read(_)));
 }
 
 #[tokio::test]
@@ -169,7 +170,7 @@ async fn a_handler_may_stop_and_its_panic_is_a_logged_exit() {
     stream.append("one").await.unwrap();
     let stopping = Collect { fails_at: Some("one"), stops: true, ..Collect::default() };
     let exit = in_memory(stream.clone()).run(stopping).await;
-    assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Handler(_))), "{exit:?}");
+    assert_matches!(exit, ConsumerExit::Failed(ConsumerError::Handler(_)));
     let panicking = Collect { panics_at: Some("one"), ..Collect::default() };
     let exit = in_memory(stream).start(panicking).join().await;
     let ConsumerExit::Panicked(text) = exit else { panic!("{exit:?}") };
@@ -190,7 +191,7 @@ async fn a_stream_that_is_missing_stops_a_handler_without_an_opinion() {
     }
     let bench = Bench::start().await;
     let exit = in_memory(bench.client.stream("none")).run(Nothing).await;
-    assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::Read(_))), "{exit:?}");
+    assert_matches!(exit, ConsumerExit::Failed(ConsumerError::Read(_)));
 }
 
 #[tokio::test]

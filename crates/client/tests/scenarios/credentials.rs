@@ -1,5 +1,6 @@
 //! Values are computed for each request, and again after a 401.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -28,7 +29,7 @@ async fn a_token_is_asked_for_once_more_after_a_401() {
     assert_eq!((asked.load(Ordering::Relaxed), bench.proxy.seen("GET")), (2, 2));
     bench.proxy.script("GET", &[Fault::Answer(401, ""), Fault::Answer(401, "")]);
     let error = stream.read("-1").await.unwrap_err();
-    assert!(matches!(error, ReadError::Request(RequestError::Unauthorized { .. })), "{error}");
+    assert_matches!(error, ReadError::Request(RequestError::Unauthorized { .. }));
     assert_eq!(bench.proxy.seen("GET"), 4, "not a third time");
 }
 

@@ -1,5 +1,6 @@
 //! The client works the same with a server in the same process, without a socket.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -50,14 +51,14 @@ async fn write_and_consume(client: Client) {
     while numbers.0.lock().is_empty() {
         tokio::task::yield_now().await;
     }
-    assert!(matches!(first.stop().await, ConsumerExit::Stopped { offset: Some(_) }));
+    assert_matches!(first.stop().await, ConsumerExit::Stopped { offset: Some(_) });
 
     for number in 1..100_u32 {
         writer.append_json(&number).await.unwrap();
     }
     let second = consume(stream.clone());
     writer.close().await.unwrap();
-    assert!(matches!(second.join().await, ConsumerExit::EndOfStream { .. }));
+    assert_matches!(second.join().await, ConsumerExit::EndOfStream { .. });
     assert_eq!(*numbers.0.lock(), (0..100).collect::<Vec<u32>>());
 }
 

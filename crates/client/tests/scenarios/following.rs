@@ -1,5 +1,6 @@
 //! Following: catch-up first and then live, nothing lost or repeated.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -151,7 +152,7 @@ async fn a_stream_that_is_deleted_ends_the_reading_with_an_error() {
     batches.next().await.unwrap().unwrap();
     bench.direct.stream("a").delete().await.unwrap();
     let error = batches.next().await.unwrap().unwrap_err();
-    assert!(matches!(error, ReadError::Deleted { .. }), "{error}");
+    assert_matches!(error, ReadError::Deleted { .. });
     assert!(batches.next().await.is_none());
 }
 

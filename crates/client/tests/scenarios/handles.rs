@@ -1,5 +1,6 @@
 //! The settings of a stream's handle apply to its calls.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -42,9 +43,9 @@ async fn a_content_type_that_a_handle_has_only_learned_is_not_used_for_the_next_
 async fn a_typed_handle_confirms_only_a_stream_of_its_type() {
     let bench = Bench::start().await;
     let bytes = bench.stream("bytes", BYTES).await.with_content_type(JSON);
-    assert!(matches!(bytes.create().await, Err(CreateError::Conflict { .. })));
+    assert_matches!(bytes.create().await, Err(CreateError::Conflict { .. }));
     let text = bench.stream("text", "text/plain").await.with_content_type(JSON);
-    assert!(matches!(text.create().await, Err(CreateError::Conflict { .. })));
+    assert_matches!(text.create().await, Err(CreateError::Conflict { .. }));
 
     // A limit that these streams do not have.
     let json = bench.stream("json", JSON).await.with_content_type(JSON);
@@ -98,7 +99,7 @@ async fn ensure_refuses_another_content_type_only_if_its_caller_names_one() {
         handle().with_content_type(BYTES).create(),
         text.fork("events"),
     ] {
-        assert!(matches!(create.ensure().await, Err(CreateError::Conflict { .. })));
+        assert_matches!(create.ensure().await, Err(CreateError::Conflict { .. }));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Lists the streams of a server, and of one that does not support it.
 
+use std::assert_matches;
+
 use futures::TryStreamExt;
 use streamkeeper_client::ListError;
 use streamkeeper_testkit_http::Setup;
@@ -32,7 +34,7 @@ async fn a_server_that_does_not_list_says_so() {
     setup.options.listing = false;
     let bench = Bench::with(setup, quick()).await;
     let error = bench.client.list("").page().await.unwrap_err();
-    assert!(matches!(error, ListError::NotOffered { .. }), "{error}");
+    assert_matches!(error, ListError::NotOffered { .. });
 }
 
 #[tokio::test]

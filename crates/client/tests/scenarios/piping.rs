@@ -1,5 +1,6 @@
 //! Pipes and live appends send all data that they accept, and report exactly what is stored.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,7 +71,7 @@ async fn a_shutdown_that_has_failed_fails_again() {
     pipe.write_all(b"{\"cut\":").await.unwrap();
     for _ in 0..2 {
         let error = pipe.shutdown().await.unwrap_err().downcast::<WriterError>().unwrap();
-        assert!(matches!(error, WriterError::InvalidItem(_)), "{error}");
+        assert_matches!(error, WriterError::InvalidItem(_));
     }
 }
 
@@ -108,7 +109,7 @@ async fn a_live_append_does_not_take_the_same_data_of_another_client_for_its_own
         input.unbounded_send("2\n".into()).unwrap();
         drop(input);
         let failed = appending.await.unwrap().unwrap_err();
-        assert!(matches!(failed.error, AppendError::OffsetMismatch { .. }), "{failed}");
+        assert_matches!(failed.error, AppendError::OffsetMismatch { .. }, "{failed}");
         assert_eq!(failed.stored.bytes, first.replace(' ', "").len() as u64);
         assert_eq!(bench.content("a").await, both);
     }
@@ -156,7 +157,7 @@ async fn with_lost_request(
 async fn a_live_append_names_a_replacement_during_a_lost_connection() {
     let bench = Bench::start().await;
     let appended = with_lost_request(&bench, "text/plain", bench.replace("a", "1\n")).await;
-    assert!(matches!(appended.unwrap_err().error, AppendError::Replaced { .. }));
+    assert_matches!(appended.unwrap_err().error, AppendError::Replaced { .. });
 }
 
 #[tokio::test]
@@ -195,7 +196,7 @@ async fn a_live_append_continues_after_a_trim_unless_the_data_is_not_its_own() {
             assert_eq!(appended.unwrap().bytes, 6);
             assert_eq!(bench.content("a").await, expected);
         } else {
-            assert!(matches!(appended.unwrap_err().error, AppendError::OffsetMismatch { .. }));
+            assert_matches!(appended.unwrap_err().error, AppendError::OffsetMismatch { .. });
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A proxy responds in the server's place. Only the server can say that something is gone or
 //! stored.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,7 +88,7 @@ async fn a_follower_continues_from_any_offset_until_the_stream_is_deleted() {
             assert_eq!(within(from, both).await.0.data, "later");
             bench.direct.stream("a").delete().await.unwrap();
             let end = batches.next().await;
-            assert!(matches!(end, Some(Err(ReadError::Deleted { .. }))), "{end:?}");
+            assert_matches!(end, Some(Err(ReadError::Deleted { .. })));
         }
     }
 }
@@ -132,7 +133,7 @@ async fn a_plain_append_has_an_unknown_outcome_and_a_deletion_is_repeated() {
     }
     bench.proxy.script("DELETE", &FOREIGN);
     stream.delete().await.unwrap();
-    assert!(matches!(stream.head().await, Err(StreamError::NotFound { .. })));
+    assert_matches!(stream.head().await, Err(StreamError::NotFound { .. }));
 }
 
 #[tokio::test]
@@ -141,9 +142,9 @@ async fn a_gateway_may_refuse_the_credential_or_the_size() {
     let stream = bench.stream("a", "text/plain").await;
     bench.proxy.script("POST", &[401, 403, 413].map(|status| Fault::Answer(status, "")));
     let append = async || stream.append("x").await.unwrap_err();
-    assert!(matches!(append().await, AppendError::Request(RequestError::Unauthorized { .. })));
-    assert!(matches!(append().await, AppendError::Request(RequestError::Forbidden { .. })));
-    assert!(matches!(append().await, AppendError::TooLarge { .. }));
+    assert_matches!(append().await, AppendError::Request(RequestError::Unauthorized { .. }));
+    assert_matches!(append().await, AppendError::Request(RequestError::Forbidden { .. }));
+    assert_matches!(append().await, AppendError::TooLarge { .. });
 }
 
 #[tokio::test]
@@ -167,7 +168,7 @@ async fn our_own_responses_need_no_second_request() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;
     stream.delete().await.unwrap();
-    assert!(matches!(stream.head().await, Err(StreamError::NotFound { .. })));
+    assert_matches!(stream.head().await, Err(StreamError::NotFound { .. }));
     assert_eq!(bench.proxy.seen("GET"), 0);
 }
 
@@ -177,11 +178,11 @@ async fn a_get_confirms_the_bare_responses_of_another_server() {
     let stream = bench.stream("a", "text/plain").await;
     let missing = Fault::Text(404, "Stream not found");
     bench.proxy.script("", &[Fault::Answer(404, ""), missing.clone()]);
-    assert!(matches!(stream.head().await, Err(StreamError::NotFound { .. })));
+    assert_matches!(stream.head().await, Err(StreamError::NotFound { .. }));
     bench.proxy.script("", &[Fault::Pass, Fault::Answer(204, ""), missing.clone()]);
     stream.delete().await.unwrap();
     bench.proxy.script("", &[missing]);
-    assert!(matches!(stream.read("7").await, Err(ReadError::NotFound { .. })));
+    assert_matches!(stream.read("7").await, Err(ReadError::NotFound { .. }));
     assert_eq!(bench.proxy.seen(""), 6);
 }
 

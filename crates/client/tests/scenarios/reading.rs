@@ -1,5 +1,6 @@
 //! Creates, appends, reads and closes, and checks the results of the handles.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -28,7 +29,7 @@ async fn a_stream_is_created_described_and_deleted() {
     let created = stream.create().content_type("text/plain").ttl(Duration::from_secs(60));
     assert!(created.clone().await.unwrap().created && !created.await.unwrap().created);
     let error = stream.create().content_type("image/png").await.unwrap_err();
-    assert!(matches!(error, CreateError::Conflict { .. }), "{error}");
+    assert_matches!(error, CreateError::Conflict { .. });
     // Another TTL is a conflict for `create`, but not for `ensure`.
     assert!(!stream.create().content_type("text/plain").ensure().await.unwrap().created);
     assert!(stream.create().content_type("image/png").ensure().await.is_err());
@@ -38,7 +39,7 @@ async fn a_stream_is_created_described_and_deleted() {
     assert!(!metadata.closed);
     stream.delete().await.unwrap();
     let error = stream.head().await.unwrap_err();
-    assert!(matches!(error, StreamError::NotFound { .. }), "{error}");
+    assert_matches!(error, StreamError::NotFound { .. });
 }
 
 /// The client accepts compression, so the compressed page is smaller than its content.
@@ -73,9 +74,9 @@ async fn json_items_are_items_whatever_the_pages() {
     nested.append_json(&[[1, 2], [3, 4]]).unwrap().await.unwrap();
     assert_eq!(nested.read_json::<[[u8; 2]; 2]>("-1").await.unwrap().items, [[[1, 2], [3, 4]]]);
     let error = stream.read_json::<u64>("-1").await.unwrap_err();
-    assert!(matches!(error, ReadError::Items { .. }), "{error}");
+    assert_matches!(error, ReadError::Items { .. });
     bench.proxy.script("GET", &[Fault::Corrupt]);
-    assert!(matches!(stream.read_json::<Order>("-1").await, Err(ReadError::Items { .. })));
+    assert_matches!(stream.read_json::<Order>("-1").await, Err(ReadError::Items { .. }));
 }
 
 #[tokio::test]
@@ -84,12 +85,12 @@ async fn refusals_say_why() {
     let stream = bench.stream("a", "text/plain").await;
     stream.append("1").seq("b").await.unwrap();
     let error = stream.append("2").seq("a").await.unwrap_err();
-    assert!(matches!(error, AppendError::SeqRegression { .. }), "{error}");
+    assert_matches!(error, AppendError::SeqRegression { .. });
     let error = stream.append("{}").content_type("application/json").await.unwrap_err();
-    assert!(matches!(error, AppendError::ContentTypeMismatch { .. }), "{error}");
+    assert_matches!(error, AppendError::ContentTypeMismatch { .. });
     stream.append("2").producer("p", 1, 0).await.unwrap();
     let error = stream.append("3").producer("p", 0, 1).await.unwrap_err();
-    assert!(matches!(error, AppendError::StaleEpoch { current: 1, .. }), "{error}");
+    assert_matches!(error, AppendError::StaleEpoch { current: 1, .. });
     let error = stream.append("3").producer("p", 1, 5).await.unwrap_err();
     let gap = matches!(error, AppendError::SequenceGap { expected: 1, received: 5, .. });
     assert!(gap, "{error}");
@@ -100,7 +101,7 @@ async fn refusals_say_why() {
     assert_eq!(next_offset, end.next_offset);
     assert_eq!(bench.content("a").await, "124");
     let error = bench.client.stream("none").append("x").await.unwrap_err();
-    assert!(matches!(error, AppendError::NotFound { .. }), "{error}");
+    assert_matches!(error, AppendError::NotFound { .. });
 }
 
 #[tokio::test]
@@ -113,7 +114,7 @@ async fn a_fork_begins_with_its_source() {
     bench.client.stream("b").append("other").await.unwrap();
     assert_eq!(bench.content("b").await, "one,other");
     let error = bench.client.stream("none").fork("c").await.unwrap_err();
-    assert!(matches!(error, CreateError::SourceNotFound { .. }), "{error}");
+    assert_matches!(error, CreateError::SourceNotFound { .. });
 }
 
 #[tokio::test]

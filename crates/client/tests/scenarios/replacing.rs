@@ -1,5 +1,6 @@
 //! No writer changes a later stream of the same name, or reports its lost data as written.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -66,7 +67,7 @@ async fn an_old_writer_fails_and_the_new_one_loses_nothing() {
         let new = stream.writer("w").start().unwrap();
         write(&new, "new 0;").await.unwrap();
         let error = cause(write(&old, "old 1;").await);
-        assert!(matches!(error, AppendError::Replaced { .. }), "{head:?}: {error}");
+        assert_matches!(error, AppendError::Replaced { .. }, "{head:?}: {error}");
         assert!(error.to_string().contains("stream_replaced"), "{error}");
         write(&new, "new 1;").await.unwrap();
         assert_eq!(bench.content("a").await, "new 0;new 1;");
@@ -97,7 +98,7 @@ async fn a_bound_handle_changes_only_its_own_stream() {
     for old in [bound, stored] {
         for append in [old.append("x"), old.append("x").producer("p", 0, 0), old.close()] {
             let error = append.content_type("text/plain").await.unwrap_err();
-            assert!(matches!(error, AppendError::Replaced { .. }), "{error}");
+            assert_matches!(error, AppendError::Replaced { .. });
         }
         let errors = [
             old.trim("now").await.unwrap_err(),
@@ -106,7 +107,7 @@ async fn a_bound_handle_changes_only_its_own_stream() {
             old.head().await.unwrap_err(),
         ];
         for error in errors {
-            assert!(matches!(error, StreamError::Replaced { .. }), "{error}");
+            assert_matches!(error, StreamError::Replaced { .. });
         }
     }
     assert_eq!(bench.content("a").await, "new");
@@ -155,7 +156,7 @@ async fn a_retry_does_not_change_the_next_stream() {
         let changed = overtaken(&bench, operation, &[Fault::DropAnswer]).await;
         match operation.0 {
             "delete" => changed.unwrap(),
-            _ => assert!(matches!(changed, Err(AppendError::Replaced { .. })), "{changed:?}"),
+            _ => assert_matches!(changed, Err(AppendError::Replaced { .. })),
         }
         assert_eq!(bench.content("a").await, "new", "{operation:?}");
         assert!(!bench.direct.stream("a").head().await.unwrap().closed);
@@ -167,7 +168,7 @@ async fn a_first_attempt_means_the_stream_that_has_the_name() {
     let bench = Bench::start().await;
     overtaken(&bench, CHANGES[0], &[]).await.unwrap();
     let found = bench.direct.stream("a").head().await;
-    assert!(matches!(found, Err(StreamError::NotFound { .. })), "{found:?}");
+    assert_matches!(found, Err(StreamError::NotFound { .. }));
 }
 
 #[tokio::test]
@@ -198,7 +199,7 @@ async fn on_a_plain_server_a_duplicate_of_a_new_batch_is_an_error() {
     write(&new, "new 0;").await.unwrap();
     write(&new, "new 1;").await.unwrap();
     let error = cause(write(&old, "old 1;").await);
-    assert!(matches!(error, AppendError::StaleEpoch { .. }), "{error}");
+    assert_matches!(error, AppendError::StaleEpoch { .. });
     assert_eq!(bench.content("a").await, "new 0;new 1;");
 }
 
@@ -213,5 +214,5 @@ async fn on_a_plain_server_an_offset_that_moves_back_is_an_error() {
     write(&stream.writer("w").epoch(0).start().unwrap(), "0").await.unwrap();
     let written = write(&old, "1").await;
     assert!(written.as_ref().is_err_and(WriterError::outcome_unknown), "{written:?}");
-    assert!(matches!(cause(written), AppendError::Replaced { .. }));
+    assert_matches!(cause(written), AppendError::Replaced { .. });
 }

@@ -1,5 +1,6 @@
 //! Consumers continue where they were, and report what they cannot handle.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -59,17 +60,17 @@ async fn a_consumer_that_waited_from_now_handles_the_whole_stream_after_a_restar
     let waiting = || consumer(&stream).from("now").offsets(offsets.clone()).wait_for_stream();
     let first = waiting().start(forward().0);
     eventually("the start is stored", async || offsets.load().await.unwrap().is_some()).await;
-    assert!(matches!(first.stop().await, ConsumerExit::Stopped { offset: None }));
+    assert_matches!(first.stop().await, ConsumerExit::Stopped { offset: None });
 
     stream.create().content_type("application/json").data("[1,2]").closed().await.unwrap();
     let (handler, mut numbers) = forward();
-    assert!(matches!(waiting().run(handler).await, ConsumerExit::EndOfStream { .. }));
+    assert_matches!(waiting().run(handler).await, ConsumerExit::EndOfStream { .. });
     assert_eq!([numbers.recv().await, numbers.recv().await], [Some(1), Some(2)]);
 
     stream.delete().await.unwrap();
     let exit = within("the end", waiting().run(forward().0)).await;
     let ConsumerExit::Failed(ConsumerError::Read(error)) = exit else { panic!("{exit:?}") };
-    assert!(matches!(error, ReadError::NotFound { .. }), "{error}");
+    assert_matches!(error, ReadError::NotFound { .. });
 }
 
 #[tokio::test]
@@ -86,7 +87,7 @@ async fn a_handler_that_always_returns_its_first_offset_is_not_sent_back_to_it()
     });
     assert_eq!(numbers.recv().await, Some(1));
     stream.append("2").close().await.unwrap();
-    assert!(matches!(running.join().await, ConsumerExit::EndOfStream { .. }));
+    assert_matches!(running.join().await, ConsumerExit::EndOfStream { .. });
     assert_eq!([numbers.recv().await, numbers.recv().await], [Some(2), None]);
 }
 
@@ -103,7 +104,7 @@ async fn an_invalid_message_is_reported_and_holds_the_consumer_until_it_is_erase
     assert!(numbers.is_empty());
 
     stream.erase(["message:1"]).await.unwrap();
-    assert!(matches!(within("the end", running.join()).await, ConsumerExit::EndOfStream { .. }));
+    assert_matches!(within("the end", running.join()).await, ConsumerExit::EndOfStream { .. });
     assert_eq!([numbers.recv().await, numbers.recv().await], [Some(1), Some(3)]);
 }
 
@@ -140,7 +141,7 @@ async fn a_commit_whose_reply_is_lost_counts_once() {
     ];
     for builder in builders {
         let sum = Sum { loses_a_reply: Arc::new(true.into()), ..Sum::default() };
-        assert!(matches!(builder.run(sum.clone()).await, ConsumerExit::EndOfStream { .. }));
+        assert_matches!(builder.run(sum.clone()).await, ConsumerExit::EndOfStream { .. });
         assert_eq!(sum.stored.lock().0, 30);
     }
 }
@@ -167,7 +168,7 @@ async fn a_handler_that_should_store_offsets_and_does_not_is_stopped() {
     stream.append("1").await.unwrap();
     let (handler, _numbers) = forward();
     let exit = within("the end", consumer(&stream).offsets_in_handler().run(handler)).await;
-    assert!(matches!(exit, ConsumerExit::Failed(ConsumerError::NoStoredOffset)), "{exit:?}");
+    assert_matches!(exit, ConsumerExit::Failed(ConsumerError::NoStoredOffset));
 }
 
 #[tokio::test]

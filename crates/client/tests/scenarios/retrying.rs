@@ -1,5 +1,7 @@
 //! Checks which requests are retried.
 
+use std::assert_matches;
+
 use streamkeeper_client::{AppendError, ReadError, RequestError, RetryPolicy};
 
 use crate::kit::{Bench, Fault, quick};
@@ -78,10 +80,10 @@ async fn final_answers_are_not_retried() {
     assert!(error.to_string().contains("/v1/stream/none"), "{error}");
     let stream = bench.stream("a", "text/plain").await;
     let error = stream.read("no offset").await.unwrap_err();
-    assert!(matches!(error, ReadError::InvalidOffset { .. }), "{error}");
+    assert_matches!(error, ReadError::InvalidOffset { .. });
     bench.proxy.script("GET", &[Fault::Answer(403, "")]);
     let error = stream.read("-1").await.unwrap_err();
-    assert!(matches!(error, ReadError::Request(RequestError::Forbidden { .. })), "{error}");
+    assert_matches!(error, ReadError::Request(RequestError::Forbidden { .. }));
     assert_eq!(bench.proxy.seen("GET"), 3);
 }
 
@@ -109,7 +111,7 @@ async fn a_server_that_is_away_is_a_network_error() {
     let stream = bench.stream("a", "text/plain").await.with_content_type("text/plain");
     drop(bench.proxy);
     let error = stream.append("x").await.unwrap_err();
-    assert!(matches!(error, AppendError::Request(RequestError::Network { .. })), "{error}");
+    assert_matches!(error, AppendError::Request(RequestError::Network { .. }));
     assert!(error.is_retryable() && !error.outcome_unknown(), "nothing was sent: {error}");
 }
 

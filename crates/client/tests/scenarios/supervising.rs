@@ -1,5 +1,6 @@
 //! A supervisor restarts and stops consumers and writers.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -164,7 +165,7 @@ async fn items_that_a_shutdown_leaves_unconfirmed_fail() {
     supervisor.shutdown(Duration::from_secs(60)).await;
     for (receipt, is_in_doubt) in [(sent, true), (queued, false)] {
         let error = within("the receipt", receipt).await.unwrap_err();
-        assert!(matches!(error, WriterError::SupervisorEnded { .. }), "{error}");
+        assert_matches!(error, WriterError::SupervisorEnded { .. });
         assert_eq!(error.outcome_unknown(), is_in_doubt);
     }
 }

@@ -1,5 +1,6 @@
 //! Deliveries are only accepted with a recent signature by a key of the server.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -75,18 +76,18 @@ async fn anything_else_is_not() {
         verifier.verify_at(&header, body.as_bytes(), NOW).await.unwrap_err()
     };
     let good = header(&key, NOW, "k1", BODY);
-    assert!(matches!(verify("nonsense".to_owned(), BODY).await, WebhookError::Malformed));
+    assert_matches!(verify("nonsense".to_owned(), BODY).await, WebhookError::Malformed);
     let old = header(&key, NOW - 301, "k1", BODY);
-    assert!(matches!(verify(old, BODY).await, WebhookError::Stale(301)));
-    assert!(matches!(verify(good, "{}").await, WebhookError::WrongSignature));
+    assert_matches!(verify(old, BODY).await, WebhookError::Stale(301));
+    assert_matches!(verify(good, "{}").await, WebhookError::WrongSignature);
     let forged = header(&other, NOW, "k1", BODY);
-    assert!(matches!(verify(forged, BODY).await, WebhookError::WrongSignature));
+    assert_matches!(verify(forged, BODY).await, WebhookError::WrongSignature);
     let empty = header(&key, NOW, "k1", "{}");
-    assert!(matches!(verify(empty, "{}").await, WebhookError::Body(_)));
+    assert_matches!(verify(empty, "{}").await, WebhookError::Body(_));
     // Unknown key ids do not cause repeated requests for the keys.
     for _ in 0..5 {
         let unknown = header(&key, NOW, "k9", BODY);
-        assert!(matches!(verify(unknown, BODY).await, WebhookError::UnknownKey(_)));
+        assert_matches!(verify(unknown, BODY).await, WebhookError::UnknownKey(_));
     }
     assert_eq!(fetched.load(Ordering::Relaxed), 1);
 }

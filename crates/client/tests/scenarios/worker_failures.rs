@@ -1,6 +1,7 @@
 //! A worker whose handler fails, whose server is unavailable, or whose data was removed. The tests
 //! run in paused time, and the server's clock moves only when a test moves it.
 
+use std::assert_matches;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -109,7 +110,7 @@ async fn a_failing_stream_backs_off_while_the_others_run_once() {
     };
     assert_eq!([times("jobs/a"), times("jobs/c")], [[0], [0]]);
     assert_eq!(times("jobs/bad"), [0, 1, 3, 7, 15, 31, 63, 123, 183]);
-    assert!(matches!(times("jobs/late")[..], [100 | 101]), "{:?}", times("jobs/late"));
+    assert_matches!(times("jobs/late")[..], [100 | 101], "{:?}", times("jobs/late"));
     let claims = queue.network.claims.load(Ordering::SeqCst);
     assert!(claims < 220, "the worker spins: {claims} claims in 190 s");
 }
@@ -182,7 +183,7 @@ async fn work_that_was_finished_in_an_outage_is_not_repeated() {
         sleep(LEASE).await;
     };
     let exit = queue.worker.clone().run_until(handle, outage).await;
-    assert!(matches!(exit, WorkerExit::Stopped), "{exit}");
+    assert_matches!(exit, WorkerExit::Stopped);
     assert_eq!(runs, 1);
     assert!(queue.is_acknowledged("jobs/a").await);
 }
@@ -204,7 +205,7 @@ async fn a_handler_is_cancelled_before_its_lease_ends() {
         assert!(running.try_lock().is_ok(), "the handler is still running");
     };
     let exit = queue.worker.clone().run_until(handle, outage).await;
-    assert!(matches!(exit, WorkerExit::Stopped), "{exit}");
+    assert_matches!(exit, WorkerExit::Stopped);
     assert!(!queue.is_acknowledged("jobs/a").await);
 }
 
@@ -218,7 +219,7 @@ async fn a_worker_stops_during_an_outage() {
     };
     let began = Instant::now();
     let exit = queue.worker.clone().run_until(handle, sleep(SECOND)).await;
-    assert!(matches!(exit, WorkerExit::Stopped), "{exit}");
+    assert_matches!(exit, WorkerExit::Stopped);
     assert!(began.elapsed() < 7 * SECOND, "{:?}", began.elapsed());
 }
 

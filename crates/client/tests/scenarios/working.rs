@@ -1,5 +1,6 @@
 //! Workers of a pull-wake subscription.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper_client::{SubscriptionError, SubscriptionSpec};
@@ -60,7 +61,7 @@ async fn a_lease_is_for_one_worker() {
     let subscription = subscription(&bench).await;
     let job = bench.stream("jobs/1", "text/plain").await;
     let error = subscription.claim("w1").await.unwrap_err();
-    assert!(matches!(error, SubscriptionError::NoPendingWork { .. }), "{error}");
+    assert_matches!(error, SubscriptionError::NoPendingWork { .. });
     job.append("a").await.unwrap();
     let lease = subscription.claim("w1").await.unwrap();
     let error = subscription.claim("w2").await.unwrap_err();
@@ -69,7 +70,7 @@ async fn a_lease_is_for_one_worker() {
     lease.heartbeat().await.unwrap();
     lease.release().await.unwrap();
     let error = lease.heartbeat().await.unwrap_err();
-    assert!(matches!(error, SubscriptionError::Fenced { .. }), "{error}");
+    assert_matches!(error, SubscriptionError::Fenced { .. });
     let info = subscription.get().await.unwrap();
     assert_eq!((info.kind.as_str(), info.wake_stream.as_deref()), ("pull-wake", Some("wakes")));
 }

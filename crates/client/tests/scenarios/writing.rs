@@ -1,5 +1,6 @@
 //! The writer writes each item once and in order, whatever faults the requests meet.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ async fn bytes_follow_each_other_and_detach_leaves_the_stream_open() {
     }
     writer.detach().await.unwrap();
     writer.detach().await.unwrap();
-    assert!(matches!(writer.append("late").await, Err(WriterError::Stopped)));
+    assert_matches!(writer.append("late").await, Err(WriterError::Stopped));
     assert_eq!(bench.content("a").await, "one,two,three");
     assert!(!stream.head().await.unwrap().closed);
 }
@@ -69,7 +70,7 @@ async fn closing_again_succeeds_only_without_new_data() {
     let end = writer.close_with("last").await.unwrap();
     assert_eq!(writer.close_with("last").await.unwrap(), end);
     assert_eq!(writer.close().await.unwrap(), end);
-    assert!(matches!(writer.close_with("later").await, Err(WriterError::Stopped)));
+    assert_matches!(writer.close_with("later").await, Err(WriterError::Stopped));
     assert_eq!(bench.content("a").await, "last");
 }
 
@@ -92,7 +93,7 @@ async fn an_item_that_is_no_json_spoils_nothing() {
     writer.append("1").await.unwrap();
     for bad in ["", "{", "1,2", "]"] {
         let error = writer.append(bad).await.unwrap_err();
-        assert!(matches!(error, WriterError::InvalidItem(_)), "{bad:?}: {error}");
+        assert_matches!(error, WriterError::InvalidItem(_), "{bad:?}: {error}");
     }
     writer.append("[2,3]").await.unwrap();
     writer.flush().await.unwrap();
@@ -137,10 +138,7 @@ async fn a_writer_that_was_fenced_fails_with_everything_it_has() {
         let WriterError::Failed { error, outcome_unknown: false } = error else {
             panic!("{error}")
         };
-        assert!(
-            matches!(error, AppendError::StaleEpoch { current, .. } if current == later),
-            "{error}"
-        );
+        assert_matches!(error, AppendError::StaleEpoch { current, .. } if current == later);
     }
     let lists = unwritten.lock().clone();
     assert!(lists.len() == 1 && lists[0].items == ["3"] && !lists[0].outcome_unknown);

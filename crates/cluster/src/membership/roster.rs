@@ -111,7 +111,7 @@ impl Roster {
 
     /// The shards that a member claims, each with its term.
     pub(crate) fn terms_of(&self, node: &str) -> BTreeMap<u32, u64> {
-        self.members.get(node).map(|(member, _)| member.shards.clone()).unwrap_or_default()
+        self.members.get(node).map_or_default(|(member, _)| member.shards.clone())
     }
 
     /// The node that serves a shard. If several claim it, the one with the latest term.

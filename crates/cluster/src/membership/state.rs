@@ -259,6 +259,8 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const LEASE: Duration = Duration::from_secs(4);
@@ -289,7 +291,7 @@ mod tests {
         state.record_heartbeat("a", Some(beat), now + LEASE / 2);
         assert_eq!(state.steps(2, now + LEASE / 2).take_over, [0, 1]);
         set_owned(&mut state, 0, 5, now + LEASE / 2);
-        assert!(matches!(state.route(0, now + LEASE / 2), Some(Route::Here { term: 5, .. })));
+        assert_matches!(state.route(0, now + LEASE / 2), Some(Route::Here { term: 5, .. }));
         assert!(state.location(0, now + LEASE).is_none());
     }
 
@@ -315,7 +317,7 @@ mod tests {
             "the other nodes had not received a heartbeat again"
         );
         assert!(state.proved(0, later, later) && state.is_sure_of(0, later));
-        assert!(matches!(state.location(0, later), Some(Location::Here)));
+        assert_matches!(state.location(0, later), Some(Location::Here));
         assert_eq!(state.doubtful_shards(later), None);
         set_owned(&mut state, 1, 9, later);
         assert!(state.is_sure_of(1, later));

@@ -27,9 +27,9 @@ pub struct Arrival {
 impl Arrival {
     /// The signed text, which is valid for one request only.
     fn text(&self, request: &Parts) -> String {
-        let client = self.client.map_or_else(String::new, |client| client.to_string());
+        let client = self.client.map_or_default(|client| client.to_string());
         let path = request.uri.path_and_query().map_or("/", |path| path.as_str());
-        let certificate = self.names().map_or_else(String::new, |names| format!("\n{names}"));
+        let certificate = self.names().map_or_default(|names| format!("\n{names}"));
         format!("{} {client}\n{} {path}{certificate}", self.hops, request.method)
     }
 
@@ -76,7 +76,7 @@ impl ClusterKey {
     pub(crate) fn sign(&self, arrival: &Arrival, request: &mut Parts) {
         let tag = hmac::sign(&self.0, arrival.text(request).as_bytes());
         let client = arrival.client.map_or_else(|| "-".to_owned(), |client| client.to_string());
-        let names = arrival.names().map_or_else(String::new, |names| format!(" {names}"));
+        let names = arrival.names().map_or_default(|names| format!(" {names}"));
         let text = format!("{} {client} {}{names}", arrival.hops, HEXLOWER.encode(tag.as_ref()));
         if let Ok(signed) = HeaderValue::try_from(text.into_bytes()) {
             request.headers.insert(RELAYED, signed);

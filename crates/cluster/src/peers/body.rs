@@ -128,6 +128,6 @@ impl http_body::Body for LentBody {
 
     fn size_hint(&self) -> SizeHint {
         let progress = self.progress.lock();
-        progress.as_ref().map(|progress| progress.unsent.size_hint()).unwrap_or_default()
+        progress.as_ref().map_or_default(|progress| progress.unsent.size_hint())
     }
 }

@@ -58,7 +58,7 @@ impl Following {
         for wanted in parts(wanted) {
             peer.change(here, node, Some((follower, wanted))).await?;
         }
-        if self.has(node, &peer) { Ok(()) } else { Err(Unanswered(format!("{node} has left"))) }
+        self.has(node, &peer).ok_or_else(|| Unanswered(format!("{node} has left")))
     }
 
     /// Finds the peer, or adds it and starts to request its changes.

@@ -26,7 +26,7 @@ impl AllowedHosts {
         match self {
             Self::Any => true,
             Self::Loopback(more) => {
-                let host = host.strip_suffix('.').unwrap_or(host);
+                let host = host.trim_suffix('.');
                 is_local_name(host)
                     || ip(host).is_some()
                     || more.iter().any(|name| covers(name, host))

@@ -51,7 +51,7 @@ fn split(url: &str) -> Option<(String, &str)> {
     let (scheme, rest) = url.split_once("://")?;
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let default = if scheme.eq_ignore_ascii_case("https") { ":443" } else { ":80" };
-    let authority = authority.strip_suffix(default).unwrap_or(authority);
+    let authority = authority.trim_suffix(default);
     Some((format!("{scheme}://{authority}").to_ascii_lowercase(), path))
 }
 
@@ -66,7 +66,7 @@ struct Forwarded {
 
 impl Forwarded {
     fn of(headers: &HeaderMap) -> Self {
-        let standard = text(headers, &FORWARDED).map(Self::standard).unwrap_or_default();
+        let standard = text(headers, &FORWARDED).map_or_default(Self::standard);
         let first = |name| text(headers, name).and_then(|list| list.split(',').next());
         Self {
             scheme: standard.scheme.or_else(|| first(&X_FORWARDED_PROTO).and_then(scheme)),

@@ -142,7 +142,7 @@ impl Query {
     /// is refused later.
     pub(crate) fn prefix_of(uri: &Uri) -> String {
         let prefix = parameters(uri).find(|(name, _)| name == "prefix");
-        prefix.map(|(_, value)| value.into_owned()).unwrap_or_default()
+        prefix.map_or_default(|(_, value)| value.into_owned())
     }
 
     /// Whether a `GET` is for the names below its path, and not for the stream of that name.

@@ -49,7 +49,7 @@ fn destination(api: &Api, target: &mut Target) -> Result<Destination, Problem> {
         let route = target.prefix.is_empty().then_some(route);
         return route.map(Destination::Control).ok_or_else(Problem::nothing_here);
     }
-    let path = below.strip_prefix('/').unwrap_or(below);
+    let path = below.trim_prefix('/');
     // `a/` is also the name of a stream, so a request for a folder has to say so.
     match target.operation.of_folder() {
         Operation::ErasePrefix if erase::is_of_folder(headers) => {
@@ -92,7 +92,7 @@ fn folder(path: &str) -> Result<String, Problem> {
     }
     let name = StreamName::from_path(path)?;
     let name = name.as_str();
-    Ok(format!("{}/", name.strip_suffix('/').unwrap_or(name)))
+    Ok(format!("{}/", name.trim_suffix('/')))
 }
 
 fn check_confinement(api: &Api, operation: Operation) -> Result<(), Problem> {

@@ -69,10 +69,7 @@ impl Form {
     fn parse(body: &[u8]) -> Self {
         let field = |name: &str| {
             let mut pairs = form_urlencoded::parse(body);
-            pairs
-                .find(|(key, _)| key == name)
-                .map(|(_, value)| value.into_owned())
-                .unwrap_or_default()
+            pairs.find(|(key, _)| key == name).map_or_default(|(_, value)| value.into_owned())
         };
         Self { token: field("token"), act: field("act"), name: field("name") }
     }

@@ -111,7 +111,7 @@ impl EventLine {
             SupervisionEvent::NodeCrashed { path, .. }
             | SupervisionEvent::NodeRestarted { path } => (path.clone(), tree::link(path)),
             _ => {
-                let name = event.name().map(ToString::to_string).unwrap_or_default();
+                let name = event.name().map_or_default(ToString::to_string);
                 let link = format!("streams/{}", format::path_of(&name));
                 (name, link)
             }

@@ -87,7 +87,7 @@ fn histogram(counts: &DurationCounts) -> Html {
         *bars.entry(micros.next_power_of_two()).or_default() += count;
     }
     let most = bars.values().copied().max().unwrap_or_default();
-    let quantile = |share| counts.quantile(share).map(format::time).unwrap_or_default();
+    let quantile = |share| counts.quantile(share).map_or_default(format::time);
     html! {
         @if most == 0 { p.muted { "Nothing was written yet." } }
         @else {

@@ -67,8 +67,7 @@ struct TreePage<'a> {
 impl TreePage<'_> {
     fn node(&self, node: &TreeNode) -> Html {
         let shown = self.shown_children(node);
-        let counts =
-            node.supervisor.as_ref().map(|supervisor| supervisor.counts).unwrap_or_default();
+        let counts = node.supervisor.as_ref().map_or_default(|supervisor| supervisor.counts);
         let hidden = counts.total.saturating_sub(shown.len());
         html! {
             li {

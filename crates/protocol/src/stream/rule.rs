@@ -269,7 +269,7 @@ mod tests {
     }
 
     fn any_limit() -> impl Strategy<Value = Retention> {
-        prop::option::of(1..4_u64).prop_map(|it| it.map(Retention::max_bytes).unwrap_or_default())
+        prop::option::of(1..4_u64).prop_map(|it| it.map_or_default(Retention::max_bytes))
     }
 
     proptest! {

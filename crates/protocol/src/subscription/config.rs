@@ -196,6 +196,8 @@ fn lease_ttl(value: &Value) -> Result<Duration, InvalidConfig> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn parse(json: Value) -> Result<SubscriptionConfig, InvalidConfig> {
@@ -248,22 +250,20 @@ mod tests {
         let far = format!("https://x/{}", "x".repeat(MAX_URL_BYTES));
         assert_eq!(pull(json!({ "type": "push" })), Err(InvalidConfig::Type));
         assert_eq!(pull(json!({ "pattern": null })), Err(InvalidConfig::NoStreams));
-        assert!(matches!(pull(json!({ "pattern": "a*" })), Err(InvalidConfig::Pattern(_))));
+        assert_matches!(pull(json!({ "pattern": "a*" })), Err(InvalidConfig::Pattern(_)));
         for unknown in [json!({ "lease_ttl": 1000 }), json!({ "webhook": { "uri": "https://x/" } })]
         {
             let refused = pull(unknown.clone());
-            assert!(
-                matches!(refused, Err(InvalidConfig::Request(InvalidRequest::Unknown { .. }))),
+            assert_matches!(
+                refused,
+                Err(InvalidConfig::Request(InvalidRequest::Unknown { .. })),
                 "{unknown}"
             );
         }
-        assert!(matches!(pull(json!({ "streams": "a" })), Err(InvalidConfig::Request(_))));
-        assert!(matches!(pull(json!({ "streams": ["__ds/a"] })), Err(InvalidConfig::Request(_))));
+        assert_matches!(pull(json!({ "streams": "a" })), Err(InvalidConfig::Request(_)));
+        assert_matches!(pull(json!({ "streams": ["__ds/a"] })), Err(InvalidConfig::Request(_)));
         assert_eq!(pull(json!({ "wake_stream": "" })), Err(InvalidConfig::NoWakeStream));
-        assert!(matches!(
-            pull(json!({ "wake_stream": "__ds" })),
-            Err(InvalidConfig::WakeStream(_))
-        ));
+        assert_matches!(pull(json!({ "wake_stream": "__ds" })), Err(InvalidConfig::WakeStream(_)));
         for ttl in [json!(999), json!(600_001), json!(1000.5), json!("1000"), json!(-1)] {
             assert_eq!(pull(json!({ "lease_ttl_ms": ttl })), Err(InvalidConfig::LeaseTtl));
         }
@@ -272,7 +272,7 @@ mod tests {
             let config = json!({ "type": "webhook", "pattern": "a", "webhook": webhook });
             assert_eq!(parse(config), Err(InvalidConfig::Url));
         }
-        assert!(matches!(SubscriptionConfig::from_json(b"[]"), Err(InvalidConfig::Request(_))));
+        assert_matches!(SubscriptionConfig::from_json(b"[]"), Err(InvalidConfig::Request(_)));
     }
 
     #[test]

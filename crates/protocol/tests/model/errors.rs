@@ -1,6 +1,7 @@
 //! Table tests for the precedence of errors, and for the differences that a repeated creation may
 //! have.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 
 use streamkeeper_protocol::stream::{
@@ -84,7 +85,7 @@ fn the_error_with_the_highest_precedence_is_returned() {
                     }
                     Some(Some(rejection)) => assert_eq!(decision, Err(rejection), "{append:?}"),
                     None => {
-                        assert!(matches!(decision, Ok(AppendDecision::Write(_))), "{append:?}")
+                        assert_matches!(decision, Ok(AppendDecision::Write(_)), "{append:?}")
                     }
                 }
             }
@@ -115,16 +116,16 @@ fn a_full_stream_takes_no_new_producer_and_forgets_none() {
         );
     }
     for invented in ["sk-temporary-0123456789abcdef", "cli-0123456789abcdef"] {
-        assert!(matches!(decide(invented, 0, 0, false), Ok(AppendDecision::Write(_))));
+        assert_matches!(decide(invented, 0, 0, false), Ok(AppendDecision::Write(_)));
     }
     for id in ["old 1", "old 10001", &format!("old {}", MAX_PRODUCERS - 1)] {
         assert_eq!(decide(id, 0, 0, true), Ok(AppendDecision::Duplicate { producer: once }));
         for (epoch, seq) in [(0, 1), (1, 0)] {
-            assert!(matches!(decide(id, epoch, seq, false), Ok(AppendDecision::Write(_))));
+            assert_matches!(decide(id, epoch, seq, false), Ok(AppendDecision::Write(_)));
         }
     }
     let plain = decide_append(Some(&state), append("x"), at(1));
-    assert!(matches!(plain, Ok(AppendDecision::Write(_))), "without a producer");
+    assert_matches!(plain, Ok(AppendDecision::Write(_)), "without a producer");
 }
 
 /// Checks the precedence: missing stream, closure, content type, `If-Match` with a producer, tail,
@@ -161,7 +162,7 @@ fn a_precondition_is_checked_after_the_type_and_before_the_sequence() {
         assert_eq!(decision.err(), expected, "{append:?}");
     }
     let typed = decide_append(Some(&open), when(&miss, None, true, true), at(1));
-    assert!(matches!(typed, Err(AppendRejection::ContentTypeMismatch { .. })));
+    assert_matches!(typed, Err(AppendRejection::ContentTypeMismatch { .. }));
     let closing = Append { batch: None, close: true, if_match: Some(miss), ..append("") };
     assert_eq!(
         decide_append(Some(&open), closing, at(1)),
@@ -193,14 +194,14 @@ fn a_mere_closing_needs_no_type_and_is_idempotent() {
     let odd = Append { content_type: Some(typed("image/png")), ..closing.clone() };
     for close in [&closing, &odd] {
         let open = decide_append(Some(&used(false)), close.clone(), at(1));
-        assert!(matches!(open, Ok(AppendDecision::Write(_))));
+        assert_matches!(open, Ok(AppendDecision::Write(_)));
         let closed = decide_append(Some(&used(true)), close.clone(), at(1));
         assert_eq!(closed, Ok(AppendDecision::AlreadyClosed));
     }
     // With a producer, its own checks decide: the append is a duplicate or comes too late.
     let again = Append { producer: Some(producer("p", 2, 5)), ..closing.clone() };
     let decision = decide_append(Some(&used(true)), again.clone(), at(1));
-    assert!(matches!(decision, Ok(AppendDecision::Duplicate { .. })));
+    assert_matches!(decision, Ok(AppendDecision::Duplicate { .. }));
     for late in [producer("p", 2, 6), producer("p", 3, 0), producer("q", 0, 0)] {
         let late = Append { producer: Some(late), ..closing.clone() };
         let closed = AppendRejection::Closed { next_offset: Offset::new(3) };
@@ -230,13 +231,13 @@ fn offsets_end_where_their_tokens_do() {
     };
     let last = 9_999_999_999_999_999;
     let roomy = decide_append(Some(&ends(last - 4)), append("abc"), at(1));
-    assert!(matches!(roomy, Ok(AppendDecision::Write(_))));
+    assert_matches!(roomy, Ok(AppendDecision::Write(_)));
     for tail in [last - 3, last - 1] {
         let full = decide_append(Some(&ends(tail)), append("abc"), at(1));
         assert_eq!(full, Err(AppendRejection::OffsetsExhausted));
         let closing = Append { batch: None, close: true, ..append("") };
         let closed = decide_append(Some(&ends(tail)), closing.clone(), at(1));
-        assert!(matches!(closed, Ok(AppendDecision::Write(_))), "it can be closed");
+        assert_matches!(closed, Ok(AppendDecision::Write(_)), "it can be closed");
     }
 }
 

@@ -184,7 +184,7 @@ impl Real {
             }
             Command::Truncate { name, messages } => {
                 let state = self.streams[*name].as_ref();
-                let all = state.map(|state| self.read(state)).unwrap_or_default();
+                let all = state.map_or_default(|state| self.read(state));
                 let before = all.get(*messages).map(|(begin, _)| *begin);
                 let before = before.or(state.map(|state| state.tail)).unwrap_or(0);
                 let own = state.and_then(|state| state.origin.as_deref()).map_or(0, Origin::point);

@@ -88,7 +88,7 @@ proptest! {
                     now.since(message.at) >= age.duration() + slack
                 })
             };
-            let slack = policy.max_age.map(age_slack).unwrap_or_default();
+            let slack = policy.max_age.map_or_default(age_slack);
             let forgotten = kept.iter().filter(|message| too_old(message, slack * 2)).count();
             prop_assert_eq!(forgotten, 0, "{:?}", state);
             // Only messages beyond a limit are dropped; check the youngest dropped one.

@@ -52,7 +52,7 @@ fn domain(text: &str) -> Result<String, String> {
 /// Parses a mail address.
 fn contact(text: &str) -> Result<String, String> {
     let text = bare(text);
-    let address = text.strip_prefix("mailto:").unwrap_or(text);
+    let address = text.trim_prefix("mailto:");
     match address.split_once('@') {
         Some((user, host)) if !user.is_empty() && !host.is_empty() => Ok(address.to_owned()),
         _ => Err("expected a mail address, such as ops@streams.example".to_owned()),

@@ -300,7 +300,7 @@ fn unknown(path: &Path, key: &str, command: &Command) -> ConfigFileError {
 /// The key that was probably meant: by another server's name, a misspelling, or one of its words.
 fn suggestion<'a>(key: &str, command: &'a Command) -> Option<&'a str> {
     let key = key.to_lowercase().replace('_', "-");
-    let key = key.strip_prefix("streamkeeper-").unwrap_or(&key);
+    let key = key.trim_prefix("streamkeeper-");
     if let Some((ours, _)) = SYNONYMS.iter().find(|(_, others)| others.contains(&key)) {
         return Some(ours);
     }
@@ -319,6 +319,6 @@ pub(super) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> O
 /// The first paragraph of a clap error.
 fn message(error: &Error) -> String {
     let text = error.render().to_string();
-    let text = text.strip_prefix("error: ").unwrap_or(&text);
+    let text = text.trim_prefix("error: ");
     text.split("\n\n").next().unwrap_or_default().to_owned()
 }

@@ -83,7 +83,7 @@ pub fn unknown(
     let warning = |(name, _): (String, String)| {
         let endings = known.iter().filter_map(|known| known.strip_prefix(PREFIX));
         let near = nearest(&name[PREFIX.len()..], endings);
-        let hint = near.map_or_else(String::new, |near| format!("; did you mean {PREFIX}{near}?"));
+        let hint = near.map_or_default(|near| format!("; did you mean {PREFIX}{near}?"));
         format!("the variable {} has no effect{hint}", name.escape_debug())
     };
     variables.map(warning).collect()

@@ -60,7 +60,7 @@ impl WebConfig {
 /// Parses a name without a port.
 fn host(text: &str) -> Result<String, String> {
     let text = bare(text);
-    let name = text.strip_prefix("*.").unwrap_or(text);
+    let name = text.trim_prefix("*.");
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     if text == "*" || (!name.is_empty() && name.bytes().all(is_name)) {
         Ok(text.to_ascii_lowercase())

@@ -115,7 +115,7 @@ pub(super) struct Addresses(HashMap<IpAddr, Arc<Mutex<OfAddress>>>);
 
 impl Addresses {
     pub(super) fn of(&self, peer: IpAddr) -> OfAddress {
-        self.0.get(&network(peer)).map(|counts| *counts.lock()).unwrap_or_default()
+        self.0.get(&network(peer)).map_or_default(|counts| *counts.lock())
     }
 
     /// Counts a connection until the result is dropped.

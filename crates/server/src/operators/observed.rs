@@ -160,9 +160,7 @@ impl ObserverSource for ServerSource {
     fn set_log_filter(&self, filter: &str) -> Result<(), String> {
         let level = filter.parse::<LogFilter>().map_err(|error| error.to_string())?;
         let is_ours = logging::set_level(&level);
-        is_ours
-            .then_some(())
-            .ok_or_else(|| "the program that embeds the server configures the log".to_owned())
+        is_ours.ok_or_else(|| "the program that embeds the server configures the log".to_owned())
     }
 }
 

@@ -79,7 +79,7 @@ pub(crate) fn is_failing() -> bool {
 
 /// The last lines, oldest first; none if the embedding program controls logging.
 pub(crate) fn recent_lines() -> Vec<String> {
-    LOG.get().map(|log| log.writer.recent_lines()).unwrap_or_default()
+    LOG.get().map_or_default(|log| log.writer.recent_lines())
 }
 
 /// The current filter; `None` if the embedding program controls logging.

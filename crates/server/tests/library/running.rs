@@ -1,5 +1,6 @@
 //! Tests the server as a library: a program starts it, uses it, and stops it.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::future::{Ready, pending, ready};
 use std::time::Duration;
@@ -192,7 +193,7 @@ async fn a_server_whose_supervision_tree_has_ended_ends_with_an_error() {
     let running = tokio::spawn(server.run(pending()));
     keeper.shutdown(Duration::from_secs(5)).await;
     let ended = running.await.expect("no panic");
-    assert!(matches!(ended, Err(RunError::TreeEnded { .. })), "{ended:?}");
+    assert_matches!(ended, Err(RunError::TreeEnded { .. }));
 }
 
 /// Large pages are sent from files, unless a layer has replaced the response body.

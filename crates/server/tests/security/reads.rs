@@ -1,5 +1,7 @@
 //! Responses show no more than was asked for, and only to those who may see it.
 
+use std::assert_matches;
+
 use streamkeeper_auth::KeyEntry;
 use streamkeeper_server::config::Cache;
 
@@ -42,10 +44,8 @@ async fn a_shared_cache_keeps_tenants_apart() {
     assert!(open.headers()["cache-control"].as_bytes().starts_with(b"public"));
     // Some caches read only one line.
     let vary: Vec<_> = open.headers().get_all("vary").iter().collect();
-    assert!(
-        matches!(vary[..], [line] if line.as_bytes().starts_with(b"Authorization, Cookie, ")),
-        "{vary:?}"
-    );
+    assert_matches!(vary[..], [line] if line.as_bytes().starts_with(b"Authorization, Cookie, "),
+        "{vary:?}");
 }
 
 #[tokio::test]

@@ -32,7 +32,7 @@ impl ServerReport {
 
     fn check(&self) -> Result<(), ConnectError> {
         check_version(&self.name, &self.version)?;
-        if self.syncs { Ok(()) } else { Err(ConnectError::NoSync { server: self.name.clone() }) }
+        self.syncs.ok_or_else(|| ConnectError::NoSync { server: self.name.clone() })
     }
 }
 

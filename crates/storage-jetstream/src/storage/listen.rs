@@ -25,7 +25,7 @@ pub(super) async fn listen(node: Arc<Node>) {
         let headers = message.headers.unwrap_or_default();
         let sequence = number(&headers, "Nats-Sequence").unwrap_or(0);
         let term = number(&headers, TERM_HEADER).unwrap_or(sequence);
-        let token = headers.get(OWNER_HEADER).map(ToString::to_string).unwrap_or_default();
+        let token = headers.get(OWNER_HEADER).map_or_default(ToString::to_string);
         // A takeover that is under way looks at it when it has listed the streams.
         *slot.heard.lock() = Announcement { sequence, term, token };
         slot.yield_to_successor();

@@ -113,8 +113,8 @@ impl Incarnation {
             places: layout.places.clone(),
             outline: held.outline(),
             for_forks: layout.for_forks(),
-            copies: replacements.as_ref().map_or_else(Vec::new, |all| all.copies()),
-            obsolete: replacements.map_or_else(Vec::new, |all| all.obsolete.clone()),
+            copies: replacements.as_ref().map_or_default(|all| all.copies()),
+            obsolete: replacements.map_or_default(|all| all.obsolete.clone()),
         };
         (entry, std::mem::take(&mut layout.unused))
     }

@@ -1,5 +1,6 @@
 //! Successive owners of a shard.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,7 +155,7 @@ async fn an_owner_ends_if_what_it_may_have_written_was_dropped() {
     stream.expect("a shard").purge().filter(subject).await.expect("it is dropped");
 
     let outcome = writer.append(&storage, "1").await;
-    assert!(matches!(outcome, Err(StorageError::Unavailable(_))), "{outcome:?}");
+    assert_matches!(outcome, Err(StorageError::Unavailable(_)));
     let lost = timeout(Duration::from_secs(60), lost.recv()).await.expect("its writer ends");
     assert_eq!(lost, Ok(shard));
     storage.acquire(shard, "a").await.expect("it is free");

@@ -1,5 +1,6 @@
 //! NATS servers without space: for a batch, for a part of it, or for many messages in one.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper_protocol::stream::Record;
@@ -114,7 +115,7 @@ async fn a_record_of_more_messages_than_a_batch_takes_is_too_large() {
     let storage = owner(&one_shard(&servers), "a").await;
     let mut writer = Writer::created(&storage, "x").await;
     let refused = writer.append(&storage, &"a".repeat(64 * MB)).await;
-    assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::TooLarge { .. }));
     let large = "b".repeat(20 * MB);
     writer.append(&storage, &large).await.expect("it fits");
     assert!(writer.read(&storage).await == [large], "it is read back");
@@ -137,7 +138,7 @@ async fn a_server_may_take_smaller_batches() {
     let appended = futures::future::join_all(appended).await;
     assert!(appended.iter().all(Result::is_ok), "{appended:?}");
     let refused = writers[0].append(&storage, &"a".repeat(9 * MB)).await;
-    assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::TooLarge { .. }));
     writers[0].append(&storage, &"b".repeat(3 * MB)).await.expect("it fits");
 }
 

@@ -234,6 +234,8 @@ fn expect_known_segments(env: &dyn Env, dir: &Path, check: SegmentCheck) -> Resu
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -251,7 +253,7 @@ mod tests {
         }
         for number in ["6\n", "6", "6\r\n", "10\n", "99999999999999999999999\n", "6 with more\n"] {
             let refused = Format::parse(format!("streamkeeper-log {number}").as_bytes());
-            assert!(matches!(refused, Err(OpenError::Format(_))), "{number:?}");
+            assert_matches!(refused, Err(OpenError::Format(_)), "{number:?}");
         }
     }
 }

@@ -5,6 +5,7 @@
 //! much. The limit belongs to the thread, so that it covers every function that a read calls.
 
 use std::cell::Cell;
+use std::mem::DropGuard;
 
 use streamkeeper_storage::StorageError;
 
@@ -38,22 +39,16 @@ impl Limit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Exceeded(pub(crate) Limit);
 
-/// Removes the limit, also after a panic.
-struct Scope;
-
-impl Drop for Scope {
-    fn drop(&mut self) {
-        LIMIT.set(Limit::NONE);
-        NEEDED.set(None);
-    }
-}
-
 /// Runs a read within a limit.
 pub(crate) fn within<T>(
     limit: Limit,
     read: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<Result<T, StorageError>, Exceeded> {
-    let _scope = Scope;
+    // Removes the limit, also after a panic.
+    let _scope = DropGuard::new((), |()| {
+        LIMIT.set(Limit::NONE);
+        NEEDED.set(None);
+    });
     LIMIT.set(limit);
     match (read(), NEEDED.get()) {
         (Err(_), Some(needed)) => Err(Exceeded(needed)),

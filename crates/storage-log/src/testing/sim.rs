@@ -196,7 +196,7 @@ impl SimEnv {
         let bit = machine.rng.below(8) as u8;
         let id = machine.disk.find(path)?;
         let flipped = machine.disk.content_mut(id)?.flip(offset, bit);
-        if flipped { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
+        flipped.ok_or_else(|| ErrorKind::UnexpectedEof.into())
     }
 
     /// Calls [`SimEnv::flip_bit`] at a random offset, and returns the offset.

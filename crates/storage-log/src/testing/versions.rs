@@ -1,6 +1,7 @@
 //! Directories of other versions: older ones are upgraded when they are opened, newer ones are
 //! refused by everything.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -82,7 +83,7 @@ fn sound() -> SimEnv {
 fn a_newer_directory_is_refused_by_everything_and_stays_as_it_is() {
     let log = log();
     fs::write(log.path().join(FORMAT), "streamkeeper-log 6\n").unwrap();
-    assert!(matches!(check_format(&log.path()), Err(OpenError::Format(_))));
+    assert_matches!(check_format(&log.path()), Err(OpenError::Format(_)));
     for said in refusals(&log) {
         for part in [
             "`streamkeeper-log 6`",

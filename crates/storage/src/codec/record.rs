@@ -121,7 +121,7 @@ pub fn decode_lengths(
         1 => lengths.push(u32::try_from(size).map_err(|_| UNEVEN)?),
         count => r.lengths(count, lengths)?,
     }
-    if lengths.add_up_to(all) { Ok(()) } else { Err(UNEVEN) }
+    lengths.add_up_to(all).ok_or(UNEVEN)
 }
 
 /// Flag in the kind of expiry: a size limit ends the configuration. The first version of the format

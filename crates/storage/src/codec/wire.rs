@@ -175,7 +175,7 @@ impl<'a> Reader<'a> {
 
     /// Fails if bytes are left.
     pub fn finish(self) -> Result<(), Malformed> {
-        if self.0.is_empty() { Ok(()) } else { Err(Malformed("bytes are left over")) }
+        self.0.is_empty().ok_or(Malformed("bytes are left over"))
     }
 
     #[inline]

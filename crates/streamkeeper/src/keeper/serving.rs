@@ -198,7 +198,7 @@ impl ServerExt for Streamkeeper {
     }
 
     fn revision(&self) -> Revision {
-        self.system.runtime.storage.eraser().map(|eraser| eraser.revision()).unwrap_or_default()
+        self.system.runtime.storage.eraser().map_or_default(|eraser| eraser.revision())
     }
 
     fn pending_bytes(&self) -> usize {

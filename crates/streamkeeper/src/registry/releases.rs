@@ -4,6 +4,7 @@
 //! on the disk. The startup scan of the next run finds whatever was left over.
 
 use std::collections::HashSet;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,23 +44,12 @@ enum Step {
 #[derive(Debug, Default)]
 pub(super) struct Retries(Mutex<HashSet<Step>>);
 
-/// The entry of a step in [`Retries`]. It is also removed if its task is killed.
-struct Retry<'a> {
-    retries: &'a Retries,
-    step: &'a Step,
-}
-
 impl Retries {
-    /// Returns `None` if another task retries the step.
-    fn begin<'a>(&'a self, step: &'a Step) -> Option<Retry<'a>> {
+    /// Returns `None` if another task retries the step. Otherwise the step is entered until the
+    /// guard is dropped, also if its task is killed.
+    fn begin<'a>(&'a self, step: &'a Step) -> Option<impl Drop + 'a> {
         let is_new = self.0.lock().insert(step.clone());
-        is_new.then(|| Retry { retries: self, step })
-    }
-}
-
-impl Drop for Retry<'_> {
-    fn drop(&mut self) {
-        self.retries.0.lock().remove(self.step);
+        is_new.then(|| DropGuard::new(step, |step| _ = self.0.lock().remove(step)))
     }
 }
 

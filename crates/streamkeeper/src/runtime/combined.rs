@@ -187,7 +187,7 @@ impl Storage for CombinedStorage {
 
     fn find_in_files(&self, range: &Range) -> Vec<FilePart> {
         let holder = self.holder(range.name.as_ref(), range.id);
-        holder.map(|storage| storage.find_in_files(range)).unwrap_or_default()
+        holder.map_or_default(|storage| storage.find_in_files(range))
     }
 
     async fn numbered_before(

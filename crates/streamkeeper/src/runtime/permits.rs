@@ -183,6 +183,8 @@ pub(crate) fn sibling_pool(other: &Pool, bytes: usize) -> Arc<Pool> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -194,7 +196,7 @@ mod tests {
     fn permits_are_bounded_by_bytes_and_by_number_and_given_back() {
         let pool = pool(4 * REQUEST_OVERHEAD);
         let small: Vec<_> = (0..4).map(|_| Permit::take(&pool, 0).unwrap()).collect();
-        assert!(matches!(Permit::take(&pool, 0), Err(Unavailable::Overloaded)));
+        assert_matches!(Permit::take(&pool, 0), Err(Unavailable::Overloaded));
         drop(small);
         let mut large = Permit::take(&pool, 2 * REQUEST_OVERHEAD).unwrap();
         large.grow(REQUEST_OVERHEAD).unwrap();

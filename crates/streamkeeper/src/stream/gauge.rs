@@ -1,5 +1,6 @@
 //! Activity counters of a stream's actor. Observers read them without a message to it.
 
+use std::mem::DropGuard;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The counters of one incarnation of a stream's actor.
@@ -17,9 +18,9 @@ impl Gauge {
     }
 
     /// Counts a long-poll until the result is dropped. The actor does not learn when one gives up.
-    pub(crate) fn count_waiter(&self) -> CountedWaiter<'_> {
+    pub(crate) fn count_waiter(&self) -> impl Drop {
         self.waiters.fetch_add(1, Relaxed);
-        CountedWaiter(self)
+        DropGuard::new(&self.waiters, |waiters| _ = waiters.fetch_sub(1, Relaxed))
     }
 
     pub(super) fn add_follower(&self) {
@@ -43,14 +44,5 @@ impl Gauge {
     /// Number of followers of the views.
     pub(crate) fn followers(&self) -> usize {
         self.followers.load(Relaxed)
-    }
-}
-
-/// A long-poll that waits.
-pub(crate) struct CountedWaiter<'a>(&'a Gauge);
-
-impl Drop for CountedWaiter<'_> {
-    fn drop(&mut self) {
-        self.0.waiters.fetch_sub(1, Relaxed);
     }
 }

@@ -93,7 +93,7 @@ pub(crate) fn find_in_files(
 ) -> Vec<FilePart> {
     let owner = owners(live).find(|(_, end)| from < *end);
     let range = |(id, end)| Range { name: None, id, from, until: until.min(end), max_bytes };
-    owner.map_or_else(Vec::new, |owner| storage.find_in_files(&range(owner)))
+    owner.map_or_default(|owner| storage.find_in_files(&range(owner)))
 }
 
 /// The streams that hold the messages of a view, in order, each with its end position: the

@@ -89,7 +89,7 @@ impl CallQueue {
     }
 
     fn has_room(&self, state: &QueueState, host: &str, is_retry: bool) -> bool {
-        let of_host = state.hosts.get(host).map(|host| host.running).unwrap_or_default();
+        let of_host = state.hosts.get(host).map_or_default(|host| host.running);
         state.running.has_room(self.limit, is_retry) && of_host.has_room(self.per_host, is_retry)
     }
 

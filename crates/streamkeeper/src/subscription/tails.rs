@@ -63,7 +63,7 @@ impl State {
     pub(super) fn look_up_waiting(&mut self) -> bool {
         // Other systems would go on reporting each stream that is looked up by name.
         let tracker = self.tracker.as_mut().filter(|_| self.system.remote_streams.is_none());
-        let waiting = tracker.map(Tracker::take_waiting).unwrap_or_default();
+        let waiting = tracker.map_or_default(Tracker::take_waiting);
         if waiting.is_empty() {
             return false;
         }

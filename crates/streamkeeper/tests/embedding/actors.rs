@@ -1,5 +1,6 @@
 //! Streams as messages to an actor, and the start of a listener.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,7 +84,7 @@ async fn a_listener_waits_for_a_new_stream_but_not_for_a_deleted_one() {
     continuing.listen("s", end);
     assert_eq!(heard(continuing).await.1, Update::Error(ReadError::NotFound));
     keeper.shutdown(IDLE).await;
-    assert!(matches!(for_ever.await.unwrap().1, Update::Error(ReadError::Unavailable(_))));
+    assert_matches!(for_ever.await.unwrap().1, Update::Error(ReadError::Unavailable(_)));
 }
 
 /// The texts that a [`Collector`] has processed, and the offset after them.

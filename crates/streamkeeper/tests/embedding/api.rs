@@ -1,5 +1,6 @@
 //! The embedding API: names as text, typed messages, waiting for permits, and retryable errors.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -209,7 +210,7 @@ async fn a_guard_that_is_dropped_ends_the_system() {
     while events.next().await.is_some() {}
     assert_eq!(events.next().await, None, "the observer polls again after the end");
     let refused = keeper.append("a", AppendRequest::text("x")).await.unwrap_err();
-    assert!(matches!(refused, AppendError::Unavailable(Unavailable::ShuttingDown)), "{refused:?}");
+    assert_matches!(refused, AppendError::Unavailable(Unavailable::ShuttingDown));
 }
 
 /// An actor of the embedder, which reports when one of its children has ended.

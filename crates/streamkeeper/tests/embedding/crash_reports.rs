@@ -1,5 +1,6 @@
 //! Crash reports: their content, and how long they are kept.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -26,7 +27,7 @@ async fn a_report_describes_the_panic_but_not_the_message() {
     join_all((0..5).map(|_| append(&keeper, &s, message("secret")))).await;
 
     let report = keeper.crash_reports_of(&s).remove(0);
-    assert!(matches!(&report.cause, ExitReason::Panicked(text) if text.contains("injected")));
+    assert_matches!(&report.cause, ExitReason::Panicked(text) if text.contains("injected"));
     assert!(report.location.as_ref().unwrap().contains("calls.rs:"), "{report}");
     assert_eq!(report.request, Some(RequestKind::Append));
     assert_eq!((report.queue_length, report.commits_in_flight, report.restarts), (3, 1, 1));

@@ -1,5 +1,6 @@
 //! Damage to the server's notes, and each kind of repair.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +54,7 @@ async fn after_any_repair_a_damaged_note_counts_as_lost_and_can_be_replaced() {
             assert!(check(dir.path(), Repair::Nothing, &mut |_, _| {}).unwrap().is_clean());
             let notes = open(dir.path());
             let read = notes.read("clock").await;
-            assert!(matches!(read, Err(StorageError::Corrupt(_))), "{how:?}, {text}: {read:?}");
+            assert_matches!(read, Err(StorageError::Corrupt(_)), "{how:?}, {text}: {read:?}");
             notes.write("clock", note(9).into(), NOW).await.unwrap();
             drop(notes);
             let notes = open(dir.path());

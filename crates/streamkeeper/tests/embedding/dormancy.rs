@@ -1,5 +1,6 @@
 //! Dormancy: an idle stream gives up its actor, without any visible effect.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,7 +144,7 @@ async fn dormancy_forgets_no_crashes() {
         sleep(30 * SECOND).await;
     }
     let quarantined = keeper.append(&s, message("x")).await.unwrap_err();
-    assert!(matches!(quarantined, AppendError::Unavailable(Unavailable::Quarantined { .. })));
+    assert_matches!(quarantined, AppendError::Unavailable(Unavailable::Quarantined { .. }));
 }
 
 /// A stream that its policy quarantines after a crash expires all the same.

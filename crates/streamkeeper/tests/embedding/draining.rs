@@ -1,5 +1,6 @@
 //! The time before and during a shutdown: which waits end, and that no loop blocks its thread.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,5 +120,5 @@ async fn a_projection_continues_during_a_drain_and_ends_with_the_live_reads() {
     assert!(group.next().await.is_none());
     project("s/1").await.unwrap();
     RunningServer::new(&keeper).finish();
-    assert!(matches!(project("s/2").await, Err(ProgressError::Ended)));
+    assert_matches!(project("s/2").await, Err(ProgressError::Ended));
 }

@@ -1,5 +1,6 @@
 //! The work that an erasure causes in the storage.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use streamkeeper::server::ServerExt;
@@ -31,7 +32,7 @@ async fn a_request_that_names_a_single_digit_erases_nothing() {
     let digit = keeper.read_all("log").await.unwrap()[1].start;
     let all = EraseRequest::new().range(ReadFrom::Start, ReadFrom::Now);
     let error = keeper.erase("log", all).await.unwrap_err();
-    assert!(matches!(error, EraseError::TooShort { start, .. } if start == digit), "{error}");
+    assert_matches!(error, EraseError::TooShort { start, .. } if start == digit);
     assert!(error.to_string().contains("delete the stream"), "{error}");
     assert_eq!(keeper.load::<u64>("log").await.unwrap().items, [50, 4, 30]);
 

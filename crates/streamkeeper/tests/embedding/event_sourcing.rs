@@ -1,5 +1,6 @@
 //! Typed loading, appends that depend on the history, and projections.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
@@ -73,11 +74,11 @@ async fn a_load_skips_erased_messages_and_refuses_an_incomplete_history() {
 
     put(&keeper, "s", r#""text""#).await;
     let error = keeper.load::<u64>("s").await.unwrap_err();
-    assert!(matches!(error, LoadError::Invalid { offset, .. } if offset == loaded.next_offset));
+    assert_matches!(error, LoadError::Invalid { offset, .. } if offset == loaded.next_offset);
 
     put_trimmed(&keeper, "trimmed").await;
     let error = keeper.load::<u64>("trimmed").await.unwrap_err();
-    assert!(matches!(error, LoadError::Read(ReadError::Trimmed(_))), "{error}");
+    assert_matches!(error, LoadError::Read(ReadError::Trimmed(_)));
     assert_eq!(keeper.load_from::<u64>("trimmed", ReadFrom::Start).await.unwrap().items, [2]);
 }
 
@@ -152,7 +153,7 @@ async fn a_decision_that_could_not_be_loaded_again_is_not_appended() {
     let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     keeper.create("s", CreateRequest::json()).await.unwrap();
     let decided = keeper.append_decided("s", |_| Ok::<_, String>(vec![1.0, f64::NAN])).await;
-    assert!(matches!(decided, Err(DecideError::Serialize(_))), "{decided:?}");
+    assert_matches!(decided, Err(DecideError::Serialize(_)));
     assert!(keeper.load::<f64>("s").await.unwrap().items.is_empty());
 }
 
@@ -305,7 +306,7 @@ async fn a_new_stream_with_an_old_name_is_projected_only_after_the_old_one_is_fo
     keeper.delete("s/1").await.unwrap();
     put(&keeper, "s/1", "[20, 30]").await;
     assert_eq!(sums.settled().await, [1]);
-    assert!(matches!(sums.take_problems()[0], (_, ProjectionError::Stale)));
+    assert_matches!(sums.take_problems()[0], (_, ProjectionError::Stale));
 
     sums.0.lock().can_forget = true;
     assert_eq!(sums.settled().await, [50]);
@@ -369,18 +370,18 @@ async fn a_caller_waits_until_its_event_is_applied() {
         assert_eq!(sums.0.lock().rows["s/1"].0, total);
     }
     let other = progress.reached("other", tail, MINUTE).await;
-    assert!(matches!(other, Err(ProgressError::OtherPrefix)), "{other:?}");
+    assert_matches!(other, Err(ProgressError::OtherPrefix));
 
     // The stored offset is beyond the new tail, but belongs to the deleted stream.
     keeper.delete("s/1").await.unwrap();
     let deleted = progress.reached("s/1", tail, MINUTE).await;
-    assert!(matches!(deleted, Err(ProgressError::Read(ReadError::NotFound))), "{deleted:?}");
+    assert_matches!(deleted, Err(ProgressError::Read(ReadError::NotFound)));
     let tail = append("1").await;
     let stale = progress.reached("s/1", tail, MINUTE).await;
-    assert!(matches!(stale, Err(ProgressError::TimedOut)), "{stale:?}");
+    assert_matches!(stale, Err(ProgressError::TimedOut));
     let (ended, _) =
         tokio::join!(progress.reached("s/1", tail, Duration::MAX), tree.shutdown(MINUTE));
-    assert!(matches!(ended, Err(ProgressError::Ended)), "{ended:?}");
+    assert_matches!(ended, Err(ProgressError::Ended));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Supervision events, as listeners, the log and the counters receive them.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,7 +103,7 @@ async fn a_failed_restart_is_a_crash_too() {
             _ => None,
         })
         .collect();
-    assert!(matches!(&causes[..], [ExitReason::Panicked(_), ExitReason::StartFailed(_)]));
+    assert_matches!(&causes[..], [ExitReason::Panicked(_), ExitReason::StartFailed(_)]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Forks: they read as if they had copied their source, even after it has changed or ended.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -124,7 +125,7 @@ async fn a_fork_is_confirmed_and_its_name_is_taken() {
     assert!(!keeper.create(&fork, fork_at(&s, 0, 2)).await.unwrap().fresh);
     for other in [fork_at(&s, 0, 1), fork_at(&s, 3, 0), fork_of(&fork), stream()] {
         let answer = keeper.create(&fork, other).await;
-        assert!(matches!(answer, Err(CreateError::Rejected(_))), "{answer:?}");
+        assert_matches!(answer, Err(CreateError::Rejected(_)));
     }
     // The fork is confirmed even if its source has been deleted.
     keeper.delete(&s).await.unwrap();

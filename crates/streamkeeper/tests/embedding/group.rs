@@ -1,5 +1,6 @@
 //! A group during outages of the storage and restarts of the system.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -142,5 +143,5 @@ async fn a_stream_that_was_added_at_the_second_attempt_is_not_reported_as_missin
     keeper.create("s", stream().body("hello")).await.unwrap();
     group.add([name("s")], |_| ReadFrom::Start).await;
     let update = group.next().await;
-    assert!(matches!(update, Some((_, GroupUpdate::Page(_)))), "{update:?}");
+    assert_matches!(update, Some((_, GroupUpdate::Page(_))));
 }

@@ -1,6 +1,8 @@
 //! Commits that fail while others are in flight: all their callers get an error, and retries are
 //! safe.
 
+use std::assert_matches;
+
 use streamkeeper::{AppendError, AppendOutcome, Unavailable};
 use streamkeeper_storage::StorageError;
 
@@ -100,7 +102,7 @@ async fn full_found_out_late_does_not_end_the_stream() {
     storage.script(when("s", "append", Fault::Fail(StorageError::Full)));
     for _ in 0..20 {
         let refused = keeper.append(&s, message("a")).await;
-        assert!(matches!(refused, Err(AppendError::Unavailable(_))), "{refused:?}");
+        assert_matches!(refused, Err(AppendError::Unavailable(_)));
     }
     storage.calm();
     let appended = keeper.append(&s, message("a")).await;

@@ -1,5 +1,6 @@
 //! The listener: it delivers every message once and in order, even if the stream's actor crashes.
 
+use std::assert_matches;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
@@ -266,10 +267,8 @@ async fn what_retention_has_dropped_ends_it() {
     let mut listener = keeper.listener();
     listener.listen(&s, ReadFrom::At(Offset::new(0)));
     let received = updates(&mut listener).await;
-    assert!(
-        matches!(&received[1], Update::Error(ReadError::Trimmed(trimmed)) if trimmed.earliest == earliest),
-        "{received:?}"
-    );
+    assert_matches!(&received[1], Update::Error(ReadError::Trimmed(trimmed)) if trimmed.earliest == earliest,
+        "{received:?}");
     listener.listen(&s, ReadFrom::Start);
     assert_eq!(data(&updates(&mut listener).await), "c");
 }
@@ -298,7 +297,7 @@ async fn after_failed_lookups_it_waits_for_a_missing_stream_only_if_it_should() 
                 assert_eq!(data(&updates), "done", "{failures} failures: {updates:?}");
             } else {
                 let last = updates.last();
-                assert!(matches!(last, Some(Update::Error(ReadError::NotFound))), "{updates:?}");
+                assert_matches!(last, Some(Update::Error(ReadError::NotFound)), "{updates:?}");
             }
         }
     }

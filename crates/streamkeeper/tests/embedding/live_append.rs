@@ -1,5 +1,7 @@
 //! Live appends: what they store, and what ends them.
 
+use std::assert_matches;
+
 use futures::FutureExt;
 use streamkeeper::protocol::stream::AppendRejection;
 use streamkeeper::server::ServerExt;
@@ -47,7 +49,7 @@ async fn after_an_error_nothing_more_is_stored() {
     keeper.append("s", AppendRequest::text("other")).await.unwrap();
     for _ in 0..2 {
         let error = live.write("2").await.unwrap_err();
-        assert!(matches!(rejection(error), AppendRejection::TailMismatch { .. }));
+        assert_matches!(rejection(error), AppendRejection::TailMismatch { .. });
     }
     live.finish().await.unwrap_err();
     assert_eq!((live.start_offset().position(), live.next_offset().position()), (1, 2));

@@ -1,5 +1,7 @@
 //! Single messages with their own offsets, and the closing of a stream.
 
+use std::assert_matches;
+
 use streamkeeper::{AppendError, AppendOutcome, AppendRequest, CreateRequest, ReadFrom};
 use streamkeeper_protocol::stream::AppendRejection;
 
@@ -83,7 +85,7 @@ async fn a_closed_stream_says_so_and_takes_no_more() {
     let page = keeper.read_messages(&s, ReadFrom::Start, ALL).await.unwrap();
     assert!(page.closed && page.messages.len() == 1);
     let more = keeper.append(&s, AppendRequest::text("b")).await;
-    assert!(matches!(more, Err(AppendError::Rejected(AppendRejection::Closed { .. }))));
+    assert_matches!(more, Err(AppendError::Rejected(AppendRejection::Closed { .. })));
     let none = keeper.close(name("none")).await;
     assert_eq!(none, Err(AppendError::Rejected(AppendRejection::NotFound)));
     keeper.create(name("born"), CreateRequest::text().body("x").closed()).await.unwrap();

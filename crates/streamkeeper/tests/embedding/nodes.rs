@@ -1,5 +1,6 @@
 //! All levels of the supervision tree, and kills of its nodes.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -142,7 +143,7 @@ async fn of_many_streams_the_tree_contains_those_that_have_crashed() {
     let streams = &root.children[0];
     assert_eq!(streams.children.len(), MAX_TREE_CHILDREN);
     let find = |id: &str| streams.children.iter().find(|node| node.id == id).expect(id);
-    assert!(matches!(find("s77").state, ChildState::Quarantined(_)));
+    assert_matches!(find("s77").state, ChildState::Quarantined(_));
     assert!(find("s77").policy.as_ref().unwrap().contains("Strict"));
     assert_eq!(find("s333").restarts, 1);
     assert_eq!(keeper.quarantined_count(), 1);

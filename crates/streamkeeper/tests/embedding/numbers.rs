@@ -1,6 +1,7 @@
 //! Message numbers: each message keeps its number for the whole lifetime of the stream, in forks,
 //! too.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -101,7 +102,7 @@ async fn a_storage_without_numbers_is_searched() {
     keeper.trim("s", ReadFrom::Last(50)).await.unwrap();
     check(&keeper, "s", &ends, 99).await;
     let other = keeper.message_number("s", "0000000000000007_0000000000000001".parse().unwrap());
-    assert!(matches!(other.await, Err(ReadError::Stale(_))));
+    assert_matches!(other.await, Err(ReadError::Stale(_)));
     assert_eq!(keeper.find_message("missing", 0).await, Err(ReadError::NotFound));
 }
 

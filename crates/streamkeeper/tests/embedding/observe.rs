@@ -1,5 +1,6 @@
 //! The supervision tree and the streams as data.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -116,7 +117,7 @@ async fn crashes_and_states_are_reported() {
     assert!(keeper.append(&s, message("x")).await.is_err());
     settle().await;
     let down = info(&keeper, &s);
-    assert!(matches!(down.state, StreamActivity::Quarantined { .. }), "{down:?}");
+    assert_matches!(down.state, StreamActivity::Quarantined { .. }, "{down:?}");
     assert_eq!((down.bytes, down.restarts), (None, 2));
 }
 

@@ -1,5 +1,6 @@
 //! A system that belongs to a supervisor or a parent of the application.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -119,7 +120,7 @@ async fn a_restart_with_a_sibling_opens_the_log_again_and_the_end_frees_it() {
     let (second, _) = Streamkeeper::builder().log(dir.path().join("FORMAT")).child_spec("other");
     let flags = SupervisorFlags::default();
     let refused = Supervisor::start(flags, vec![second], Arc::new(NoObserver), None).await;
-    assert!(matches!(refused.unwrap_err().downcast_ref(), Some(StartError::Log { .. })));
+    assert_matches!(refused.unwrap_err().downcast_ref(), Some(StartError::Log { .. }));
 
     assert!(supervisor.kill_child("first").await);
     eventually("the system runs again", async || keeper.tree_root().await.up_since > began).await;

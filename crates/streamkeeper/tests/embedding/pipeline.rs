@@ -1,6 +1,8 @@
 //! The commit pipeline: many writes in flight, answered in order, and visible only once they are
 //! durable.
 
+use std::assert_matches;
+
 use streamkeeper::{AppendError, AppendOutcome, CreateError, DeleteError, ReadError, ReadFrom};
 use streamkeeper_protocol::stream::{AppendRejection, DeleteRejection};
 
@@ -153,7 +155,7 @@ async fn a_stream_is_deleted_and_recreated_while_both_commits_are_in_flight() {
     assert_eq!(deletions.answers().await, [Ok(()), Err(not_found)]);
     let creations = creations.answers().await;
     assert!(creations[0].as_ref().unwrap().fresh && !creations[1].as_ref().unwrap().fresh);
-    assert!(matches!(creations[2], Err(CreateError::Rejected(_))));
+    assert_matches!(creations[2], Err(CreateError::Rejected(_)));
     assert_eq!(after.answers().await[0].as_ref().unwrap().next_offset.position(), 3);
     assert_eq!(contents(&keeper, &s).await, "new");
     assert_ne!(keeper.metadata(&s).await.unwrap().id, old);

@@ -1,5 +1,6 @@
 //! A prefix without `/` or `*` fails the start, wherever it was given.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ async fn start_error(children: Vec<ChildSpec>) -> Option<String> {
 async fn a_builder_starts_only_if_its_prefixes_end_with_a_slash_or_a_star() {
     for builder in builders("cart") {
         let error = builder.start().await.unwrap_err();
-        assert!(matches!(error, StartError::Prefix(InvalidPrefix::NoBoundary(_))), "{error}");
+        assert_matches!(error, StartError::Prefix(InvalidPrefix::NoBoundary(_)));
     }
     for builder in builders("cart") {
         let error = start_error(vec![builder.child_spec("streams").0]).await.unwrap();

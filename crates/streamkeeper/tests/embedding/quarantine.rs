@@ -1,5 +1,6 @@
 //! A stream that crashes too often is quarantined: writes are refused, reads continue.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -141,10 +142,10 @@ async fn a_lift_that_fails_leaves_it_down() {
     quarantine(&storage, &keeper, &s).await;
     storage.corrupt_loads(&s, 1);
     assert!(keeper.lift_quarantine(&s).await.is_err());
-    assert!(matches!(
+    assert_matches!(
         keeper.append(&s, message("a")).await,
         Err(AppendError::Unavailable(Unavailable::Quarantined { .. }))
-    ));
+    );
     assert_eq!(keeper.lift_quarantine(&s).await, Ok(true));
     keeper.append(&s, message("a")).await.unwrap();
 }

@@ -1,5 +1,6 @@
 //! Each end of a system releases its storage, also while handles are left.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -221,7 +222,7 @@ async fn an_escalation_frees_the_directory_and_is_the_error_of_all_calls() {
     let mut events = keeper.events();
     while keeper.health().is_ok() {
         if let Err(ReadError::Unavailable(why)) = keeper.metadata("s").await {
-            assert!(matches!(why, Unavailable::Restarting | Unavailable::Stopped), "{why}");
+            assert_matches!(why, Unavailable::Restarting | Unavailable::Stopped);
         }
         keeper.kill("s");
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -232,7 +233,7 @@ async fn an_escalation_frees_the_directory_and_is_the_error_of_all_calls() {
     assert_refuses(&keeper, Unavailable::Stopped).await;
     assert_eq!(follower.next().await.unwrap_err(), Unavailable::Stopped.into());
     let last = listener.collect::<Vec<_>>().await.pop();
-    assert!(matches!(last, Some(Update::Error(ReadError::Unavailable(Unavailable::Stopped)))));
+    assert_matches!(last, Some(Update::Error(ReadError::Unavailable(Unavailable::Stopped))));
     while events.next().await.is_some() {}
 }
 
@@ -264,7 +265,7 @@ async fn a_start_that_fails_frees_the_directory() {
     parent.shutdown(DEADLINE).await;
     parent.stopped().await;
     let started = Streamkeeper::builder().log(dir.path()).parent(parent.cell()).start().await;
-    assert!(matches!(started, Err(StartError::Tree(_))), "{started:?}");
+    assert_matches!(started, Err(StartError::Tree(_)));
     open(dir.path()).unwrap();
 }
 
@@ -275,7 +276,7 @@ async fn a_start_waits_for_the_directory_of_a_dropped_system() {
     let second = Streamkeeper::builder().log(dir.path()).start().await.unwrap();
     assert_eq!(contents(&second, &name("s")).await, "kept");
     let third = Streamkeeper::builder().log(dir.path()).start().await;
-    assert!(matches!(third, Err(StartError::Log { error: OpenError::InUse, .. })), "{third:?}");
+    assert_matches!(third, Err(StartError::Log { error: OpenError::InUse, .. }));
 }
 
 #[tokio::test(start_paused = true)]

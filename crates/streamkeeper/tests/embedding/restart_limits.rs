@@ -1,5 +1,6 @@
 //! Limits, delays and quarantines last as the manual says.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper::supervisor::{Backoff, OnExhausted, RestartPolicy, StandardPolicy};
@@ -52,7 +53,7 @@ async fn every_limit_is_reached_with_the_default_delays() {
             assert!(began.elapsed() < SECOND * 3 / 5);
         }
         let refused = crash(&keeper).await.unwrap_err();
-        assert!(matches!(refused, AppendError::Unavailable(Unavailable::Quarantined { .. })));
+        assert_matches!(refused, AppendError::Unavailable(Unavailable::Quarantined { .. }));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Retention rules: they reach every stream below their prefix, and remove nothing early.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,7 +84,7 @@ async fn a_rule_of_the_builder_applies_to_stored_streams_and_is_not_stored() {
     compacted(&keeper).await;
     assert_eq!(read(&keeper, "logs/1").await, "c");
     assert!(!keeper.create("logs/1", stream()).await.unwrap().fresh);
-    assert!(matches!(keeper.create("logs/1", keeping(1)).await, Err(CreateError::Rejected(_))));
+    assert_matches!(keeper.create("logs/1", keeping(1)).await, Err(CreateError::Rejected(_)));
     keeper.create("copy", fork_of(&name("logs/1"))).await.unwrap();
     assert!(keeper.retention().limits("copy").await.unwrap().retention().is_unlimited());
 }

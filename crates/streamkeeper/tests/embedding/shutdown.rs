@@ -1,5 +1,6 @@
 //! Shutdown: accepted requests are answered, later ones fail at once, and live readers end.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper::server::ServerExt;
@@ -101,7 +102,7 @@ async fn waiters_get_what_there_is_and_subscribers_end() {
     // A follower that was not being polled gets its unread messages first, and then the end.
     assert_eq!(texts(&idle_subscriber.next().await.unwrap().unwrap()), ["a"]);
     let last = idle_subscriber.next().await;
-    assert!(matches!(last, Ok(None)), "{last:?}");
+    assert_matches!(last, Ok(None));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! A stream in a quarantine or in a long restart delay refuses only new data.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,7 +146,7 @@ async fn a_deletion_that_fails_leaves_it_suspended() {
         assert_eq!(contents(&it.keeper, &it.s).await, "abc");
     }
     let other = it.keeper.create("other", stream()).await.unwrap().id;
-    assert!(matches!(it.keeper.bound_to(other).delete(&it.s).await, Err(DeleteError::Rejected(_))));
+    assert_matches!(it.keeper.bound_to(other).delete(&it.s).await, Err(DeleteError::Rejected(_)));
     it.assert_suspended().await;
 }
 

@@ -1,6 +1,7 @@
 //! Trims: they delete what they name and nothing newer, also beside retention, appends and other
 //! trims.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper::{CreateRequest, Offset, ReadError, ReadFrom, SystemConfig, Timestamp};
@@ -61,7 +62,7 @@ async fn a_trim_survives_a_restart() {
     let keeper = keeper(&storage).await;
     assert_eq!(contents(&keeper, &s).await, "c;");
     let old = keeper.read(&s, Offset::new(2), 9).await;
-    assert!(matches!(old, Err(ReadError::Trimmed(_))), "{old:?}");
+    assert_matches!(old, Err(ReadError::Trimmed(_)));
 }
 
 #[tokio::test(start_paused = true)]

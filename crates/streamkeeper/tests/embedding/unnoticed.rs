@@ -1,6 +1,7 @@
 //! Crashes that callers do not notice: commits in flight are answered, and waiting requests go to
 //! the next actor.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -44,7 +45,7 @@ async fn commits_in_flight_are_answered_and_then_visible() {
         storage.release_all();
         let answers = calls.answers().await;
         assert!(answers[0].is_ok() && answers[1].is_ok(), "{answers:?}");
-        assert!(matches!(answers[2], Err(AppendError::Rejected(_))), "{answers:?}");
+        assert_matches!(answers[2], Err(AppendError::Rejected(_)), "{answers:?}");
         assert_eq!(contents(&keeper, &s).await, "a");
     }
 }
@@ -117,7 +118,7 @@ async fn a_load_that_hangs_ends_at_its_deadline() {
     let hanging = storage.hold_loads().await;
     let began = Instant::now();
     let error = keeper.metadata(&s).await.unwrap_err();
-    assert!(matches!(error, ReadError::Unavailable(Unavailable::Storage(_))), "{error:?}");
+    assert_matches!(error, ReadError::Unavailable(Unavailable::Storage(_)));
     assert!(error.is_retryable());
     assert_eq!(began.elapsed().as_secs(), 60);
     drop(hanging);

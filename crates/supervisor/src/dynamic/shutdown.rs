@@ -108,7 +108,7 @@ impl<K: Key> Children<K> {
 
     /// Takes the report of the sweeps so far.
     fn take_report(&mut self) -> ShutdownReport {
-        self.life_cycle.progress().map(|sweeps| mem::take(&mut sweeps.report)).unwrap_or_default()
+        self.life_cycle.progress().map_or_default(|sweeps| mem::take(&mut sweeps.report))
     }
 
     /// Like `shutdown`, but without the mailbox, which is closed in `post_stop`.

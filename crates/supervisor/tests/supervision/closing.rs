@@ -1,5 +1,6 @@
 //! Shutdown of a dynamic supervisor.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -122,13 +123,13 @@ async fn nothing_starts_and_nothing_comes_back_once_it_shuts_down() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         supervisor.start_child("late", spec(eager())).await
     });
-    assert!(matches!(refused, Err(ChildStartError::ShuttingDown)));
+    assert_matches!(refused, Err(ChildStartError::ShuttingDown));
     assert_eq!((report.drained, report.is_clean()), (1, true));
     supervisor.stopped().await;
     let starts = |line: &&String| line.ends_with(" started");
     assert_eq!(recorder.lines().iter().filter(starts).count(), 3);
     let gone = supervisor.start_child("later", spec(eager())).await;
-    assert!(matches!(gone, Err(ChildStartError::ShuttingDown)));
+    assert_matches!(gone, Err(ChildStartError::ShuttingDown));
     assert_eq!(supervisor.shutdown(DEADLINE).await, Default::default());
 }
 
@@ -155,7 +156,7 @@ async fn a_start_under_way_is_drained_if_it_ends_in_time_and_given_up_if_not() {
     assert_eq!((report.drained, report.stopped, report.killed), (1, vec![], killed));
     let mut answers = futures::future::join_all(callers).await.into_iter().map(Result::unwrap);
     assert!(answers.next().unwrap().is_ok());
-    assert!(matches!(answers.next().unwrap(), Err(ChildStartError::ShuttingDown)));
+    assert_matches!(answers.next().unwrap(), Err(ChildStartError::ShuttingDown));
     recorder.seen("in time exited: shutdown", 1).await;
 }
 

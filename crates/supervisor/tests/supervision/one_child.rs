@@ -1,5 +1,6 @@
 //! Finding, terminating and restarting one child of a static supervisor.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper_supervisor::{
@@ -41,7 +42,7 @@ async fn a_terminated_child_stays_down_until_it_is_restarted() {
 
     ping(&supervisor.restart_child("b").await.unwrap()).await;
     assert_eq!(recorder.lines()[3..], ["b exited: shutdown", "b started"]);
-    assert!(matches!(supervisor.restart_child("b").await, Err(RestartError::Running)));
+    assert_matches!(supervisor.restart_child("b").await, Err(RestartError::Running));
     assert_eq!(supervisor.which_children().await[1].restarts, 0);
 }
 
@@ -58,7 +59,7 @@ async fn a_terminated_child_restarts_with_its_siblings_unless_it_is_temporary() 
     assert_eq!(recorder.count("c started"), 1);
     for id in ["c", "unknown"] {
         assert_eq!(supervisor.terminate_child(id).await, Err(TerminateError::NotFound));
-        assert!(matches!(supervisor.restart_child(id).await, Err(RestartError::NotFound)));
+        assert_matches!(supervisor.restart_child(id).await, Err(RestartError::NotFound));
     }
 }
 
@@ -78,7 +79,7 @@ async fn terminating_a_child_cancels_its_restart_and_frees_those_after_it() {
     let (supervisor, recorder) = tree(Strategy::RestForOne, abc(delayed(MINUTE))).await;
     recorder.started("b", 1).await.kill();
     settle().await;
-    assert!(matches!(supervisor.restart_child("b").await, Err(RestartError::Restarting)));
+    assert_matches!(supervisor.restart_child("b").await, Err(RestartError::Restarting));
     let began = Instant::now();
     supervisor.terminate_child("b").await.unwrap();
     recorder.started("c", 2).await;
@@ -104,7 +105,7 @@ async fn a_restart_on_request_does_not_overtake_an_earlier_child() {
     recorder.started("a", 1).await.kill();
     settle().await;
     supervisor.terminate_child("b").await.unwrap();
-    assert!(matches!(supervisor.restart_child("b").await, Err(RestartError::Restarting)));
+    assert_matches!(supervisor.restart_child("b").await, Err(RestartError::Restarting));
     recorder.started("c", 2).await;
     assert!(recorder.lines().ends_with(&["a started", "b started", "c started"].map(String::from)));
 }
@@ -136,7 +137,7 @@ async fn a_shutdown_answers_the_requests_that_wait() {
         supervisor.shutdown(MINUTE),
     );
     assert_eq!(terminated, Err(TerminateError::ShuttingDown));
-    assert!(matches!(restarted, Err(RestartError::Start(ChildStartError::ShuttingDown))));
+    assert_matches!(restarted, Err(RestartError::Start(ChildStartError::ShuttingDown)));
     assert!(report.is_clean());
     assert_eq!(["a stopped", "b stopped"].map(|line| recorder.count(line)), [1, 1]);
 }

@@ -1,5 +1,6 @@
 //! Failures of several children that overlap with each other's restarts.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -157,7 +158,7 @@ async fn a_child_that_keeps_failing_waits_each_time_and_reaches_the_limit() {
         }
     };
     tokio::select! {
-        reason = supervisor.stopped() => assert!(matches!(reason, ExitReason::Failed(_))),
+        reason = supervisor.stopped() => assert_matches!(reason, ExitReason::Failed(_)),
         () = crash_often => unreachable!(),
     }
     assert_eq!(recorder.count("b start failed: refused"), 3);

@@ -1,5 +1,6 @@
 //! Children that exceed their intensity, and policies that escalate.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ async fn a_storm_ends_in_quarantine_and_the_sibling_never_notices() {
     assert_eq!(poison.state, ChildState::Quarantined(reason));
     assert_eq!(poison.restarts, 3);
     let again = supervisor.start_child("poison", spec(eager())).await;
-    assert!(matches!(again, Err(ChildStartError::AlreadyStarted)));
+    assert_matches!(again, Err(ChildStartError::AlreadyStarted));
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,7 +47,7 @@ async fn a_lifted_quarantine_starts_with_a_clean_history() {
     let (supervisor, recorder) = supervisor().await;
     let child = supervisor.start_child("a", spec(eager().intensity(1, PERIOD))).await.unwrap();
     let lifted = supervisor.lift_quarantine(&"a").await;
-    assert!(matches!(lifted, Err(LiftError::NotQuarantined)));
+    assert_matches!(lifted, Err(LiftError::NotQuarantined));
     send_command(&child, Command::Panic);
     send_command(&recorder.started("a", 2).await, Command::Panic);
     recorder.seen("a quarantined: panicked: on purpose", 1).await;
@@ -56,7 +57,7 @@ async fn a_lifted_quarantine_starts_with_a_clean_history() {
     send_command(&child, Command::Panic);
     ping(&recorder.started("a", 4).await).await;
     let missing = supervisor.lift_quarantine(&"b").await;
-    assert!(matches!(missing, Err(LiftError::NotFound)));
+    assert_matches!(missing, Err(LiftError::NotFound));
 }
 
 #[tokio::test(start_paused = true)]
@@ -66,7 +67,7 @@ async fn a_failed_lift_leaves_the_child_in_quarantine() {
     supervisor.start_child("a", child).await.unwrap().kill();
     recorder.seen("a quarantined: killed", 1).await;
     let lifted = supervisor.lift_quarantine(&"a").await;
-    assert!(matches!(lifted, Err(LiftError::Start(ChildStartError::Failed(_)))));
+    assert_matches!(lifted, Err(LiftError::Start(ChildStartError::Failed(_))));
     assert_eq!(supervisor.count_children().await.quarantined, 1);
     ping(&supervisor.lift_quarantine(&"a").await.unwrap()).await;
 }
@@ -157,10 +158,10 @@ async fn an_escalation_stops_the_siblings_and_reaches_the_parent() {
     inner.seen("b exited: shutdown", 1).await;
     inner.seen("b stopped", 1).await;
     sibling.wait().await;
-    assert!(matches!(
+    assert_matches!(
         streams.start_child("c", spec(eager())).await,
         Err(ChildStartError::ShuttingDown)
-    ));
+    );
     let streams = published.borrow_and_update().clone().unwrap();
     ping(&streams.start_child("a", spec(eager())).await.unwrap()).await;
     top.shutdown(Duration::from_secs(10)).await;

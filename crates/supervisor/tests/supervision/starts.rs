@@ -1,5 +1,6 @@
 //! First starts that are refused, slow, abandoned, or reported after their own exit.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -39,10 +40,10 @@ async fn a_start_that_panics_is_a_failed_start() {
     let (supervisor, _) = supervisor().await;
     let child = ChildSpec::new("a", eager(), |_| async { panic!("on purpose") });
     let error = supervisor.start_child("a", child).await.unwrap_err();
-    assert!(matches!(error, ChildStartError::Panicked(message) if message == "on purpose"));
+    assert_matches!(error, ChildStartError::Panicked(message) if message == "on purpose");
     let child = ChildSpec::actor("a", eager(), || -> (Probe, ()) { panic!("early") });
     let error = supervisor.start_child("a", child).await.unwrap_err();
-    assert!(matches!(error, ChildStartError::Panicked(message) if message == "early"));
+    assert_matches!(error, ChildStartError::Panicked(message) if message == "early");
 }
 
 /// A probe whose start function finds nothing to run from the second start on.
@@ -70,7 +71,7 @@ async fn an_ignored_start_removes_the_child_without_a_failure() {
         ["a started", "a exited: panicked: on purpose", "a restarting after 0ns", "a stopped"];
     assert_eq!(recorder.lines(), lines);
     let again = supervisor.start_child("a", child).await;
-    assert!(matches!(again, Err(ChildStartError::Ignored)), "{again:?}");
+    assert_matches!(again, Err(ChildStartError::Ignored));
     assert_eq!(supervisor.count_children().await.total, 0);
 }
 
@@ -111,7 +112,7 @@ async fn a_slow_start_delays_no_other_child_and_its_key_is_taken() {
     tokio::task::yield_now().await;
     ping(&supervisor.start_child("quick", spec(eager())).await.unwrap()).await;
     let again = supervisor.start_child("slow", spec(eager())).await;
-    assert!(matches!(again, Err(ChildStartError::AlreadyStarted)));
+    assert_matches!(again, Err(ChildStartError::AlreadyStarted));
     gate.add_permits(1);
     ping(&slow.await.unwrap().unwrap()).await;
     assert_eq!(recorder.lines(), ["quick started", "slow started"]);

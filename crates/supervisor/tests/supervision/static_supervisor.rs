@@ -1,5 +1,6 @@
 //! The static supervisor: order, strategies, intensity.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -180,7 +181,7 @@ async fn two_children_of_one_id_are_refused() {
     let children = vec![named("a", permanent()), named("a", permanent())];
     let flags = SupervisorFlags::default();
     let result = Supervisor::start(flags, children, Recorder::new(), None).await;
-    assert!(matches!(result, Err(ChildStartError::AlreadyStarted)));
+    assert_matches!(result, Err(ChildStartError::AlreadyStarted));
 }
 
 #[tokio::test(start_paused = true)]
@@ -334,7 +335,7 @@ async fn a_supervised_supervisor_that_was_shut_down_waits_for_its_parent() {
     streams.start_child(1, spec(eager())).await.unwrap();
     assert_eq!(streams.shutdown(DEADLINE).await.drained, 1);
     let refused = streams.start_child(2, spec(eager())).await;
-    assert!(matches!(refused, Err(ChildStartError::ShuttingDown)));
+    assert_matches!(refused, Err(ChildStartError::ShuttingDown));
     assert!(top.shutdown(DEADLINE).await.is_clean());
     streams.stopped().await;
     assert_eq!(outer.lines(), ["streams started", "streams exited: shutdown", "streams stopped"]);

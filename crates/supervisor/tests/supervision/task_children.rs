@@ -1,5 +1,6 @@
 //! Tokio tasks as children: policies, reports and shutdown are those of actors.
 
+use std::assert_matches;
 use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -173,7 +174,7 @@ async fn a_supervisor_that_is_killed_takes_its_tasks_along() {
     child.wait().await;
     assert!(child.has_ended());
     let refused = supervisor.start_child("b", stuck(Shutdown::default())).await;
-    assert!(matches!(refused, Err(ChildStartError::ShuttingDown)));
+    assert_matches!(refused, Err(ChildStartError::ShuttingDown));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Deliveries to receivers on loopback that speak TLS, redirect, talk too much, or not at all.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use rcgen::{CertifiedKey, generate_simple_self_signed};
@@ -119,7 +120,7 @@ async fn a_certificate_with_another_name_or_an_unknown_issuer_is_rejected() {
             acceptor.accept(listener.accept().await.unwrap().0).await.is_ok()
         });
         let refused = send("https://worker.example/", address, &tls(&[trusted])).await;
-        assert!(matches!(refused, Err(DeliveryError::Tls(_))), "{refused:?}");
+        assert_matches!(refused, Err(DeliveryError::Tls(_)));
         assert!(!receiver.await.unwrap(), "no request was sent");
     }
 }
@@ -169,7 +170,7 @@ async fn a_head_without_end_and_broken_answers_are_no_answers() {
             let _ = stream.write_all(response).await;
         });
         let refused = send(&format!("http://{address}/"), address, &tls(&[])).await;
-        assert!(matches!(refused, Err(DeliveryError::Http(_))), "{refused:?}");
+        assert_matches!(refused, Err(DeliveryError::Http(_)));
         receiver.await.unwrap();
     }
 }

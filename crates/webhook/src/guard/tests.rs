@@ -1,5 +1,6 @@
 //! Attack URLs and addresses that the guard must reject. README.md has a summary.
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
@@ -209,7 +210,7 @@ async fn one_forbidden_address_in_an_answer_forbids_them_all() {
     ] {
         for answer in [&[bad][..], &["8.8.8.8", bad], &[bad, "2606:4700::1111"]] {
             let refused = target(&url, &Scripted::new(&[answer])).await;
-            assert!(matches!(refused, Err(TargetError::Forbidden(..))), "{answer:?}: {refused:?}");
+            assert_matches!(refused, Err(TargetError::Forbidden(..)), "{answer:?}: {refused:?}");
         }
     }
     let allowed = target(&url, &Scripted::new(&[&["8.8.8.8", "2606:4700::1111"]])).await.unwrap();
@@ -226,7 +227,7 @@ async fn a_name_that_changes_its_mind_is_asked_once_a_delivery() {
     let first = target(&url, &rebinding).await.unwrap();
     assert_eq!(first, ["8.8.8.8:443".parse().unwrap()]);
     assert_eq!(rebinding.unasked(), 1, "what was judged is what is connected to");
-    assert!(matches!(target(&url, &rebinding).await, Err(TargetError::Forbidden(..))));
+    assert_matches!(target(&url, &rebinding).await, Err(TargetError::Forbidden(..)));
 }
 
 #[tokio::test]
@@ -236,7 +237,7 @@ async fn localhost_leads_to_this_machine_or_nowhere() {
     assert_eq!(both, ["[::1]:3000".parse().unwrap(), "127.0.0.1:3000".parse().unwrap()]);
     for answer in [&["10.0.0.1"][..], &["127.0.0.1", "8.8.8.8"], &["::ffff:10.0.0.1"]] {
         let refused = target(&url, &Scripted::new(&[answer])).await;
-        assert!(matches!(refused, Err(TargetError::Forbidden(..))), "{answer:?}");
+        assert_matches!(refused, Err(TargetError::Forbidden(..)), "{answer:?}");
     }
 }
 
@@ -245,8 +246,8 @@ async fn a_literal_address_is_not_resolved_and_an_empty_answer_is_an_error() {
     let literal = PRODUCTION.judge("https://8.8.8.8/").unwrap();
     assert!(target(&literal, &Scripted::new(&[])).await.is_ok());
     let named = PRODUCTION.judge("https://worker.example/").unwrap();
-    assert!(matches!(target(&named, &Scripted::new(&[&[]])).await, Err(TargetError::NoAddress)));
-    assert!(matches!(target(&named, &Scripted::new(&[])).await, Err(TargetError::Unresolved(_))));
+    assert_matches!(target(&named, &Scripted::new(&[&[]])).await, Err(TargetError::NoAddress));
+    assert_matches!(target(&named, &Scripted::new(&[])).await, Err(TargetError::Unresolved(_)));
 }
 
 #[tokio::test]

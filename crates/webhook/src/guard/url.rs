@@ -214,5 +214,5 @@ fn judge_name(name: &str) -> Result<(), UrlRejection> {
 
 /// Removes the trailing dot of an absolute name, which does not change its meaning.
 fn without_dot(name: &str) -> &str {
-    name.strip_suffix('.').unwrap_or(name)
+    name.trim_suffix('.')
 }

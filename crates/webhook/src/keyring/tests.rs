@@ -1,5 +1,6 @@
 //! Tests of the key file: persistence over restarts, permissions, rotation, and damaged files.
 
+use std::assert_matches;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
@@ -104,8 +105,8 @@ fn a_damaged_file_is_refused_and_left_as_it_is() {
     ] {
         fs::write(&path, &damaged).unwrap();
         let refused = Keyring::open(dir.path(), KeyOptions::default(), NOW);
-        assert!(matches!(refused, Err(KeyringError::Damaged(_))), "{damaged}");
-        assert!(matches!(Keyring::check(dir.path()), Err(KeyringError::Damaged(_))));
+        assert_matches!(refused, Err(KeyringError::Damaged(_)), "{damaged}");
+        assert_matches!(Keyring::check(dir.path()), Err(KeyringError::Damaged(_)));
         assert_eq!(fs::read_to_string(&path).unwrap(), damaged);
     }
 }
@@ -128,8 +129,9 @@ fn a_file_without_a_number_is_read_and_a_newer_one_is_refused_and_kept() {
         Keyring::check(dir.path()).unwrap_err(),
     ];
     for refused in refused {
-        assert!(
-            matches!(refused, KeyringError::Io { .. }),
+        assert_matches!(
+            refused,
+            KeyringError::Io { .. },
             "it is no damage, which a repair would move away"
         );
         assert!(refused.to_string().contains("version 2"), "{refused}");
@@ -147,7 +149,7 @@ fn a_damaged_file_is_set_aside_for_new_keys() {
         let before = open(&dir, NOW).kid(NOW);
         Keyring::check(&dir).unwrap();
         fs::write(dir.join("webhook-keys.json"), [0xff, 0xfe]).unwrap();
-        assert!(matches!(Keyring::check(&dir), Err(KeyringError::Damaged(_))));
+        assert_matches!(Keyring::check(&dir), Err(KeyringError::Damaged(_)));
         assert_eq!(Keyring::set_aside(&dir, &aside).unwrap(), aside.join(name));
         assert_eq!(fs::read(aside.join(name)).unwrap(), [0xff, 0xfe]);
         assert_eq!((mode(&aside), mode(&aside.join(name))), (0o700, 0o600));
@@ -162,7 +164,7 @@ fn a_rotation_that_cannot_be_written_changes_nothing() {
     let keyring = open(&dir, NOW);
     let before = keyring.jwks(NOW);
     fs::remove_dir_all(&dir).unwrap();
-    assert!(matches!(keyring.rotate(NOW), Err(KeyringError::Io { .. })));
+    assert_matches!(keyring.rotate(NOW), Err(KeyringError::Io { .. }));
     assert_eq!(keyring.jwks(NOW), before);
 }
 
@@ -191,5 +193,5 @@ fn servers_that_share_keys_go_on_with_those_that_one_has_stored() {
     assert_eq!((a.jwks(later), a.token_key()), (b.jwks(later), b.token_key()));
     assert_eq!(a.kid(later), a.kid(NOW), "the new one is published first");
     assert!(a.successor(later).unwrap().is_none());
-    assert!(matches!(a.take_up(b"{}"), Err(KeyringError::Unreadable)));
+    assert_matches!(a.take_up(b"{}"), Err(KeyringError::Unreadable));
 }

@@ -1,5 +1,6 @@
 //! Tests of deliveries and tokens through the public API.
 
+use std::assert_matches;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
@@ -86,7 +87,7 @@ async fn a_delivery_is_done_accepted_or_failed() {
         let outcome = ephemeral().deliver(&url, Bytes::from_static(b"{}"), None).await;
         match expected {
             Some(expected) => assert_eq!(outcome, expected, "{answer}"),
-            None => assert!(matches!(outcome, WebhookOutcome::Failed(_)), "{answer}: {outcome:?}"),
+            None => assert_matches!(outcome, WebhookOutcome::Failed(_), "{answer}: {outcome:?}"),
         }
     }
 }
@@ -107,7 +108,7 @@ async fn a_receiver_that_never_answers_is_given_up() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
     let outcome = ephemeral().deliver(&url, Bytes::new(), None).await;
-    assert!(matches!(outcome, WebhookOutcome::Failed(_)), "{outcome:?}");
+    assert_matches!(outcome, WebhookOutcome::Failed(_));
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@
 mod brief;
 mod lasting;
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
@@ -57,7 +58,7 @@ pub(super) async fn run(sim: &Rc<Simulation>) {
     let mut client = Client::reliable(sim);
     for name in lasting::NAMES.into_iter().chain(brief::NAMES) {
         let response = client.ask("DELETE", name, &[], "").await.expect("nothing is lost");
-        assert!(matches!(response.status, 204 | 404), "{name}: {response:?}");
+        assert_matches!(response.status, 204 | 404, "{name}: {response:?}");
     }
 }
 

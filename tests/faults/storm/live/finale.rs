@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crc32c::crc32c;
+use crc_fast::crc32_iscsi;
 use futures::future::join_all;
 use streamkeeper::storage::Storage;
 use streamkeeper::supervisor::ChildState;
@@ -94,7 +94,11 @@ impl Finale {
             let content = &self.contents[reader.stream];
             for seen in &reader.seen {
                 let piece = &content[seen.start as usize..seen.end as usize];
-                assert_eq!(crc32c(piece), seen.sum, "{name}: {seen:?} is not what was written");
+                assert_eq!(
+                    crc32_iscsi(piece),
+                    seen.sum,
+                    "{name}: {seen:?} is not what was written"
+                );
             }
             let end = reader.seen.last().map_or(0, |seen| seen.end);
             assert!(reader.closed, "{name}: a reader has not seen the end");

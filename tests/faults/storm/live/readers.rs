@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crc32c::crc32c_append;
+use crc_fast::crc32_iscsi;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use streamkeeper::server::ServerExt;
@@ -123,7 +123,7 @@ impl Reader {
         let end = page.next_offset.position();
         assert_eq!(start, self.at, "{name}: a page begins elsewhere");
         assert_eq!(end - start, page.size() as u64, "{name}: a page ends elsewhere");
-        let sum = page.stored().iter().fold(0, |sum, payload| crc32c_append(sum, payload));
+        let sum = crc32_iscsi(&page.stored().concat());
         if end > start || self.seen.is_empty() {
             self.seen.push(Seen { start, end, sum });
         }

@@ -1,5 +1,6 @@
 //! Readers of every kind. Each reads its stream to the end in one attempt, and checks every line.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ async fn pages(system: &ServedSystem, name: &StreamName, mode: &str, lines: &mut
     let mut offset = OffsetToken::from("-1");
     loop {
         let page = connection.send(&stream.get(&format!("offset={offset}{mode}"))).await;
-        assert!(matches!(page.status, 200 | 204), "{page:?}");
+        assert_matches!(page.status, 200 | 204, "{page:?}");
         lines.add(&page.body);
         if page.closed() {
             return;

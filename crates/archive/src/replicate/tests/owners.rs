@@ -1,5 +1,7 @@
 //! One writer at a time.
 
+use std::assert_matches;
+
 use streamkeeper_storage::Storage;
 
 use super::kit::{Kit, quick, restored, wait_for};
@@ -43,7 +45,7 @@ async fn a_second_server_takes_over_only_if_it_is_told_to() {
     drop(log);
     first.abort();
     let again = first.restart(store.bucket("a"), quick()).await;
-    assert!(matches!(again, Err(ArchiverError::Refused { reason: ArchiveRefusal::Taken, .. })));
+    assert_matches!(again, Err(ArchiverError::Refused { reason: ArchiveRefusal::Taken, .. }));
 }
 
 /// An idle server has no step to send, so it looks for another writer.
@@ -83,7 +85,7 @@ async fn a_log_that_is_older_than_the_archive_is_refused() {
     kit.stop().await;
     kit.replace_directory(&old.path().join("log"));
     let refused = kit.restart(store.bucket("a"), quick()).await;
-    assert!(matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Older, .. })));
+    assert_matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Older, .. }));
     kit.restart(store.bucket("a"), taking_over()).await.unwrap();
     kit.caught_up().await;
     assert_eq!(restored(&store.bucket("a")).await, kit.contents().await);

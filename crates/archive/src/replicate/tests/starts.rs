@@ -1,5 +1,6 @@
 //! Starts that must not lose what the archive has.
 
+use std::assert_matches;
 use std::fs;
 
 use streamkeeper_storage_log::{LogOptions, hold};
@@ -43,7 +44,7 @@ async fn a_snapshot_that_has_compacted_its_journal_is_still_older() {
     kit.replace_directory(&old.path().join("log"));
     let names = store.names();
     let refused = kit.restart(store.bucket("a"), restoring()).await;
-    assert!(matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Older, .. })));
+    assert_matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Older, .. }));
     assert_eq!(store.names(), names);
 }
 
@@ -105,7 +106,7 @@ async fn an_archive_without_its_oldest_object_is_not_empty() {
     let (_, contents) = stopped(&store, 5).await;
     store.replace("a/log", None);
     let other = Kit::start(store.bucket("a"), quick()).await;
-    assert!(matches!(other, Err(ArchiverError::Refused { .. })));
+    assert_matches!(other, Err(ArchiverError::Refused { .. }));
     assert_eq!(successor(&store).await.contents().await, contents);
     assert!(store.object("a/log").is_some());
 }
@@ -162,7 +163,7 @@ async fn backups_are_continued_only_by_their_log_also_after_it_has_compacted_the
     for kit in [&mut own, &mut other] {
         kit.without_archive(|log| log.settle(), true).await;
     }
-    assert!(matches!(save(&other).await, Err(crate::ArchiveError::OtherLog(_))));
+    assert_matches!(save(&other).await, Err(crate::ArchiveError::OtherLog(_)));
     save(&own).await.unwrap();
     own.without_archive(|log| log.settle(), true).await;
     assert!(other.restart(bucket.clone(), quick()).await.is_err());

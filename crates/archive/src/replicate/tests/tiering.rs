@@ -1,5 +1,6 @@
 //! A log whose older segments are only in the archive.
 
+use std::assert_matches;
 use std::fs;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -91,7 +92,7 @@ async fn a_failing_store_fails_only_reads_of_the_history() {
     for effect in effects {
         store.inject(Fault::new("GET /bucket/a/filed", u32::MAX, effect));
         let read = read_first(&kit).await;
-        assert!(matches!(read, Err(StorageError::Unavailable(_))), "{effect:?}: {read:?}");
+        assert_matches!(read, Err(StorageError::Unavailable(_)), "{effect:?}: {read:?}");
         kit.append(1).await;
         store.heal();
         read_first(&kit).await.unwrap();
@@ -157,10 +158,7 @@ async fn a_log_with_stubs_is_refused_without_its_archive() {
     kit.stop().await;
     let taking_over = ArchiveOptions { takes_over: true, ..tiered() };
     let refused = kit.restart(store.bucket("other"), taking_over).await;
-    assert!(matches!(
-        refused,
-        Err(ArchiverError::Refused { reason: ArchiveRefusal::Elsewhere, .. })
-    ));
+    assert_matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Elsewhere, .. }));
     assert!(!store.names().iter().any(|name| name.starts_with("other/")));
 
     let dir = kit.dir.path();
@@ -244,7 +242,7 @@ async fn an_old_copy_is_refused_if_the_deletion_of_its_history_may_be_on_its_way
     let before = store.names();
     let taking_over = ArchiveOptions { takes_over: true, ..tiered() };
     let refused = Kit::start_in(copy, store.bucket("a"), taking_over).await;
-    assert!(matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Expired, .. })));
+    assert_matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Expired, .. }));
     assert_eq!(store.names(), before);
 }
 

@@ -179,7 +179,7 @@ impl Transfer {
             }
             let data = blank::without_left_out(&data.into());
             // Each message ends with a comma, but an array has none after the last one.
-            let inside = data.strip_suffix(b",").unwrap_or(&data);
+            let inside = data.trim_suffix(b",");
             let array = [b"[", inside, b"]"].concat();
             let items: Vec<&RawValue> = serde_json::from_slice(&array)
                 .map_err(|error| Failure::general(format!("`{}`: {error}", stream.path())))?;

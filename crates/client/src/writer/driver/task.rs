@@ -1,5 +1,6 @@
 //! The task of a writer: sends what the machine orders, and hands it the answers.
 
+use std::mem::DropGuard;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,21 +28,13 @@ type Sent = (BatchResult<WriterError>, Option<Appended>, Option<String>);
 /// Starts the task. If it ends before its work is done, by a panic or with its runtime, everybody
 /// who waits learns it.
 pub(super) fn spawn(shared: Arc<Shared>) {
-    let guard = Guard(shared.clone());
+    // Dropped with the task: after its end, or when its runtime ends.
+    let guard = DropGuard::new(shared.clone(), |shared| shared.end(WriterError::Stopped));
     task::spawn(async move { run(&shared).await }, move |ended| {
         if let Err(panic) = ended {
-            guard.0.end(WriterError::Panicked { panic, outcome_unknown: true });
+            guard.end(WriterError::Panicked { panic, outcome_unknown: true });
         }
     });
-}
-
-/// Dropped with the task: after its end, or when its runtime ends.
-struct Guard(Arc<Shared>);
-
-impl Drop for Guard {
-    fn drop(&mut self) {
-        self.0.end(WriterError::Stopped);
-    }
 }
 
 /// Waits for the first item. Returns `false` if the writer stops without one.

@@ -64,7 +64,7 @@ pub(in crate::read) async fn handle(
     let start = follower.next_offset();
     let erased = if revision == 0 { String::new() } else { format!(":r{revision}") };
     let of_data = format!("\"{}:raw:{}{erased}", stream.id, start.position());
-    let run = stream.next_offset.run_tag().map(|tag| format!(":{tag}")).unwrap_or_default();
+    let run = stream.next_offset.run_tag().map_or_default(|tag| format!(":{tag}"));
     let etag = format!("{of_data}{run}\"");
     // Comments and lines change the length.
     let is_stored = !stream.content_type.is_json() && query.keep_alive.is_none();

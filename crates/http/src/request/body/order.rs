@@ -134,7 +134,7 @@ impl Drop for SubmissionGuard {
 /// Identifies a stream within a connection. Different spellings of a path give the same key.
 fn stream_key(path: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
-    let path = path.strip_prefix('/').unwrap_or(path);
+    let path = path.trim_prefix('/');
     match path.contains('%').then(|| StreamName::from_path(path)) {
         Some(Ok(name)) => name.as_str().hash(&mut hasher),
         _ => path.hash(&mut hasher),

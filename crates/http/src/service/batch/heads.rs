@@ -51,7 +51,7 @@ pub(super) fn of(
 fn url(batch: &Target, entry: &BatchEntry) -> http::Result<http::Uri> {
     let uri = &batch.request.uri;
     let mount = &uri.path()[..batch.mount];
-    let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let query = uri.query().map_or_default(|query| format!("?{query}"));
     let path = format!("{mount}/{}{query}", escape_path(&entry.stream));
     uri::Builder::from(uri.clone()).path_and_query(path).build()
 }

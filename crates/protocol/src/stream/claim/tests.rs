@@ -1,5 +1,7 @@
 //! Claims, and the notes that they return.
 
+use std::assert_matches;
+
 use uuid::Uuid;
 
 use super::*;
@@ -93,7 +95,7 @@ fn a_claim_returns_the_last_note_and_supersedes_the_earlier_writer() {
     assert_eq!(stream.claim(second, 5).unwrap().note, note("2"));
     let stale = Err(AppendRejection::StaleEpoch { current: second });
     assert_eq!(stream.send(first, 13, message("3")), stale);
-    assert!(matches!(stream.send(second, 6, message("3")), Ok(AppendDecision::Write(_))));
+    assert_matches!(stream.send(second, 6, message("3")), Ok(AppendDecision::Write(_)));
 }
 
 #[test]
@@ -158,7 +160,7 @@ fn a_temporary_producer_starts_with_the_offer() {
     for step in [0, 0, -HOUR] {
         stream.now += step;
         let epoch = stream.offer();
-        assert!(matches!(stream.send(epoch, 0, message("")), Ok(AppendDecision::Write(_))));
+        assert_matches!(stream.send(epoch, 0, message("")), Ok(AppendDecision::Write(_)));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Invented producers, as the writers of a stream see them.
 
+use std::assert_matches;
+
 use uuid::Uuid;
 
 use super::invented::{ALWAYS_KEPT, MAX_EPOCH_LEAD};
@@ -102,7 +104,7 @@ fn a_run_each_minute_leaves_a_small_state_and_no_retry_is_written() {
         stream.now += jump;
         for run in forgotten {
             let reply = stream.append(run);
-            assert!(matches!(reply, Reply::Rejected(AppendRejection::StaleEpoch { .. })));
+            assert_matches!(reply, Reply::Rejected(AppendRejection::StaleEpoch { .. }));
         }
         assert!(kept.iter().all(|run| stream.append(run) == Reply::Duplicate));
     }
@@ -146,7 +148,7 @@ fn a_burst_is_remembered_for_an_hour_up_to_a_limit() {
     let mut stream = Stream::new();
     let runs = stream.run(0..100_001, 1);
     assert_eq!(stream.state.producers.len(), 100_000);
-    assert!(matches!(stream.append(&runs[0]), Reply::Rejected(_)));
+    assert_matches!(stream.append(&runs[0]), Reply::Rejected(_));
     assert_eq!(stream.append(&runs[1]), Reply::Duplicate);
 }
 

@@ -1,5 +1,7 @@
 //! Examples for the rules in PROTOCOL.md.
 
+use std::assert_matches;
+
 use streamkeeper_protocol::Offset;
 use streamkeeper_protocol::subscription::{
     Ack, AckRejection, ClaimRejection, DeliveryOutcome, InvalidAck, LinkPage, LinkType,
@@ -30,10 +32,10 @@ fn the_past_is_not_replayed_and_what_comes_later_is_read_from_its_beginning() {
 fn a_claim_is_held_until_its_lease_expires_and_then_fenced() {
     let mut model = SubscriptionModel::new(PULL, &[]);
     model.append("events/a", 9);
-    assert!(matches!(
+    assert_matches!(
         model.tracker.effect(model.at(), None),
         SubscriptionEffect::WriteWakeEvent { generation: 1, .. }
-    ));
+    );
     let received = model.claim().unwrap();
     let other = model.claim().unwrap_err();
     let current_holder = "worker".to_owned();

@@ -139,6 +139,8 @@ pub(crate) fn network(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -177,9 +179,7 @@ mod tests {
         assert!(limit.check_bytes(Some("a"), None, 5000).is_ok());
         assert!(limit.check_bytes(Some("a"), None, 0).is_ok());
         let denied = limit.check_bytes(Some("a"), None, 5000);
-        assert!(
-            matches!(denied, Err(Denied::TooMany { retry_after, .. }) if retry_after.as_secs() < 6)
-        );
+        assert_matches!(denied, Err(Denied::TooMany { retry_after, .. }) if retry_after.as_secs() < 6);
         assert!(limit.check_bytes(Some("b"), None, 5000).is_ok());
     }
 

@@ -122,6 +122,8 @@ impl TokenCache {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use streamkeeper::Timestamp;
     use streamkeeper_auth::Grants;
 
@@ -176,7 +178,7 @@ mod tests {
         for length in [0, 15, MAX_TOKEN_BYTES + 1] {
             let token = vec![b'x'; length];
             let sender = cache.insert(&token, principal(None), cache.keys());
-            assert!(matches!(*sender, Sender::Known { .. }));
+            assert_matches!(*sender, Sender::Known { .. });
             assert!(cache.get(&token, &now).is_none(), "{length}");
         }
     }

@@ -114,6 +114,7 @@ impl WatchedSocket {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io::Read;
     use std::pin::Pin;
     use std::sync::Arc;
@@ -148,7 +149,7 @@ mod tests {
 
         let mut frame = [7; FRAME_BYTES];
         let sent = Pin::new(&mut socket).poll_write_vectored(context, &[io::IoSlice::new(&frame)]);
-        assert!(matches!(sent, Poll::Ready(Ok(FRAME_BYTES))));
+        assert_matches!(sent, Poll::Ready(Ok(FRAME_BYTES)));
         assert!(socket.cork.is_some() && is_woken.0.load(Ordering::Relaxed));
         assert!(Pin::new(&mut socket).poll_read(context, &mut ReadBuf::new(&mut [0])).is_pending());
         assert!(socket.cork.is_none());

@@ -72,7 +72,7 @@ impl Ledger {
     }
 
     pub(crate) fn balance(&self, cover: Cover) -> Balance {
-        self.accounts.lock().get(&cover).map(|account| account.balance).unwrap_or_default()
+        self.accounts.lock().get(&cover).map_or_default(|account| account.balance)
     }
 
     pub(crate) fn sizes(&self) -> DataSizes {
@@ -203,7 +203,7 @@ impl Ledger {
         for cover in covers {
             // Taken out of the lock, for which commits may wait.
             let take = |account: &mut Account| std::mem::take(&mut account.tombstones);
-            let mut tombstones = self.accounts.lock().get_mut(&cover).map(take).unwrap_or_default();
+            let mut tombstones = self.accounts.lock().get_mut(&cover).map_or_default(take);
             let before = tombstones.len();
             tombstones.retain(|id| !is_affected(*id) || self.needs_tombstone(cover, *id));
             tombstones.shrink_to_fit();

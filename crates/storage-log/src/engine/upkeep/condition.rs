@@ -1,6 +1,7 @@
 //! The condition of the log: problems that prevent writes, and background work that has stopped.
 
 use std::io;
+use std::mem::DropGuard;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -31,20 +32,11 @@ pub(crate) struct Condition {
     erasing: AtomicBool,
 }
 
-/// The guard of [`Condition::begin_erasing`].
-pub(crate) struct Erasing<'a>(&'a AtomicBool);
-
-impl Drop for Erasing<'_> {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::Relaxed);
-    }
-}
-
 impl Condition {
     /// Marks an erasure as running until the guard is dropped.
-    pub(crate) fn begin_erasing(&self) -> Erasing<'_> {
+    pub(crate) fn begin_erasing(&self) -> impl Drop {
         self.erasing.store(true, Ordering::Relaxed);
-        Erasing(&self.erasing)
+        DropGuard::new(&self.erasing, |erasing| erasing.store(false, Ordering::Relaxed))
     }
 
     pub(crate) fn is_erasing(&self) -> bool {

@@ -45,8 +45,7 @@ pub(crate) fn identity(file: &dyn File) -> io::Result<Option<Cover>> {
     if &header[..8] != MAGIC {
         return Ok(None);
     }
-    let number =
-        |at: usize| header[at..at + 8].try_into().map(u64::from_le_bytes).unwrap_or_default();
+    let number = |at: usize| header[at..at + 8].try_into().map_or_default(u64::from_le_bytes);
     let cover = Cover { first: number(8), last: number(16), generation: number(24) };
     if read_salt(cover, file)?.is_some() {
         return Ok(Some(cover));

@@ -1,5 +1,7 @@
 //! Closing: the directory is free at once, and the closed log no longer touches it.
 
+use std::assert_matches;
+
 use super::faults::Stream;
 use super::*;
 
@@ -29,7 +31,7 @@ async fn a_closed_log_frees_its_directory_and_refuses_calls() {
     log.settle();
     drop(log);
 
-    assert!(matches!(open(dir.path()), Err(OpenError::InUse)));
+    assert_matches!(open(dir.path()), Err(OpenError::InUse));
     stream.append(&successor).await.unwrap();
     drop(successor);
     assert_eq!(stream.bytes(&open(dir.path()).unwrap()).await, stream.size());
@@ -40,7 +42,7 @@ async fn a_follower_keeps_the_directory_locked() {
     let Temporary { log, dir } = temporary(LogOptions::default());
     let follower = log.follow(1 << 20).unwrap();
     log.close().await;
-    assert!(matches!(open(dir.path()), Err(OpenError::InUse)));
+    assert_matches!(open(dir.path()), Err(OpenError::InUse));
     drop(follower);
     open(dir.path()).unwrap();
 }

@@ -1,5 +1,6 @@
 //! The directory of a log: its permissions, its lock, and its removal.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -77,7 +78,7 @@ async fn a_directory_that_is_away_for_a_while_is_waited_for() {
         stream.append(&log).await.unwrap();
         fs::rename(&place, &away).unwrap();
         let error = stream.append(&log).await.unwrap_err();
-        assert!(matches!(error, StorageError::NotReady(_)), "{error}");
+        assert_matches!(error, StorageError::NotReady(_));
         assert_eq!(first(&log), Some(StorageProblemKind::Gone));
         fs::rename(&away, &place).unwrap();
         stream.append(&log).await.unwrap();
@@ -106,7 +107,7 @@ async fn a_second_log_stays_out_when_the_lock_file_is_removed() {
         fs::remove_file(dir.path().join("LOCK")).unwrap();
         let second = LogStorage::open(dir.path(), LogOptions::default());
         let refused = second.map(drop).unwrap_err();
-        assert!(matches!(refused, OpenError::InUse));
+        assert_matches!(refused, OpenError::InUse);
         assert!(refused.to_string().contains("still open"), "{refused}");
         stream.append(&log).await.unwrap();
         assert!(log.health().is_healthy());

@@ -1,5 +1,6 @@
 //! Failing threads: the failure is reported, the rest of the log continues, and no data is lost.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -220,7 +221,7 @@ async fn a_commit_thread_that_panics_ends_the_log_and_nothing_is_lost() {
     let log = open(bomb);
     let mut stream = Stream::new(1);
     while stream.append(&log).await.is_ok() {}
-    assert!(matches!(stream.append(&log).await, Err(StorageError::NotReady(_))), "not begun");
+    assert_matches!(stream.append(&log).await, Err(StorageError::NotReady(_)), "not begun");
     wait_for("the end of the thread", || !log.health().is_healthy());
     assert_eq!(stream.bytes(&log).await, stream.version * MESSAGE_BYTES as u64);
     drop(log);

@@ -1,5 +1,6 @@
 //! Large states: the disk holds their producers, and no commit or compaction loses one.
 
+use std::assert_matches;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -141,7 +142,7 @@ async fn a_damaged_state_is_read_from_its_other_copy() {
     // The other copy is in the footer, near the end.
     file.write_all_at(b"damage", file.metadata().unwrap().len() - 100).unwrap();
     let loaded = log.load(&busy.name).await;
-    assert!(matches!(loaded, Err(StorageError::Corrupt(_))), "{loaded:?}");
+    assert_matches!(loaded, Err(StorageError::Corrupt(_)));
     // Its other data is kept, and other streams are compacted as before.
     busy.append(&log, 0..1, 1).await;
     compact(&log);

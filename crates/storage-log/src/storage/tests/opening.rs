@@ -1,6 +1,7 @@
 //! Opening a log deletes nothing that is not replaced, and a commit that could not be read back is
 //! refused.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -80,7 +81,7 @@ async fn a_record_that_could_not_be_read_is_refused() {
         at: Timestamp::from_millis(1),
     };
     let error = stream.commit(&log, record).await.unwrap_err();
-    assert!(matches!(error, StorageError::TooLarge { limit, .. } if limit == 1 << 30), "{error}");
+    assert_matches!(error, StorageError::TooLarge { limit, .. } if limit == 1 << 30);
     stream.append(&log).await.unwrap();
     assert_eq!(stream.bytes(&log).await, stream.size());
 }

@@ -1,5 +1,7 @@
 //! The boundaries of pages in a journal.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId};
 use streamkeeper_protocol::{Batch, Timestamp};
@@ -99,7 +101,7 @@ async fn a_record_that_is_not_cached_is_read_in_parts() {
     assert_eq!(page(2_400_000).await, Ok(400_000));
     assert_eq!(page(2_800_000).await, Ok(200_000));
     tokio::time::advance(std::time::Duration::from_secs(11)).await;
-    assert!(matches!(page(2_400_000).await, Err(StorageError::Corrupt(_))));
+    assert_matches!(page(2_400_000).await, Err(StorageError::Corrupt(_)));
 }
 
 /// The tail cache has the later tokens of an answer. Each record that is read is also cached.
@@ -201,5 +203,5 @@ async fn damaged_blocks_are_not_sent() {
     assert_eq!(found(&log, id, 0, u64::MAX), 200_000);
     assert_eq!(found(&log, id, 200_000, u64::MAX), 0);
     let range = Range { name: None, id, from: 200_000, until: u64::MAX, max_bytes: 1 };
-    assert!(matches!(log.read(range).await, Err(StorageError::Corrupt(_))));
+    assert_matches!(log.read(range).await, Err(StorageError::Corrupt(_)));
 }

@@ -1,5 +1,6 @@
 //! Temporary shortages: commits are refused or continue, and the log need not be reopened.
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 
@@ -117,7 +118,7 @@ async fn a_failed_write_or_sync_stops_the_log() {
         // Later commits are not started, and their error says so.
         for _ in 0..2 {
             let error = stream.append(&log).await.unwrap_err();
-            assert!(matches!(error, StorageError::NotReady(_)), "{call:?} {code}: {error}");
+            assert_matches!(error, StorageError::NotReady(_), "{call:?} {code}: {error}");
         }
         // So the later commits must not exist, but the first one may.
         drop(log);

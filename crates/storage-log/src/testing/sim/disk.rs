@@ -240,7 +240,7 @@ impl Disk {
     }
 
     pub(super) fn label(&self, id: FileId) -> PathBuf {
-        self.files.get(&id).map(|file| file.label.clone()).unwrap_or_default()
+        self.files.get(&id).map_or_default(|file| file.label.clone())
     }
 
     /// All files with their names, sorted.

@@ -14,7 +14,7 @@ fn path(name: &str) -> &Path {
 }
 
 fn message<T>(result: std::io::Result<T>) -> String {
-    result.err().map(|error| error.to_string()).unwrap_or_default()
+    result.err().map_or_default(|error| error.to_string())
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Regression tests for bugs that the simulation has found, each reduced to a minimal history.
 
+use std::assert_matches;
+
 use streamkeeper_protocol::stream::{Record, StreamId};
 use streamkeeper_storage::{Range, StorageError};
 
@@ -61,7 +63,7 @@ fn the_journal_has_a_bound() {
     assert!(engine.sealed().len() >= 2);
     let state = engine.load(&name("a")).expect("it loads").expect("it is there");
     let refused = sim.outcome(append(&name("a"), &state, vec![1; 9].into()));
-    assert!(matches!(refused, Err(StorageError::NotReady(_))), "{refused:?}");
+    assert_matches!(refused, Err(StorageError::NotReady(_)));
     assert!(sim.batch(|b| b.delete("b")), "deletions are accepted");
     assert!(sim.compact());
     assert!(!holds_up(&sim));
@@ -226,8 +228,8 @@ fn the_last_record_of_a_new_stream_is_missed() {
     let report = sim.open().expect("it opens");
     assert_eq!(report.damage.len(), 1);
     let engine = sim.engine.as_ref().expect("it is open");
-    assert!(matches!(engine.load(&name("a")), Err(StorageError::Corrupt(_))));
-    assert!(matches!(engine.load(&name("b")), Ok(Some(_))));
+    assert_matches!(engine.load(&name("a")), Err(StorageError::Corrupt(_)));
+    assert_matches!(engine.load(&name("b")), Ok(Some(_)));
 }
 
 /// Bug: after damage to an older record, the torn batch of another stream was considered damaged,

@@ -1,5 +1,6 @@
 //! The state of a run: the disk, the engine, the model, and the current faults.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -135,7 +136,7 @@ impl LogSimulation {
             if poisoned {
                 // The commit was never started, so it must not exist. That is checked when the log
                 // is opened.
-                assert!(matches!(outcome, Err(StorageError::NotReady(_))), "{outcome:?}");
+                assert_matches!(outcome, Err(StorageError::NotReady(_)));
                 self.stats.not_begun += 1;
                 continue;
             }

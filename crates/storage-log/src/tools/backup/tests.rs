@@ -1,5 +1,6 @@
 //! Backups of a log during writes, compaction and merging.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
@@ -86,8 +87,8 @@ fn a_backup_never_changes_existing_files() {
     drop(log);
     let target = dir.path().join("backup");
     backup(&source, &target).unwrap();
-    assert!(matches!(backup(&source, &target), Err(BackupError::Exists(_))));
-    assert!(matches!(backup(dir.path(), &dir.path().join("b")), Err(BackupError::NoLog(_))));
+    assert_matches!(backup(&source, &target), Err(BackupError::Exists(_)));
+    assert_matches!(backup(dir.path(), &dir.path().join("b")), Err(BackupError::NoLog(_)));
     let names = fs::read_dir(dir.path()).unwrap().count();
     assert_eq!(names, 2, "nothing is left behind");
 }

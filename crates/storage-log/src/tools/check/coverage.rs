@@ -172,7 +172,7 @@ fn measure_forks(
         let Some(state) = &stream.outline() else { continue };
         let label = stream.label(*id);
         for fork in state.forks.keys().filter(|fork| is_no_fork(catalog, **fork, *id)) {
-            let other = catalog.stream(*fork).map(|held| held.label(*fork)).unwrap_or_default();
+            let other = catalog.stream(*fork).map_or_default(|held| held.label(*fork));
             let what = format!("it holds a reference for `{other}`, which is no fork of it");
             findings.push(Finding::of_stream(label.clone(), what));
         }

@@ -1,5 +1,6 @@
 //! Checks find every kind of damage, and a repair leaves all other streams unchanged.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -53,13 +54,13 @@ fn a_log_that_is_open_or_not_there_is_not_looked_at() {
     log.close();
     let (_open, _) = LogStorage::open(&log.path(), LogOptions::default()).unwrap();
     let checked = check(&log.path(), Repair::Nothing, &mut |_, _| {});
-    assert!(matches!(checked, Err(OpenError::InUse)));
+    assert_matches!(checked, Err(OpenError::InUse));
     let nowhere = log.close().sibling("nowhere");
     let checked = check(&nowhere, Repair::Nothing, &mut |_, _| {});
     assert!(matches!(checked, Err(OpenError::Io(_))) && !nowhere.exists());
     fs::create_dir(&nowhere).unwrap();
     let checked = check(&nowhere, Repair::Nothing, &mut |_, _| {});
-    assert!(matches!(checked, Err(OpenError::Io(_))));
+    assert_matches!(checked, Err(OpenError::Io(_)));
     assert_eq!(fs::read_dir(&nowhere).unwrap().count(), 0);
 }
 

@@ -2,6 +2,7 @@
 
 mod gaps;
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -116,9 +117,9 @@ fn a_directory_that_is_taken_is_refused_or_replaced() {
         exported(&other.path(), "").0
     };
     let import = |replace| import(&mut text.as_bytes(), &log.path(), replace, &mut |_, _| {});
-    assert!(matches!(import(false), Err(ImportError::Occupied(_))));
+    assert_matches!(import(false), Err(ImportError::Occupied(_)));
     let open = crate::LogStorage::open(&log.path(), crate::LogOptions::default()).unwrap();
-    assert!(matches!(import(true), Err(ImportError::Open(crate::OpenError::InUse))));
+    assert_matches!(import(true), Err(ImportError::Open(crate::OpenError::InUse)));
     drop(open);
     for n in 1..3 {
         let replaced = import(true).unwrap().replaced.unwrap();
@@ -130,14 +131,14 @@ fn a_directory_that_is_taken_is_refused_or_replaced() {
     fs::create_dir(&other).unwrap();
     fs::write(other.join("file"), "mine").unwrap();
     let refused = super::import(&mut text.as_bytes(), &other, true, &mut |_, _| {});
-    assert!(matches!(refused, Err(ImportError::NotALog(_))));
+    assert_matches!(refused, Err(ImportError::NotALog(_)));
     // The remains of an interrupted import are replaced; other files are not touched.
     let dir = log.sibling("dir");
     fs::create_dir_all(log.sibling("dir.importing/filed")).unwrap();
     super::import(&mut text.as_bytes(), &dir, false, &mut |_, _| {}).unwrap();
     fs::create_dir_all(log.sibling("dir2.importing/mine")).unwrap();
     let refused = super::import(&mut text.as_bytes(), &log.sibling("dir2"), false, &mut |_, _| {});
-    assert!(matches!(refused, Err(ImportError::InTheWay(_))));
+    assert_matches!(refused, Err(ImportError::InTheWay(_)));
     assert!(log.sibling("dir2.importing/mine").exists());
 }
 

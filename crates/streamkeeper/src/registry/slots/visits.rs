@@ -106,7 +106,7 @@ impl Slots {
         timer: &CancellationToken,
     ) -> WaitQueue {
         let slot = self.slots.get_mut(name).filter(|_| !timer.is_cancelled());
-        slot.map(|mut slot| slot.take_queue()).unwrap_or_default()
+        slot.map_or_default(|mut slot| slot.take_queue())
     }
 }
 
@@ -127,7 +127,7 @@ impl Slot {
     }
 
     fn take_queue(&mut self) -> WaitQueue {
-        let mut queue = self.queue.take().map(|queue| *queue).unwrap_or_default();
+        let mut queue = self.queue.take().map_or_default(|queue| *queue);
         queue.stop_timer();
         queue
     }

@@ -267,7 +267,7 @@ impl StreamActor {
         Appended {
             id: self.pending_id(),
             outcome,
-            next_offset: state.map(StreamState::next_offset).unwrap_or_default(),
+            next_offset: state.map_or_default(StreamState::next_offset),
             closed: state.is_some_and(|state| state.closed),
             producer,
             note: None,

@@ -1,5 +1,6 @@
 //! Crashes: no work is lost, no cursor moves without an ack, and fencing still works.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use streamkeeper::storage::StorageError;
@@ -93,7 +94,7 @@ async fn an_outage_of_storage_is_reported_and_loses_no_work() {
     let claimed = system.claim("s", "w").await.unwrap();
     system.refuse_subscriptions(3);
     let failed = system.ack("s", &claimed, true).await;
-    assert!(matches!(failed, Err(AckError::Unavailable(Unavailable::Storage(_)))), "{failed:?}");
+    assert_matches!(failed, Err(AckError::Unavailable(Unavailable::Storage(_))));
     // The ack was not written, so the claim is still valid.
     until(TIMEOUT, "an answer", async || system.ack("s", &claimed, true).await.ok()).await;
     system.append("e/a").await;
@@ -206,7 +207,7 @@ async fn a_lease_does_not_follow_the_machines_clock() {
         system.jump(jump);
         tokio::time::sleep(LEASE * 9 / 10).await;
         let held = system.claim("s", "w2").await.unwrap_err();
-        assert!(matches!(held, ClaimError::Rejected(_)), "{jump}: {held:?}");
+        assert_matches!(held, ClaimError::Rejected(_), "{jump}: {held:?}");
         system.append("e/a").await;
         system.ack("s", &claimed, false).await.unwrap();
         tokio::time::sleep(LEASE * 11 / 10).await;

@@ -69,7 +69,7 @@ impl Drop for Calling<'_> {
 #[async_trait]
 impl Webhooks for Receiver {
     fn check_url(&self, url: &str) -> Result<(), String> {
-        if url.starts_with("https://") { Ok(()) } else { Err("https only".into()) }
+        url.starts_with("https://").ok_or_else(|| "https only".into())
     }
 
     async fn deliver(&self, url: &str, body: Bytes, _: Option<&TraceContext>) -> WebhookOutcome {

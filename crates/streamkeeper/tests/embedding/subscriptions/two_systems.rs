@@ -1,6 +1,7 @@
 //! Two systems on one storage, each with a part of the streams: subscriptions of one follow streams
 //! of the other, and are handed over.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -199,7 +200,7 @@ async fn a_subscription_follows_streams_of_the_other_system() {
     let subscriptions = here.subscriptions();
     let worker = || ClaimRequest { worker: "w".into() };
     let nothing = subscriptions.claim(&s, worker()).await;
-    assert!(matches!(nothing, Err(ClaimError::Rejected(_))), "it begins at the ends: {nothing:?}");
+    assert_matches!(nothing, Err(ClaimError::Rejected(_)), "it begins at the ends: {nothing:?}");
     let mut count = 0;
     for (keeper, stream) in [(&there, "e/1"), (&here, "e/0"), (&there, "x/1"), (&there, "e/11")] {
         if !keeper.exists(name(stream)).await.unwrap() {

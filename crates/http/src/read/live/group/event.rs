@@ -1,7 +1,8 @@
 //! The events of a reader of many streams. Each contains updates of one or more streams.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use streamkeeper::{Offset, Page};
@@ -180,7 +181,7 @@ pub(super) fn messages(page: &Page) -> Vec<u8> {
                 if let [only] = &stored[..] { only.clone() } else { stored.concat().into() };
             match std::str::from_utf8(&whole) {
                 Ok(whole) if encoding == SseEncoding::Text => member("text", Some(whole)),
-                _ => [member("base64", Some(BASE64.encode(&whole))), decoding(page)].concat(),
+                _ => [member("base64", Some(STANDARD.encode(&whole))), decoding(page)].concat(),
             }
         }
     }
@@ -201,7 +202,7 @@ fn decoding(page: &Page) -> Vec<u8> {
 
 /// A member of an object that follows others, if it has a value.
 fn member(name: &str, value: Option<impl Serialize>) -> Vec<u8> {
-    value.map_or_else(Vec::new, |value| [b",\"", name.as_bytes(), b"\":", &text(value)].concat())
+    value.map_or_default(|value| [b",\"", name.as_bytes(), b"\":", &text(value)].concat())
 }
 
 fn text(value: impl Serialize) -> Vec<u8> {

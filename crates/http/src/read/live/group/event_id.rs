@@ -19,7 +19,8 @@
 
 use std::collections::BTreeMap;
 
-use data_encoding::BASE64URL_NOPAD;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use streamkeeper::StreamId;
 use streamkeeper::protocol::stream::Epochs;
 use streamkeeper::server::Resumed;
@@ -124,11 +125,11 @@ impl Positions {
                 bytes.extend(branch);
             }
         }
-        BASE64URL_NOPAD.encode(&bytes)
+        URL_SAFE_NO_PAD.encode(&bytes)
     }
 
     pub(super) fn decode(text: &str) -> Option<Self> {
-        let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
+        let bytes = URL_SAFE_NO_PAD.decode(text.as_bytes()).ok()?;
         let [version @ (PLAIN | WITH_BRANCHES), ref entries @ ..] = bytes[..] else { return None };
         let mut rest = entries;
         let mut positions = BTreeMap::new();

@@ -205,7 +205,7 @@ impl Members {
 
     /// The name as the reader knows it.
     pub(super) fn shown<'a>(&self, name: &'a StreamName) -> &'a str {
-        name.as_str().strip_prefix(&self.target.prefix).unwrap_or(name.as_str())
+        name.as_str().trim_prefix(&self.target.prefix)
     }
 
     /// The id for an event after all updates so far.

@@ -1,5 +1,6 @@
 //! Tests of groups with real streams.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -62,18 +63,18 @@ async fn a_stream_may_end_and_begin_again() {
     let mut group = keeper.group();
     group.add([name("a")], |_| ReadFrom::Now).await;
     let (_, update) = group.next().await.unwrap();
-    assert!(matches!(update, GroupUpdate::Missing), "{update:?}");
+    assert_matches!(update, GroupUpdate::Missing);
     for text in ["one", "two"] {
         keeper.create("a", CreateRequest::text().body(text)).await.unwrap();
         let (found, update) = group.next().await.unwrap();
-        assert!(matches!(update, GroupUpdate::Appeared), "{update:?}");
+        assert_matches!(update, GroupUpdate::Appeared);
         group.add([found], |_| ReadFrom::Start).await;
         let (_, update) = group.next().await.unwrap();
         let GroupUpdate::Page(page) = update else { panic!("{update:?}") };
         assert_eq!(page.payloads(), [text]);
         keeper.delete("a").await.unwrap();
         let (_, update) = group.next().await.unwrap();
-        assert!(matches!(update, GroupUpdate::Deleted), "{update:?}");
+        assert_matches!(update, GroupUpdate::Deleted);
     }
     assert!(group.next().now_or_never().is_none(), "it waits for the next one");
 }
@@ -137,7 +138,7 @@ async fn changes_of_streams_that_are_not_added_do_not_pile_up() {
         for name in names {
             keeper.append(name, AppendRequest::text("x")).await.unwrap();
         }
-        assert!(matches!(group.next().await, Some((_, GroupUpdate::Appeared))));
+        assert_matches!(group.next().await, Some((_, GroupUpdate::Appeared)));
         assert!(group.updates.len() < names.len(), "{}", group.updates.len());
     }
 }
