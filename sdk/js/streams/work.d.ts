@@ -8,7 +8,8 @@ export interface WorkBatch<Message = unknown> extends Batch<Message> {
 
 /**
  * Processes a batch of the stream with this name. `signal` is aborted when the worker stops, or
- * loses its lease, after which another worker may receive the same data.
+ * loses its lease. The batch is then not acknowledged, even if the handler returns, so it is
+ * delivered again.
  */
 export type WorkHandler<Message = unknown> = (
   stream: string,
@@ -70,7 +71,7 @@ export interface WorkOptions extends Pick<ReadOptions, "headers" | "credentials"
   name?: string
   /**
    * Stops the worker. It aborts the handlers' signal, and waits for them. Then it acknowledges what
-   * they have finished and releases the rest, for which it waits at most 5 s.
+   * they had finished before the abort and releases the rest, for which it waits at most 5 s.
    */
   signal?: AbortSignal
   /** Called for skipped data and failed batches. By default, they go to `console.warn`. */

@@ -3,10 +3,12 @@
 import asyncio
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import threading
 import time
+from contextlib import suppress
 
 import httpx
 import pytest
@@ -63,18 +65,40 @@ def jobs(server, name):
     return Jobs(server, name)
 
 
-def test_a_plain_handler_runs_in_the_calling_thread_and_finishes_after_a_stop(jobs):
+def test_a_stop_waits_for_a_plain_handler_and_acknowledges_only_earlier_batches(jobs):
     stop = threading.Event()
     threads = []
 
     def handle(stream, batch):
-        stop.set()
-        time.sleep(0.3)
+        if stream == jobs.names[1]:
+            stop.set()
+            time.sleep(0.3)
         threads.append(threading.current_thread())
 
     work(jobs.url, handle, stop=stop)
-    assert threads == [threading.current_thread()]
+    assert threads == 2 * [threading.current_thread()]
     assert jobs.pending() == jobs.names[1:]
+
+
+@pytest.mark.parametrize(
+    "number, ending", [(signal.SIGINT, KeyboardInterrupt), (signal.SIGTERM, SystemExit)]
+)
+def test_a_signal_ends_the_worker_although_the_handler_catches_it(jobs, number, ending):
+    def handle(stream, batch):
+        if stream == jobs.names[1]:
+            with suppress(BaseException):
+                signal.raise_signal(number)
+
+    # Otherwise a worker that misses the signal would never return.
+    stop = threading.Event()
+    timer = threading.Timer(10, stop.set)
+    timer.start()
+    before = signal.getsignal(number)
+    with pytest.raises(ending):
+        work(jobs.url, handle, stop=stop)
+    timer.cancel()
+    assert jobs.pending() == jobs.names[1:]
+    assert signal.getsignal(number) == before
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])
@@ -87,22 +111,28 @@ def test_an_interrupt_releases_the_work(jobs, concurrency):
     assert jobs.pending() == jobs.names
 
 
-@pytest.mark.parametrize("way", ["cancel", "end of the loop"])
-def test_a_cancelled_worker_releases_the_work(jobs, way, caplog):
+@pytest.mark.parametrize("caught", [(), asyncio.CancelledError])
+@pytest.mark.parametrize("way", ["cancel", "stop", "end of the loop"])
+def test_a_cancelled_worker_releases_the_work(jobs, way, caught, caplog):
     async def main():
         is_stuck = asyncio.Event()
+        stop = asyncio.Event()
 
         async def handle(stream, batch):
             if stream == jobs.names[1]:
                 is_stuck.set()
-                await asyncio.Event().wait()
+                with suppress(caught):
+                    await asyncio.Event().wait()
 
-        task = asyncio.create_task(work(jobs.url, handle))
+        task = asyncio.create_task(work(jobs.url, handle, stop=stop))
         await is_stuck.wait()
         if way == "cancel":
             task.cancel()
             await asyncio.wait([task])
             assert task.cancelled()
+        elif way == "stop":
+            stop.set()
+            await task
 
     asyncio.run(main())
     assert jobs.pending() == jobs.names[1:]
@@ -116,7 +146,7 @@ def test_a_failure_is_logged_by_default_even_if_it_is_a_cancellation(jobs, caplo
         async def handle(stream, batch):
             if stream == jobs.names[0]:
                 raise asyncio.CancelledError
-            stop.set()
+            asyncio.get_running_loop().call_later(0.5, stop.set)
 
         await work(jobs.url, handle, stop=stop)
 

@@ -124,7 +124,8 @@ class Claim {
   }
 
   /**
-   * Returns whether the handler has succeeded.
+   * Returns whether the batch is done. After an abort, a return proves nothing: handlers leave their
+   * loops, and the SDKs of models end their streams without an exception.
    * @param {string} path
    * @param {import("../work").WorkBatch} batch
    * @param {AbortSignal} signal
@@ -133,7 +134,7 @@ class Claim {
     const { handler } = this.#settings
     try {
       await handler(path, batch, { signal })
-      return true
+      return !signal.aborted
     } catch (error) {
       if (!signal.aborted) this.#fail(path, batch.startOffset, error)
       return false

@@ -9,7 +9,7 @@ import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import { work } from "streamkeeper/streams"
-import { Program, ROOT, eventually, newFolder } from "../kit/index.mjs"
+import { Program, ROOT, eventually, newFolder, proxy } from "../kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())
@@ -30,21 +30,47 @@ test("the trials pass, with the package installed outside the checkout", async (
   )
 })
 
-test("a stop waits for a handler that ignores it, and acknowledges its batch", async () => {
-  const url = `${base}/__ds/subscriptions/stubborn`
+/** Creates a subscription with pending work in the streams `ID/a` and `ID/b`. Returns its URL. */
+async function subscribe(id, lease_ttl_ms) {
+  const headers = { "content-type": "application/json" }
+  const put = (path, value) =>
+    fetch(`${base}/${path}`, { method: "PUT", headers, body: JSON.stringify(value) })
+  const streams = [`${id}/a`, `${id}/b`]
+  await put(`${id}/wakes`, [])
+  const subscription = { type: "pull-wake", streams, wake_stream: `${id}/wakes`, lease_ttl_ms }
+  await put(`__ds/subscriptions/${id}`, subscription)
+  for (const stream of streams) await put(stream, [1])
+  return `${base}/__ds/subscriptions/${id}`
+}
+
+test("a stop waits for the handler, and acknowledges only the batches that ended before it", async () => {
+  const url = await subscribe("stopped")
   const stop = new AbortController()
-  const headers = { "content-type": "text/plain" }
-  async function handle() {
-    stop.abort()
-    await sleep(3000)
+  const ended = []
+  async function handle(stream) {
+    if (stream === "stopped/b") stop.abort()
+    await sleep(100)
+    ended.push(stream)
   }
-  await work(url, handle, {
-    create: { streams: ["stubborn"], wakeStream: "wakes", lease: 2000 },
-    signal: stop.signal,
-    onStatus: () => fetch(`${base}/stubborn`, { method: "PUT", headers, body: "a" }),
-  })
+  await work(url, handle, { signal: stop.signal })
+  assert.deepEqual(ended, ["stopped/a", "stopped/b"])
   const claim = await fetch(`${url}/claim`, { method: "POST", body: '{"worker":"test"}' })
-  assert.equal((await claim.json()).code, "no_pending_work")
+  const paths = (await claim.json()).streams?.map(({ path }) => path)
+  assert.deepEqual(paths, ["stopped/b"])
+})
+
+test("a batch is repeated if its handler returns at the loss of the lease", async (context) => {
+  const url = await subscribe("lost", 1000)
+  const front = await proxy(context, server, (request) => request.url.endsWith("/ack"))
+  const stop = new AbortController()
+  const begun = []
+  async function handle(stream, _, { signal }) {
+    if (begun.push(stream) > 1) return stop.abort()
+    await once(signal, "abort")
+    front.intercept = () => false
+  }
+  await work(url.replace(server.url, front.url), handle, { signal: stop.signal, onStatus() {} })
+  assert.deepEqual(begun, ["lost/a", "lost/a"])
 })
 
 test("invalid arguments throw at once", () => {

@@ -8,12 +8,11 @@ from __future__ import annotations
 import asyncio
 import inspect
 import signal
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Callable, Iterator
+from typing import Callable, Iterator, NoReturn
 
 from ..._answers.sync.loop import call
 from .run import Run
@@ -82,8 +81,10 @@ class _Handoff:
 def run_blocking(
     client: SubscriptionClient, handler: Callable[[str, WorkBatch], object], settings: Settings
 ) -> None:
-    with _exit_at_sigterm(), ThreadPoolExecutor(settings.concurrency, "streamkeeper-work") as pool:
-        handoff = call(_Handoff.start(client, settings))
+    pool = ThreadPoolExecutor(settings.concurrency, "streamkeeper-work")
+    with _ending_at_signals() as endings, pool:
+        own = replace(settings, is_stopped=lambda: bool(endings) or settings.is_stopped())
+        handoff = call(_Handoff.start(client, own))
         try:
             others = [
                 pool.submit(_serve, handoff, handler, thread)
@@ -117,14 +118,26 @@ def _serve(handoff: _Handoff, handler: Callable[[str, WorkBatch], object], threa
 
 
 @contextmanager
-def _exit_at_sigterm() -> Iterator[None]:
-    """By default, SIGTERM would end the process without releasing its work."""
+def _ending_at_signals() -> Iterator[list[BaseException]]:
+    """Turns Ctrl-C and SIGTERM into exceptions, unless the program handles these signals itself.
+
+    By default, SIGTERM would end the process without releasing its work. A handler's bare `except`
+    catches both exceptions, so they are also listed, and raised again at the end of the block.
+    """
+    endings: list[BaseException] = []
+
+    def end(number: int, _: object) -> NoReturn:
+        endings.append(KeyboardInterrupt() if number == signal.SIGINT else SystemExit(0))
+        raise endings[-1]
+
     is_main = threading.current_thread() is threading.main_thread()
-    if not is_main or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
-        yield
-        return
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    defaults = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
+    numbers = [each for each in defaults if is_main and signal.getsignal(each) == defaults[each]]
+    previous = {number: signal.signal(number, end) for number in numbers}
     try:
-        yield
+        yield endings
     finally:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+    if endings:
+        raise endings[0]

@@ -42,7 +42,7 @@ class Claim:
         self._is_offline = False
         """After a read without any response, the other streams would fail as well."""
         self._is_cancelled = False
-        """A handler may finish its batch in spite of a cancellation."""
+        """A handler may catch its cancellation, and return."""
         self._retries_until = math.inf
 
     def confirmed(self, stream: str, offset: str) -> None:
@@ -78,8 +78,12 @@ class Claim:
                 await self._work_on(item)
 
     @property
+    def _is_interrupted(self) -> bool:
+        return self._is_cancelled or self._settings.is_stopped()
+
+    @property
     def _is_over(self) -> bool:
-        return self._is_cancelled or self._settings.is_stopped() or self.lease.seconds_left <= 0
+        return self._is_interrupted or self.lease.seconds_left <= 0
 
     def _may_begin(self, item: Item) -> bool:
         if self._is_over or self._is_offline:
@@ -114,16 +118,20 @@ class Claim:
                 return
 
     async def _handle(self, path: str, cursor: str, page: Batch) -> bool:
-        """Returns whether the page is done."""
+        """Returns whether the page is done. After an interruption, a return proves nothing: the
+        handler may have caught its cancellation, or left its loop at the stop.
+        """
         if self._is_over or path in self._refused:
             return False
         try:
-            if page.messages or page.bytes or page.text:
-                await self._handler(path, work_batch(page, cursor))
-            return True
+            try:
+                if page.messages or page.bytes or page.text:
+                    await self._handler(path, work_batch(page, cursor))
+            finally:
+                # At its end, `asyncio.run` cancels all tasks in any order.
+                await asyncio.sleep(0)
+            return not self._is_interrupted
         except asyncio.CancelledError as cause:
-            # At its end, `asyncio.run` cancels all tasks in any order.
-            await asyncio.sleep(0)
             if not self._is_over:
                 self._fail(path, cursor, RuntimeError(f"the handler has raised {cause!r}"))
         except Exception as error:

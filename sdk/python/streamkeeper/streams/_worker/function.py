@@ -91,8 +91,9 @@ def work(
     cancelled when the worker stops or loses its lease. It must not block the event loop for a third
     of the lease.
 
-    A stopped worker waits for its handlers. Then it acknowledges what they have finished and
-    releases the rest, for which it waits at most 5 s.
+    If the worker stops or loses its lease while a handler runs, that batch is not acknowledged,
+    even if the handler returns. A stopped worker waits for its handlers. Then it acknowledges the
+    earlier batches and releases the rest, for which it waits at most 5 s.
 
     Args:
         url: The subscription's URL, such as
