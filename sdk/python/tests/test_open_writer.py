@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
@@ -358,3 +359,51 @@ first.close()
     result = run(PROGRAM + code, url)
     assert (result.stdout, stored(url)) == ("refused\n", ([1], True))
     assert "not confirmed" not in result.stderr
+
+
+@pytest.mark.parametrize("job", [None, "job"])
+def test_threads_and_tasks_that_use_a_new_writer_at_once_open_it_once(url, job):
+    together = threading.Barrier(8)
+
+    async def main():
+        writer = open_writer(url, name=job)
+
+        def in_thread(number):
+            together.wait()
+            writer.append(number)
+
+        async def in_task(number):
+            await (await writer).append(number)
+
+        with ThreadPoolExecutor(8) as pool:
+            threads = [asyncio.wrap_future(pool.submit(in_thread, n)) for n in range(8)]
+            await asyncio.gather(*threads, in_task(8), in_task(9))
+        await (await writer).close()
+        return writer.count
+
+    assert asyncio.run(main()) == 10
+    assert sorted(stored(url)[0]) == list(range(10))
+
+
+def test_a_cancelled_call_does_not_keep_another_from_opening_the_writer(url):
+    async def main():
+        is_opening = asyncio.Event()
+        may_open = asyncio.Event()
+
+        async def headers():
+            is_opening.set()
+            await may_open.wait()
+            return {}
+
+        writer = open_writer(url, headers=headers)
+        first = asyncio.ensure_future(writer)
+        await is_opening.wait()
+        second = asyncio.ensure_future(writer)
+        await asyncio.sleep(0)
+        first.cancel()
+        may_open.set()
+        async with await second as opened:
+            await opened.append(1)
+
+    asyncio.run(main())
+    assert stored(url) == ([1], True)

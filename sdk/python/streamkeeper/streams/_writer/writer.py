@@ -106,6 +106,7 @@ class Writer:
         self._link = link
         self._settings = settings
         self._opened: Sender | None = None
+        self._opening: asyncio.Lock | None = None
         if not _has_running_loop():
             self._sender()
 
@@ -158,9 +159,7 @@ class Writer:
 
     async def __aenter__(self) -> AsyncWriter:
         self._link.caller_loop = asyncio.get_running_loop()
-        if not self._opened:
-            self._opened = await _in_background(self._open())
-        return AsyncWriter(self._sender())
+        return AsyncWriter(self._opened or await _in_background(self._open()))
 
     async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
         await AsyncWriter(self._sender()).__aexit__(_, error, __)
@@ -169,14 +168,19 @@ class Writer:
         return self.__aenter__().__await__()
 
     def _sender(self) -> Sender:
-        self._opened = self._opened or call(self._open())
-        return self._opened
+        return self._opened or call(self._open())
 
     async def _open(self) -> Sender:
-        claim = await Claimant(self._link, self._settings).claim()
-        sender = Sender(self._link, claim, self._settings)
-        watch(sender)
-        return sender
+        """Runs in the background loop, where the first calls of all threads and tasks meet."""
+        # Before Python 3.10, a lock belongs to the loop in which it is created.
+        self._opening = self._opening or asyncio.Lock()
+        async with self._opening:
+            if not self._opened:
+                claim = await Claimant(self._link, self._settings).claim()
+                sender = Sender(self._link, claim, self._settings)
+                watch(sender)
+                self._opened = sender
+            return self._opened
 
     def _wait(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         self._sender().check()
