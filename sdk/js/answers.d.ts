@@ -39,7 +39,8 @@ export interface AnswersOptions {
    */
   url?: string
   /**
-   * API key or token, with the grants `create,append,close,read,delete`. Default: `STREAM_AUTH`.
+   * API key or token, with the grants `create,append,close,read,delete`. Default: `STREAM_AUTH`,
+   * unless `STREAM_URL` is set and differs from `url` in its scheme, host or port.
    */
   auth?: string
   /** Further headers of each request to the server. */

@@ -8,7 +8,8 @@
 export interface CreateResumableStreamContextOptions {
   /**
    * Base URL of the streams of any Durable Streams server, such as
-   * `http://localhost:4437/v1/stream`. Default: `STREAM_URL`, with the key of `STREAM_AUTH`.
+   * `http://localhost:4437/v1/stream`. Default: `STREAM_URL`. Only the server of that variable
+   * receives the key in `STREAM_AUTH`.
    */
   url?: string
   /** Headers of each request, such as `Authorization`. */

@@ -20,10 +20,7 @@ const { isEventStream } = require("./events.js")
 
 /** @typedef {import("../client/request.js").Stream} Stream */
 /** @typedef {import("../answers").AnswerName} Name */
-/**
- * @typedef {{ url: string, headers: Record<string, string>, startMs: number, isRoute?: boolean }}
- *   Server
- */
+/** @typedef {Pick<Stream, "url" | "headers" | "whyNoKey" | "isRoute"> & { startMs: number }} Server */
 
 const MARKER = ".next"
 const CHAT_LIST = ".chats"
@@ -80,7 +77,7 @@ const spareOf = (list) => below(list, SPARE)
  * @param {Name} name
  * @returns {Stream}
  */
-function locate({ url, headers, startMs, isRoute }, name) {
+function locate({ url, headers, whyNoKey, startMs, isRoute }, name) {
   const parts = typeof name === "string" ? name.split("/") : [name].flat()
   if (!parts.length || !parts.every(isPart)) {
     const rule =
@@ -90,7 +87,7 @@ function locate({ url, headers, startMs, isRoute }, name) {
   if (byteLength(parts.join("/")) > LONGEST_NAME)
     throw invalid(name, `it is longer than ${LONGEST_NAME} bytes`)
   const path = parts.map(encodeURIComponent).join("/")
-  return { url: `${url}/${path}`, headers, retryMs: startMs, isRoute }
+  return { url: `${url}/${path}`, headers, whyNoKey, retryMs: startMs, isRoute }
 }
 
 /**

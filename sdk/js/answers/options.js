@@ -2,7 +2,7 @@
 // Checks the options, and defines their defaults.
 "use strict"
 
-const { allHeaders, environment } = require("../client/environment.js")
+const { accessTo, defaultUrl } = require("../client/environment.js")
 const { AnswerError, guarded, guardedOnError } = require("../client/error.js")
 const { FORMATS, MESSAGES } = require("./endings.js")
 
@@ -60,10 +60,10 @@ function settle(options) {
   if (deadAfterMs <= heartbeatMs) throw invalid("`deadAfter` must be longer than `heartbeat`")
   const flushMs = Math.min(time("flushInterval"), heartbeatMs)
 
-  const env = environment()
+  const url = baseUrl(options.url ?? defaultUrl() ?? "http://localhost:4437/v1/stream")
   return {
-    url: baseUrl(options.url ?? (env.url || "http://localhost:4437/v1/stream")),
-    headers: allHeaders(options.auth ?? env.auth, options.headers),
+    url,
+    ...accessTo(url, options),
     format,
     ttl,
     heartbeatMs,

@@ -4,14 +4,32 @@
 
 const { AnswerError } = require("./error.js")
 
-function environment() {
-  /** @type {Record<string, string | undefined>} */
-  const env = globalThis.process?.env ?? {}
-  return { url: env.STREAM_URL, auth: env.STREAM_AUTH }
+const NOT_SENT =
+  "STREAM_AUTH was not sent, because it belongs to the server of STREAM_URL, which is another " +
+  "one. Pass this server's key in the options"
+
+/** @param {"STREAM_URL" | "STREAM_AUTH"} name */
+const variable = (name) => globalThis.process?.env?.[name] || undefined
+
+const defaultUrl = () => variable("STREAM_URL")
+
+/**
+ * The headers of each request to a server. If STREAM_URL is set, only its scheme, host and port
+ * receive STREAM_AUTH. sdk/cases/keys.json has the cases.
+ *
+ * @param {string} url
+ * @param {{ auth?: string, headers?: Record<string, string> }} options
+ * @returns {Pick<import("./request.js").Stream, "headers" | "whyNoKey">}
+ */
+function accessTo(url, { auth, headers: given }) {
+  const key = variable("STREAM_AUTH")
+  const isOwn = URL.parse(defaultUrl() ?? url)?.origin === URL.parse(url)?.origin
+  const headers = allHeaders(auth ?? (isOwn ? key : undefined), given)
+  const isWithheld = key && !isOwn && !headers.authorization
+  return { headers, whyNoKey: isWithheld ? NOT_SENT : undefined }
 }
 
 /**
- * The headers of each request.
  * @param {string | undefined} auth
  * @param {Record<string, string>} [given]
  */
@@ -49,4 +67,4 @@ function fixedHeaders(given) {
   return new Headers(given)
 }
 
-module.exports = { allHeaders, environment, fixedHeaders }
+module.exports = { accessTo, defaultUrl }

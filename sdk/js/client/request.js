@@ -13,6 +13,7 @@ const { Backoff, sleep } = require("./time.js")
  * @typedef {object} Stream
  * @property {string} url
  * @property {Record<string, string>} headers of each request
+ * @property {string} [whyNoKey] explains a 401, if a key was withheld from this server
  * @property {number} retryMs time for which a request that fails is repeated
  * @property {number} [limitMs] replaces the usual limit of each wait for the network
  * @property {RequestInit["credentials"]} [credentials] as for `fetch`
@@ -233,8 +234,10 @@ function describe(stream, method, { status, code, detail = "", retryAfter }, rep
   const message =
     `${nameOf(stream, method)}: ${status} ${`${code ? `${code}: ` : ""}${detail}`.slice(0, 500)}`.trimEnd()
   const details = { status, problem: code, retryAfter, reply }
-  if (status === 401)
-    return new AnswerError("unauthorized", `${message} (the key is missing or wrong)`, details)
+  if (status === 401) {
+    const cause = stream.whyNoKey ?? "the key is missing or wrong"
+    return new AnswerError("unauthorized", `${message} (${cause})`, details)
+  }
   if (status === 403)
     return new AnswerError("forbidden", `${message} (the key lacks a grant)`, details)
   if (code === "invalid_stream_name") return new AnswerError("invalid_name", message, details)

@@ -3,7 +3,7 @@
 // Redis.
 "use strict"
 
-const { allHeaders, environment, fixedHeaders } = require("../client/environment.js")
+const { accessTo, defaultUrl } = require("../client/environment.js")
 const { guardedOnError } = require("../client/error.js")
 const { create, find, replace, uniqueId } = require("../client/lives.js")
 const { follow } = require("./follower.js")
@@ -17,15 +17,14 @@ const RETRY_MS = 30_000
 
 /** @type {typeof import("../resumable-stream").createResumableStreamContext} */
 function createResumableStreamContext({ keyPrefix = "resumable-stream", ...options } = {}) {
-  const env = environment()
-  const url = options.url ?? env.url?.trim()
-  // The key belongs to the server of STREAM_URL, and must not reach another one.
-  const auth = url === options.url ? undefined : env.auth
+  const url = options.url ?? defaultUrl()?.trim()
   if (typeof url !== "string" || !url) {
     throw new TypeError(
       "createResumableStreamContext needs the option `url` or STREAM_URL, such as http://localhost:4437/v1/stream",
     )
   }
+  // `url` may name any server of the protocol, so only STREAM_URL shows whose the key is.
+  const access = accessTo(url, { headers: options.headers, auth: defaultUrl() ? undefined : "" })
   const heartbeatMs = options.heartbeatMs ?? 10_000
   const onError = guardedOnError(options.onError ?? console.error)
   const waitUntil = options.waitUntil ?? (() => {})
@@ -36,13 +35,7 @@ function createResumableStreamContext({ keyPrefix = "resumable-stream", ...optio
   /** @param {string} id */
   function locate(id) {
     if (isDots(id)) throw new TypeError(`a stream cannot have the id ${JSON.stringify(id)}`)
-    return {
-      url: `${base}/${encodeURIComponent(id)}`,
-      headers: auth
-        ? allHeaders(auth, options.headers)
-        : Object.fromEntries(fixedHeaders(options.headers)),
-      retryMs: RETRY_MS,
-    }
+    return { url: `${base}/${encodeURIComponent(id)}`, ...access, retryMs: RETRY_MS }
   }
 
   /**

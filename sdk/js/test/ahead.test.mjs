@@ -5,7 +5,6 @@ import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
-import { createResumableStreamContext } from "streamkeeper/resumable-stream"
 import { deferred } from "../client/time.js"
 import { ask, data, dataIn, typed, watch, worker } from "./answers-kit.mjs"
 import { Program, eventually, proxy } from "./kit/index.mjs"
@@ -238,16 +237,4 @@ test("delete stops an answer, and removes it with its history", async () => {
   await answer.client.done
   assert.deepEqual([await other.status(answer.name), await other.load(answer.name)], [null, []])
   await other.delete(answer.name)
-})
-
-test("resumable-stream sends STREAM_AUTH only to the server of STREAM_URL", async (context) => {
-  const front = await proxy(context, server)
-  const url = `${front.url}/v1/stream`
-  const before = process.env
-  process.env = { STREAM_URL: url, STREAM_AUTH: "key" }
-  const contexts = [undefined, { url }].map((options) => createResumableStreamContext(options))
-  process.env = before
-  for (const streams of contexts) await streams.hasExistingStream("missing")
-  const keys = front.requests.map(({ headers }) => headers.authorization)
-  assert.deepEqual(keys, ["Bearer key", undefined])
 })

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import inspect
-import os
 import ssl
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, AsyncIterator, Callable, Iterator, Literal, Mapping, NoReturn
 
+from .._client.environment import choose_server
 from .._client.errors import AnswerError
 from .._client.options import Options, require
 from .._client.stream import Stream
@@ -43,8 +43,6 @@ from .writer import Run, Writer
 
 Status = Literal["running", Reason]
 """The state of an answer: `running`, or the reason for its end."""
-
-_DEFAULT_URL = "http://localhost:4437/v1/stream"
 
 
 def _checked(content_type: str) -> str:
@@ -82,7 +80,8 @@ class Answers:
 
     Args:
         url: The base of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`.
-        auth: An API key or a token. Default: `STREAM_AUTH`.
+        auth: An API key or a token. Default: `STREAM_AUTH`, unless `STREAM_URL` is set and differs
+            from `url` in its scheme, host or port.
         headers: More headers for each request.
         format: The format of the last event of an incomplete answer. Default: detected.
         ttl: The time after the last read or write at which an answer expires.
@@ -136,18 +135,16 @@ class Answers:
         trust_env: bool = False,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        auth = (os.environ.get("STREAM_AUTH", "") if auth is None else auth).strip()
-        credential = (
-            {"authorization": auth if auth.startswith("Bearer ") else f"Bearer {auth}"}
-            if auth
-            else {}
-        )
+        server = choose_server(url, auth)
+        fields = {name.lower(): _trimmed(value) for name, value in (headers or {}).items()}
+        if key := server.key:
+            fields.setdefault(
+                "authorization", key if key.startswith("Bearer ") else f"Bearer {key}"
+            )
         self._options = Options(
-            url=(url or os.environ.get("STREAM_URL") or _DEFAULT_URL).strip().rstrip("/"),
-            headers={
-                **credential,
-                **{name.lower(): _trimmed(value) for name, value in (headers or {}).items()},
-            },
+            url=server.url,
+            headers=fields,
+            why_no_key=None if "authorization" in fields else server.why_no_key,
             format=format,
             ttl=int(ttl) if isinstance(ttl, float) and ttl % 1 == 0 else ttl,
             heartbeat=heartbeat,

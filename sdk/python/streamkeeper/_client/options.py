@@ -42,6 +42,8 @@ class Options(Access):
     """The arguments of `Answers`."""
 
     url: str
+    why_no_key: str | None
+    """Explains a 401, if a key was withheld from this server."""
     format: Format | None
     ttl: int
     heartbeat: float

@@ -11,7 +11,7 @@ from typing import Callable
 from .connections import pool
 from .errors import AnswerError, ErrorCode
 from .exchange import NETWORK_ERRORS, Exchange, NotFromServer, StaleConnection
-from .options import Access
+from .options import Access, Options
 from .responses import MISSING, Reply
 from .responses import Request as Request
 from .tasks import within
@@ -75,7 +75,7 @@ async def attempt(access: Access, wanted: Request) -> Reply | AnswerError:
     # With this code, the server has no such route, and says nothing about the stream.
     if reply.is_success or (reply.status in wanted.accept and reply.problem != "not_found"):
         return reply
-    return refusal(wanted, reply)
+    return refusal(access, wanted, reply)
 
 
 async def _confirm(access: Access, wanted: Request, doubted: NotFromServer) -> Reply | AnswerError:
@@ -94,7 +94,7 @@ async def _confirm(access: Access, wanted: Request, doubted: NotFromServer) -> R
     return _outage(wanted, f"{doubted}. Check STREAM_URL", doubted)
 
 
-def refusal(wanted: Request, reply: Reply) -> AnswerError:
+def refusal(access: Access, wanted: Request, reply: Reply) -> AnswerError:
     """The error for a response that the caller cannot use."""
     status = reply.status
     detail = str(reply.member("detail") or http.client.responses.get(status, ""))
@@ -106,7 +106,8 @@ def refusal(wanted: Request, reply: Reply) -> AnswerError:
         )
     elif status == 401:
         code = "unauthorized"
-        detail = f"{detail}. Set STREAM_AUTH, or the option auth, to a valid key"
+        why_no_key = access.why_no_key if isinstance(access, Options) else None
+        detail = f"{detail}. {why_no_key or 'Set STREAM_AUTH, or the option auth, to a valid key'}"
     elif status == 403:
         code = "forbidden"
     elif reply.problem == "invalid_stream_name":

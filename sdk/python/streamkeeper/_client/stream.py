@@ -81,7 +81,7 @@ class Stream:
 
     def refusal(self, method: str, reply: Reply) -> AnswerError:
         """The error for a response that the caller cannot use."""
-        return refusal(Request(method, self.url), reply)
+        return refusal(self.options, Request(method, self.url), reply)
 
     async def create(
         self, content_type: str, ttl: int | None = None, body: bytes = b""
