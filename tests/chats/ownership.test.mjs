@@ -2,11 +2,13 @@
 // the application, and then removes a message, deletes each name, or erases the owner.
 
 import assert from "node:assert/strict"
+import { spawnSync } from "node:child_process"
 import { randomBytes } from "node:crypto"
 import { test } from "node:test"
 import { createAnswers } from "streamkeeper/answers"
-import { IS_LONG, checkCases } from "../../sdk/js/test/kit/index.mjs"
+import { IS_LONG, checkCases, eventually } from "../../sdk/js/test/kit/index.mjs"
 import { ANSWER, BESIDE_A_CHAT, EVENTS, FOREIGN, putForeign } from "./kit/foreign.mjs"
+import { answered, running } from "./kit/kept.mjs"
 import { app } from "./kit/shared.mjs"
 import { put, question, say } from "./kit/app.mjs"
 
@@ -54,7 +56,7 @@ async function namesOf(owner) {
 }
 
 /** Returns the chats, and the foreign streams with their names. */
-async function populate({ name: owner, random, pick, steps }, withoutChat = FOREIGN) {
+async function populate({ name: owner, random, pick, steps }, isForeign) {
   const chats = []
   const foreign = new Map()
   const checks = []
@@ -64,12 +66,9 @@ async function populate({ name: owner, random, pick, steps }, withoutChat = FORE
     // The first question of this chat has lost its worker before the log was created.
     if (!kind && random(3) === 0) await put(newRun(chat), "", RUN_TTL)
     await CHATS[kind]?.(chat)
-    const possible = kind ? BESIDE_A_CHAT : withoutChat
+    const possible = (kind ? BESIDE_A_CHAT : FOREIGN).filter(isForeign)
     const offered = possible.filter(({ path }) => path || kind !== "kept")
-    const picked = Array.from({ length: 3 }, () => pick(offered))
-    // An answer of `keep` with an empty history is a chat.
-    const hasAnswer = picked.some(({ needsNoChat }) => needsNoChat)
-    const streams = picked.filter(({ isEmptyLog }) => !(isEmptyLog && hasAnswer))
+    const streams = Array.from({ length: 3 }, () => pick(offered))
     checks.push(await putForeign(chat.stream, streams))
     for (const stream of streams.toReversed())
       foreign.set(chat.name.join("/") + stream.path, stream)
@@ -83,8 +82,7 @@ const unlessRefused = (error) => assert.equal(error.code, "refused")
 
 test("`remove` and `delete` destroy all of a chat, and no other stream", () =>
   checkCases("deleter", IS_LONG ? 300 : 4, async (given) => {
-    const withoutChat = FOREIGN.filter(({ needsNoChat }) => !needsNoChat)
-    const { chats, foreign, checkForeign } = await populate(given, withoutChat)
+    const { chats, foreign, checkForeign } = await populate(given, (it) => !it.needsNoChat)
     for (const chat of chats) {
       if (given.random(4) === 0) await chat.call("remove", "q").catch(unlessRefused)
       const hasForeignLog = foreign.has(`${chat.name.join("/")}/history`)
@@ -102,7 +100,7 @@ test("`remove` and `delete` destroy all of a chat, and no other stream", () =>
 
 test("`erase` destroys all chats and no other stream, and reports its doubts", () =>
   checkCases("eraser", IS_LONG ? 200 : 3, async (given) => {
-    const { chats, foreign, checkForeign } = await populate(given)
+    const { chats, foreign, checkForeign } = await populate(given, (it) => !it.isAnswer)
     const { doubtful = [], ...erasure } = await app.call("erase", [["users", given.name]])
     await checkForeign()
     assert.deepEqual(await namesOf(given.name), [...foreign.keys()].sort())
@@ -121,6 +119,58 @@ test("`delete` removes an answer of `keep` whose messages were never saved", asy
   await (await answers.keep(chat.name, answer)).text()
   await chat.call("delete")
   assert.deepEqual(await namesOf("unsaved"), [])
+})
+
+test("`erase` destroys the answers of `keep` at any name below the owner, and no other stream", async () => {
+  const secret = "text-of-the-patient"
+  const answers = createAnswers({ url: app.streams })
+  const answer = () => new Response(`data: ${secret}\n\n`, { headers: EVENTS })
+  const store = async (name, options) => (await answers.keep(name, answer, options)).text()
+  const owner = "users/patient"
+  for (const path of ["c1", "a b/ü?#", "deep/er/c2", "x/history", "y/runs/17", "invoices"])
+    await store(`${owner}/${path}`)
+  await store(`${owner}/exact`, { exact: true })
+  await put(`${app.streams}/users/patient2/c1`, ANSWER, EVENTS)
+  const checkForeign = await putForeign(`${app.streams}/${owner}`, [
+    { path: "/invoices/history", body: "paid", headers: { "Content-Type": "text/plain" } },
+    { path: "/notices", body: "data: notice\n\n", headers: EVENTS },
+    { path: "/quote", body: ANSWER, headers: { "Content-Type": "text/plain" } },
+  ])
+  assert.deepEqual(await app.call("erase", [owner]), { chats: 0, notErased: [] })
+  await checkForeign()
+  assert.equal((await namesOf("patient")).length, 3)
+  assert.deepEqual(await namesOf("patient2"), ["users/patient2/c1"])
+  assert.equal(spawnSync("grep", ["-raq", secret, app.server.data]).status, 1)
+})
+
+test("`erase` ends a running answer of `keep`", async () => {
+  const client = await running(app.chat("talker"))
+  assert.deepEqual(await app.call("erase", [["users", "talker"]]), { chats: 0, notErased: [] })
+  assert.equal(await client.done, "old [lost]")
+  assert.deepEqual(await namesOf("talker"), [])
+})
+
+test("`erase` stops a question of `keep` that waits for its model", async () => {
+  const chat = app.chat("waiter")
+  await answered(chat)
+  const model = Promise.withResolvers()
+  const response = createAnswers({ url: app.streams, onError() {} }).keep(
+    chat.name,
+    () => model.promise,
+  )
+  await eventually("the marker", async () => (await namesOf("waiter")).length === 2)
+  assert.deepEqual(await app.call("erase", [["users", "waiter"]]), { chats: 0, notErased: [] })
+  model.resolve(new Response("data: late\n\n", { headers: EVENTS }))
+  assert.doesNotMatch(await (await response).text(), /late/)
+  assert.deepEqual(await namesOf("waiter"), [])
+})
+
+test("`erase` reports a stream that may be an answer of `keep` without its beginning", async () => {
+  const stream = { path: "/c1", body: "data: rest\n\n", headers: RUN_TTL }
+  const checkForeign = await putForeign(`${app.streams}/users/trimmer`, [stream])
+  const { doubtful } = await app.call("erase", [["users", "trimmer"]])
+  assert.deepEqual(doubtful, ["users/trimmer/c1"])
+  await checkForeign()
 })
 
 /** The operations that must leave an application's history and its other streams as they are. */

@@ -128,7 +128,7 @@ export interface Erasure {
   notErased: string[]
   /**
    * The names of streams that were left, if any. They have the name and the content type of a
-   * chat's stream, but not its content.
+   * chat's stream, or the type and a TTL like an answer of `keep`, but not the content.
    */
   doubtful?: string[]
 }
@@ -296,8 +296,8 @@ export interface Chats<Message> {
     options?: { title?: string; at?: number },
   ): Promise<number>
   /**
-   * Deletes all chats of an owner and of all owners below it, and erases them from the disk. It
-   * needs the grant `list`.
+   * Deletes all chats and answers of `keep` below an owner, at any depth, and erases them from the
+   * disk. It needs the grant `list`.
    */
   erase(this: void, owner: ChatName): Promise<Erasure>
 }

@@ -12,11 +12,11 @@ const UUID = "0123456789abcdef".repeat(2)
 /**
  * Each has a path below the name of a chat. `isDoubtful` marks those with the content type of a
  * chat's stream. `needsNoChat` marks those that belong to a chat as soon as it has a history, or
- * `delete` names it.
+ * `delete` names it. `isAnswer` marks the answers of `keep`, which `erase` destroys at any name.
  */
 export const FOREIGN = [
   { path: "/history", body: [{ invoice: 1 }], isDoubtful: true },
-  { path: "/history", body: [], isDoubtful: true, isEmptyLog: true },
+  { path: "/history", body: [], isDoubtful: true },
   { path: "/history", body: [{ invoice: 1 }, null], isDoubtful: true },
   { path: "/history", body: [{ invoice: 1 }, { from: 0, messages: [] }], isDoubtful: true },
   { path: "/history", body: [{ from: 7, to: 8, messages: ["a text"] }], isDoubtful: true },
@@ -31,10 +31,10 @@ export const FOREIGN = [
   { path: "/runs/18", body: "data: progress\n\n", headers: EVENTS, isDoubtful: true },
   { path: "/runs/19", body: "", headers: EVENTS, isDoubtful: true },
   { path: `/runs/${"e".repeat(32)}`, body: "data: 1\n\n", headers: EVENTS, isDoubtful: true },
-  { path: `/runs/${UUID}`, body: ANSWER, headers: OF_KEEP, isDoubtful: true },
+  { path: `/runs/${UUID}`, body: ANSWER, headers: OF_KEEP, isDoubtful: true, isAnswer: true },
   { path: "", body: "data: notice\n\n", headers: EVENTS, isDoubtful: true },
   { path: "", body: "", headers: EVENTS, isDoubtful: true },
-  { path: "", body: ANSWER, headers: OF_KEEP, isDoubtful: true, needsNoChat: true },
+  { path: "", body: ANSWER, headers: OF_KEEP, isDoubtful: true, needsNoChat: true, isAnswer: true },
   { path: "", body: [{ theme: "dark" }] },
   { path: "/.chats", body: [{ type: "contact", key: "eve", value: {} }], isDoubtful: true },
 ]

@@ -1,20 +1,31 @@
 // @ts-check
-// Deletes all chats of an owner, and removes their text from the server's files.
+// Deletes all chats and answers of an owner, and removes their text from the server's files.
 "use strict"
 
+const { stopMarked, untilUnmarked } = require("../../answers/marker.js")
 const { locate } = require("../../answers/names.js")
 const { AnswerError } = require("../../client/error.js")
 const { allOf, eraseAll, eraseDeleted, eraseFolder, untilDecided } = require("./log.js")
 const { addressOf, partsOf } = require("./options.js")
-const { isListed, isRunName, judgeChat, judgeList } = require("./ownership.js")
+const { isListed, isRunName, judgeAnswer, judgeChat, judgeList } = require("./ownership.js")
 const { reportUnsettled } = require("./settle.js")
 const { namesBelow } = require("./streams.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("./ownership.js").Judged} Judged */
 
-/** Chats that are deleted at the same time. */
+/** Chats or answers that are deleted at the same time. */
 const AT_ONCE = 16
+
+/**
+ * @template Item
+ * @param {Item[]} items
+ * @param {(item: Item) => Promise<void>} action
+ */
+async function inBatches(items, action) {
+  for (let start = 0; start < items.length; start += AT_ONCE)
+    await allOf(items.slice(start, start + AT_ONCE).map(action))
+}
 
 /**
  * The chats that these names may belong to, each with the ids of its possible runs.
@@ -88,16 +99,30 @@ class Eraser {
     this.#canEraseFolder ??= (await eraseFolder(parent)) !== 501
     this.#hasDeleted = false
     this.#doubtful.clear()
-    const chats = candidatesOf(names)
-    for (let start = 0; start < chats.length; start += AT_ONCE) {
-      const batch = chats.slice(start, start + AT_ONCE)
-      await allOf(batch.map(([name, runs]) => this.#destroyChat(name, runs)))
-    }
-    for (const name of names.filter((name) => /(^|\/)\.chats(\/spare)?$/.test(name))) {
-      const path = name.split("/").map(encodeURIComponent).join("/")
-      await this.#destroy(await judgeList({ ...parent, url: `${parent.url}/${path}` }))
-    }
+    await inBatches(candidatesOf(names), ([name, runs]) => this.#destroyChat(name, runs))
+    for (const name of names.filter((name) => /(^|\/)\.chats(\/spare)?$/.test(name)))
+      await this.#destroy(await judgeList(this.#streamOf(name)))
+    await inBatches(names, (name) => this.#destroyAnswer(name))
     return this.#hasDeleted ? undefined : true
+  }
+
+  /** @param {string} name below the owner */
+  #streamOf(name) {
+    const path = name.split("/").map(encodeURIComponent).join("/")
+    return { ...this.#parent, url: `${this.#parent.url}/${path}` }
+  }
+
+  /** @param {string} name below the owner */
+  async #destroyAnswer(name) {
+    const found = await judgeAnswer(this.#streamOf(name))
+    const [, waitedFor] = /^(.+)\/\.next$/s.exec(name) ?? []
+    if (found?.verdict !== "own" || !waitedFor) return this.#destroy(found, { hasWriter: true })
+    // Without its marker, a waiting question would still store its answer. A stopped one takes the
+    // name at once, so the next pass finds it.
+    const answer = this.#streamOf(waitedFor)
+    await stopMarked(answer, this.#settings.answers)
+    await untilUnmarked(answer)
+    this.#hasDeleted = true
   }
 
   /**

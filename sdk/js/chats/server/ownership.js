@@ -93,7 +93,7 @@ async function judgeLog(chat) {
  * @param {Stream} stream
  * @param {(facts: { isWritten: boolean, isBlank: boolean, ttl?: number }) => boolean} isOwn
  *   `isWritten` means that a writer of the package has begun it. An erased stream is blank
- * @returns {Promise<Judged | undefined>}
+ * @returns {Promise<(Judged & { ttl?: number }) | undefined>}
  */
 async function judgeEvents(stream, isOwn) {
   const incarnation = await find(stream)
@@ -101,10 +101,8 @@ async function judgeEvents(stream, isOwn) {
     return incarnation && { incarnation, verdict: "foreign" }
   try {
     const [{ text }, ttl] = await Promise.all([readPage(stream, "-1"), ttlOf(stream)])
-    return judged(
-      incarnation,
-      isOwn({ isWritten: /^: streamkeeper\s/.test(text), isBlank: !text.trim(), ttl }),
-    )
+    const facts = { isWritten: /^: streamkeeper\s/.test(text), isBlank: !text.trim(), ttl }
+    return { ...judged(incarnation, isOwn(facts)), ttl }
   } catch (error) {
     if (isMissing(error)) return undefined
     throw error
@@ -127,6 +125,17 @@ const judgeKept = (chat, mayBeBlank) =>
     chat.kept,
     ({ isWritten, isBlank, ttl }) => isWritten || (mayBeBlank && isBlank && !!ttl),
   )
+
+/**
+ * Judges a stream of any name as an answer of `keep`. An answer lacks its beginning before its first
+ * append and after a trim, but it always has a TTL.
+ * @param {Stream} stream
+ * @returns {Promise<Judged | undefined>}
+ */
+async function judgeAnswer(stream) {
+  const found = await judgeEvents(stream, ({ isWritten }) => isWritten)
+  return found?.verdict === "doubtful" && !found.ttl ? { ...found, verdict: "foreign" } : found
+}
 
 /**
  * A run that no record names, because its claimant has died. Answers of `keep` may have such names
@@ -191,4 +200,4 @@ async function judgeChat(chat, listed, { isNamed = false } = {}) {
  */
 const isRunName = (name) => /^\w+$/.test(name) && name !== "history"
 
-module.exports = { isListed, isRunName, judgeChat, judgeKept, judgeList, judgeLog }
+module.exports = { isListed, isRunName, judgeAnswer, judgeChat, judgeKept, judgeList, judgeLog }

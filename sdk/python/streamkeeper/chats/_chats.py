@@ -277,7 +277,8 @@ class Chats:
         return await manage.add(self._address(name), checked, title, _checked_time(at))
 
     async def erase(self, owner: Name) -> Erasure:
-        """Deletes all chats of an owner and of all owners below it, and erases them from the disk.
+        """Deletes all chats and answers of `keep` below an owner, at any depth, and erases them
+        from the disk.
 
         Needs the grant `list`.
         """

@@ -86,7 +86,8 @@ class Erasure:
     doubtful: List[str] = field(default_factory=list)
     """The names of streams that were left.
 
-    They have the name and the content type of a chat's stream, but not its content.
+    They have the name and the content type of a chat's stream, or the type and a TTL like an answer
+    of `keep`, but not the content.
     """
 
 

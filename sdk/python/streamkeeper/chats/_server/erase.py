@@ -1,26 +1,30 @@
-"""Deletes all chats of an owner, and removes their text from the server's files."""
+"""Deletes all chats and answers of an owner, and removes their text from the server's files."""
 
 from __future__ import annotations
 
 import re
+from typing import Awaitable, Callable, TypeVar
 from urllib.parse import quote, unquote
 
+from ..._answers.marker import stop_marked, until_unmarked
 from ..._answers.names import Name, locate
 from ..._client.errors import AnswerError
 from ..._client.stream import Stream
 from .._types import Erasure
 from .address import Address, Settings, parts_of
 from .log import all_of, erase_all, erase_deleted, erase_folder, until_decided
-from .ownership import Judged, is_listed, is_run_name, judge_chat, judge_list
+from .ownership import Judged, is_listed, is_run_name, judge_answer, judge_chat, judge_list
 from .settle import report_unsettled
 from .streams import names_below
 
+Item = TypeVar("Item")
+
 _AT_ONCE = 16
-"""Chats that are deleted at the same time."""
+"""Chats or answers that are deleted at the same time."""
 
 
 async def erase_owner(settings: Settings, owner: Name) -> Erasure:
-    """Erases the chats, runs and lists below a name."""
+    """Erases the chats, runs, lists and answers below a name."""
     return await _Eraser(settings, owner).erase()
 
 
@@ -69,14 +73,24 @@ class _Eraser:
             self._can_erase_folder = await erase_folder(self._parent) != 501
         self._has_deleted = False
         self._doubtful.clear()
-        chats = _candidates_of(names)
-        for start in range(0, len(chats), _AT_ONCE):
-            batch = chats[start : start + _AT_ONCE]
-            await all_of(*(self._destroy_chat(name, runs) for name, runs in batch))
+        await _in_batches(_candidates_of(names), lambda chat: self._destroy_chat(*chat))
         for name in names:
             if re.search(r"(^|/)\.chats(/spare)?$", name):
                 await self._destroy(await judge_list(self._parent.below(quote(name))))
+        await _in_batches(names, self._destroy_answer)
         return None if self._has_deleted else True
+
+    async def _destroy_answer(self, name: str) -> None:
+        found = await judge_answer(self._parent.below(quote(name)))
+        waited_for, _, last = name.rpartition("/")
+        if not (found and found.verdict == "own" and waited_for and last == ".next"):
+            return await self._destroy(found, has_writer=True)
+        # Without its marker, a waiting question would still store its answer. A stopped one takes
+        # the name at once, so the next pass finds it.
+        answer = self._parent.below(quote(waited_for))
+        await stop_marked(answer)
+        await until_unmarked(answer)
+        self._has_deleted = True
 
     async def _destroy_chat(self, name: str, runs: list[str]) -> None:
         try:
@@ -113,6 +127,11 @@ class _Eraser:
         if not self._can_erase_folder:
             await erase_deleted(incarnation.stream)
         self._has_deleted = True
+
+
+async def _in_batches(items: list[Item], action: Callable[[Item], Awaitable[None]]) -> None:
+    for start in range(0, len(items), _AT_ONCE):
+        await all_of(*map(action, items[start : start + _AT_ONCE]))
 
 
 def _candidates_of(names: list[str]) -> list[tuple[str, list[str]]]:

@@ -39,6 +39,8 @@ class Judged(NamedTuple):
     """The last record of a log whose records are readable."""
     ids: Sequence[str] = ()
     """The ids of the chats in a list."""
+    ttl: int | None = None
+    """The TTL of a stream of events."""
 
 
 class JudgedChat(NamedTuple):
@@ -135,6 +137,17 @@ async def judge_kept(chat: Address, may_be_blank: bool) -> Judged | None:
     return await _judge_events(chat.kept, is_own)
 
 
+async def judge_answer(stream: Stream) -> Judged | None:
+    """Judges a stream of any name as an answer of `keep`.
+
+    An answer lacks its beginning before its first append and after a trim, but it always has a TTL.
+    """
+    found = await _judge_events(stream, lambda facts: facts.is_written)
+    if found and found.verdict == "doubtful" and not found.ttl:
+        return found._replace(verdict="foreign")
+    return found
+
+
 async def _judge_unnamed_run(chat: Address, id: str, has_log: bool) -> Judged | None:
     """A run that no record names, because its claimant has died.
 
@@ -166,7 +179,7 @@ async def _judge_events(stream: Stream, is_own: Callable[[_Facts], bool]) -> Jud
         is_blank=not page.data.strip(),
         ttl=int(head.headers.get("stream-ttl", 0)) or None,
     )
-    return _judged(incarnation, is_own(facts))
+    return _judged(incarnation, is_own(facts))._replace(ttl=facts.ttl)
 
 
 async def _named_runs(chat: Address, last: Record, listed: list[str]) -> list[str | None]:
