@@ -31,6 +31,11 @@ const JSON_TYPE = { "content-type": "application/json" }
 /** Workers need only the newest wake. */
 const KEPT_WAKES = "1000"
 
+/** The server answers a tenant as it answers a wrong path, and no retry cures either. */
+const NO_SUBSCRIPTIONS =
+  "404 the server offers no subscriptions here. A key with a tenant cannot use them, so give the " +
+  "worker a key without a tenant. Otherwise check the URL"
+
 /**
  * The time that the server has asked a failed request to wait.
  * @param {StreamError} error
@@ -197,6 +202,10 @@ class Subscription {
     error.cause = cause
     const refusal = Object(reply.json()?.error).code
     if (refusal === "SUBSCRIPTION_NOT_FOUND") error.code = "not_found"
+    if (url === this.#url && reply.problem === "not_found") {
+      error.code = "refused"
+      error.message = `${init.method} ${url}: ${NO_SUBSCRIPTIONS}`
+    }
     return { error, refusal }
   }
 }

@@ -412,6 +412,18 @@ trial("a worker needs only its grants, and renews its credential", async (site) 
   assert.equal((await worker.until("error"))[0].code, "unauthorized")
 })
 
+trial("a tenant's key ends the worker, with a message that names the cause", async (site) => {
+  const keys = ["--keys", join(newFolder(), "keys.json")]
+  const keyFile = join(newFolder(), "key")
+  const key = Program.run("key", "create", ...keys, "--grant", "*:*", "--tenant", "acme/")
+  writeFileSync(keyFile, key.trim())
+  site.server = await Program.server(...keys).start()
+  for (const create of [site.create, undefined]) {
+    const [first] = (await site.start({ keyFile, create })).lines()
+    assert.match(`${first.type} ${first.message}`, /^error .*tenant/)
+  }
+})
+
 trial("a worker catches up on the jobs that finished while it was away", async (site) => {
   const count = process.env.STREAMKEEPER_LONG ? 20_000 : 1200
   await site.prepare()

@@ -30,6 +30,12 @@ _JSON = {"content-type": "application/json"}
 _KEPT_WAKES = "1000"
 """Workers need only the newest wake."""
 
+_NO_SUBSCRIPTIONS = (
+    "404 the server offers no subscriptions here. A key with a tenant cannot use them, so give the "
+    "worker a key without a tenant. Otherwise check the URL"
+)
+"""The server answers a tenant as it answers a wrong path, and no retry cures either."""
+
 
 class Claimed(NamedTuple):
     wake_id: str
@@ -202,8 +208,11 @@ class SubscriptionClient:
             return cause
         if not cause.reply:
             raise StreamError("unavailable", str(cause)) from cause
+        plain_url = url.partition("?")[0]
         refused = error_of(cause.reply)
+        if plain_url == self._url and cause.reply.problem == "not_found":
+            refused = StreamError("refused", _NO_SUBSCRIPTIONS, refused.status)
         is_missing = cause.reply.problem == "subscription_not_found"
         code = "not_found" if is_missing else refused.code
-        message = f"{method} {url.partition('?')[0]}: {refused}"
+        message = f"{method} {plain_url}: {refused}"
         raise StreamError(code, message, refused.status, refused.earliest_offset) from cause
