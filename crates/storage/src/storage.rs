@@ -34,7 +34,8 @@ impl Entry {
             Record::Created { .. }
             | Record::Appended { .. }
             | Record::Touched { .. }
-            | Record::ForkAdded { .. } => false,
+            | Record::ForkAdded { .. }
+            | Record::RunStarted { .. } => false,
         }
     }
 }

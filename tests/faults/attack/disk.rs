@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use streamkeeper_testkit::{Connection, Request, Server, Stream, rig};
+use streamkeeper_testkit::{Connection, DEADLINE, Request, Server, Stream, eventually, rig};
 
 use crate::attack::victim::{ADDRESS_SPACE, Victim};
 
@@ -65,6 +65,38 @@ async fn a_nearly_full_disk_causes_a_warning() {
     assert!(warns().await);
     fs::remove_file(other_file).unwrap();
     assert!(!warns().await);
+}
+
+/// The first append of a stream after a start has a record more than later ones.
+#[tokio::test]
+async fn appends_that_are_refused_after_a_restart_write_nothing() {
+    let Some(disk) = SmallDisk::mount() else { return };
+    let data = disk.path().join("data");
+    let flags = ["--data-dir", data.to_str().unwrap()];
+    let server = Server::start(&flags).unwrap();
+    let stream = Stream::create(server.address(), "text/plain").await;
+    stream.append("first").await;
+    server.terminate(DEADLINE).unwrap();
+    let other_file = disk.path().join("other");
+    fs::write(&other_file, vec![1; 48 << 20]).expect_err("it does not fit");
+
+    let server = Server::start(&flags).unwrap();
+    let stream = Stream::at(server.address(), stream.path, "text/plain");
+    let append = stream.post(vec![b'x'; 64 << 10]);
+    let sizes = || -> Vec<u64> {
+        let files = fs::read_dir(data.join("journal")).unwrap();
+        files.map(|file| file.unwrap().metadata().unwrap().len()).collect()
+    };
+    stream.send(&append).await.expect(507);
+    let before = sizes();
+    for _ in 0..500 {
+        stream.send(&append).await.expect(507);
+    }
+    assert_eq!(sizes(), before);
+
+    fs::remove_file(other_file).unwrap();
+    eventually("appends work again", async || stream.send(&append).await.status == 204).await;
+    assert_eq!(stream.bytes().await.len(), 5 + (64 << 10));
 }
 
 /// A write beyond `ulimit -f` sends a signal that ends a process by default.

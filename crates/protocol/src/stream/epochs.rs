@@ -4,6 +4,7 @@
 //! A stream begins with the epoch of its id. A fork begins with those of its source. Each
 //! [run](super::Run) that appends to a stream adds one.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -94,10 +95,24 @@ impl Epochs {
     /// The *run points*, oldest first. Each says at which position a run has begun which epoch.
     /// Storage keeps them with the state.
     ///
-    /// A point has the form of a [`StreamId`], so that records can contain it: the release of a
-    /// fork, and the creation of one, which lists its points before its ancestors.
+    /// A point has the form of a [`StreamId`], so that the creation of a fork can list its points
+    /// before its ancestors.
     pub fn points(&self) -> impl DoubleEndedIterator<Item = StreamId> {
         self.runs().map(|(position, epoch)| point(epoch, position))
+    }
+
+    /// Whether an id is a [run point](Self::points), and not that of a stream.
+    #[doc(hidden)]
+    pub fn is_point(id: StreamId) -> bool {
+        position_of(id).is_some()
+    }
+
+    /// The positions of all bytes that have the same epoch as the byte at this position.
+    #[doc(hidden)]
+    pub fn extent(&self, position: u64) -> Range<u64> {
+        let index = self.index_of(position.saturating_add(1));
+        let start = index.checked_sub(1).map_or(0, |before| self.span(before).until);
+        start..self.span(index).until
     }
 
     /// The position at which each run has begun to append, oldest first.

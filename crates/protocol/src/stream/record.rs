@@ -61,11 +61,16 @@ pub enum Record {
         /// The position from which the fork may read this stream.
         keeps: u64,
     },
-    /// A fork released its reference. The last release ends a soft-deleted stream. Also the
-    /// [record of a run](super::StreamState::run_record).
+    /// A fork released its reference. The last release ends a soft-deleted stream.
     ForkReleased {
         /// The incarnation of the fork.
         fork: StreamId,
+    },
+    /// The next messages are the first ones of a [run](super::Run), so their offsets have a new
+    /// epoch.
+    RunStarted {
+        /// The [run point](super::Epochs::points), which contains the position and the epoch.
+        point: StreamId,
     },
     /// The stream was deleted or expired, and its data is kept for its forks.
     SoftDeleted,

@@ -61,7 +61,7 @@ impl StreamState {
 
     /// The record that must precede the next messages, if they are the first ones of a run.
     pub fn run_record(&self) -> Option<Record> {
-        self.epochs.point_at(self.tail).map(|point| Record::ForkReleased { fork: point })
+        self.epochs.point_at(self.tail).map(|point| Record::RunStarted { point })
     }
 
     /// Computes the epochs of a decoded state from its origin and its stored

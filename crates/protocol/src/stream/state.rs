@@ -173,9 +173,10 @@ impl StreamState {
                 self.forks.insert(*fork, *keeps);
             }
             Record::ForkReleased { fork } => {
-                if self.forks.remove(fork).is_none() {
-                    self.epochs.add_point(*fork);
-                }
+                self.forks.remove(fork);
+            }
+            Record::RunStarted { point } => {
+                self.epochs.add_point(*point);
             }
             Record::SoftDeleted => self.soft_deleted = true,
             Record::Created { .. } | Record::Deleted => return,

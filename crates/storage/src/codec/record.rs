@@ -5,7 +5,9 @@ use std::num::NonZeroU64;
 
 use bytes::Bytes;
 use streamkeeper_protocol::header::{Producer, ProducerId, ProducerNote, StreamSeq};
-use streamkeeper_protocol::stream::{Ancestor, Expiry, Origin, Record, Retention, StreamConfig};
+use streamkeeper_protocol::stream::{
+    Ancestor, Epochs, Expiry, Origin, Record, Retention, StreamConfig,
+};
 use streamkeeper_protocol::{Batch, ContentType, Lengths, MaxAge, Offset, StreamName, Ttl};
 
 use super::{Malformed, Reader, Writer};
@@ -15,7 +17,8 @@ const APPENDED: u8 = 2;
 const TOUCHED: u8 = 3;
 const TRUNCATED: u8 = 4;
 const FORK_ADDED: u8 = 5;
-const FORK_RELEASED: u8 = 6;
+/// The release of a fork, or the start of a run. The form of the id tells them apart.
+const RELEASE_OR_RUN: u8 = 6;
 const SOFT_DELETED: u8 = 7;
 const DELETED: u8 = 8;
 /// [`APPENDED`], followed by the note of the producer.
@@ -59,9 +62,9 @@ pub fn encode_record(buffer: &mut Vec<u8>, record: &Record) {
             w.id(*fork);
             w.varint(*keeps);
         }
-        Record::ForkReleased { fork } => {
-            w.u8(FORK_RELEASED);
-            w.id(*fork);
+        Record::ForkReleased { fork: id } | Record::RunStarted { point: id } => {
+            w.u8(RELEASE_OR_RUN);
+            w.id(*id);
         }
         Record::SoftDeleted => w.u8(SOFT_DELETED),
         Record::Deleted => w.u8(DELETED),
@@ -90,7 +93,10 @@ pub fn decode_record(r: &mut Reader<'_>, payload: Bytes) -> Result<Record, Malfo
         TOUCHED => Record::Touched { at: r.time()? },
         TRUNCATED => Record::Truncated { before: r.varint()?, messages: r.varint()? },
         FORK_ADDED => Record::ForkAdded { fork: r.id()?, keeps: r.varint()? },
-        FORK_RELEASED => Record::ForkReleased { fork: r.id()? },
+        RELEASE_OR_RUN => match r.id()? {
+            point if Epochs::is_point(point) => Record::RunStarted { point },
+            fork => Record::ForkReleased { fork },
+        },
         SOFT_DELETED => Record::SoftDeleted,
         DELETED => Record::Deleted,
         _ => return Err(Malformed("an unknown kind of record")),

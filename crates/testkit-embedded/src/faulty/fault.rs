@@ -76,6 +76,7 @@ pub fn kind(record: &Record) -> &'static str {
         Record::Truncated { .. } => "truncate",
         Record::ForkAdded { .. } => "fork",
         Record::ForkReleased { .. } => "release",
+        Record::RunStarted { .. } => "run",
         Record::SoftDeleted => "soft-delete",
         Record::Deleted => "delete",
     }

@@ -3,7 +3,7 @@
 use super::*;
 use proptest::prelude::*;
 use streamkeeper_protocol::stream::{
-    Ancestor, Expiry, Origin, Retention, StreamConfig, StreamState,
+    Ancestor, Epochs, Expiry, Origin, Retention, StreamConfig, StreamState,
 };
 use streamkeeper_protocol::{
     Batch, ContentType, Offset, Producer, ProducerNote, StreamSeq, Timestamp, Ttl,
@@ -93,7 +93,13 @@ fn record() -> impl Strategy<Value = Record> {
         time().prop_map(|at| Record::Touched { at }),
         any::<(u64, u64)>().prop_map(|(before, messages)| Record::Truncated { before, messages }),
         (id(), any::<u64>()).prop_map(|(fork, keeps)| Record::ForkAdded { fork, keeps }),
-        id().prop_map(|fork| Record::ForkReleased { fork }),
+        id().prop_filter("no point", |id| !Epochs::is_point(*id))
+            .prop_map(|fork| Record::ForkReleased { fork }),
+        any::<u32>().prop_map(|position| {
+            let point =
+                Uuid::from_u64_pair(0x0190_0000_0000_8001, 0xa5 << 56 | u64::from(position));
+            Record::RunStarted { point: StreamId::new(point) }
+        }),
         Just(Record::SoftDeleted),
         Just(Record::Deleted),
     ]

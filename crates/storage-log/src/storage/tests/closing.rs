@@ -31,7 +31,7 @@ async fn a_closed_log_frees_its_directory_and_refuses_calls() {
     log.settle();
     drop(log);
 
-    assert_matches!(open(dir.path()), Err(OpenError::InUse));
+    assert_matches!(open(dir.path()).err(), Some(OpenError::InUse));
     stream.append(&successor).await.unwrap();
     drop(successor);
     assert_eq!(stream.bytes(&open(dir.path()).unwrap()).await, stream.size());
@@ -42,7 +42,7 @@ async fn a_follower_keeps_the_directory_locked() {
     let Temporary { log, dir } = temporary(LogOptions::default());
     let follower = log.follow(1 << 20).unwrap();
     log.close().await;
-    assert_matches!(open(dir.path()), Err(OpenError::InUse));
+    assert_matches!(open(dir.path()).err(), Some(OpenError::InUse));
     drop(follower);
     open(dir.path()).unwrap();
 }
