@@ -12,6 +12,8 @@ const LIKE_SIZE_FACTOR: u64 = 8;
 const LONG_RUN_BYTES: u64 = 1 << 20;
 /// A merge of segments with such long runs takes this many times more segments.
 const LONG_WIDTH_FACTOR: usize = 4;
+/// This many segments are never too many, however little data they contain.
+const FREE_SEGMENTS: usize = 8;
 /// Up to this many bytes are small.
 const MAX_SMALL_BYTES: u64 = 64 * 1024;
 /// In a log with small journal segments, only this fraction (1/64) of one is small.
@@ -78,8 +80,8 @@ impl Engine {
         (self.options.segment_bytes / SMALL_PART).min(MAX_SMALL_BYTES)
     }
 
-    /// The next compacted segments to merge, if any: neighbours of a similar size, or one that is
-    /// mostly garbage. On a full disk, see [`most_reclaimable`](Self::most_reclaimable).
+    /// The next compacted segments to merge, if any: neighbours of a similar size, the smallest of
+    /// too many, or one that is mostly garbage. On a full disk, see [`most_reclaimable`](Self::most_reclaimable).
     pub(crate) fn merge_candidates(&self) -> Option<Vec<Cover>> {
         if self.is_short_of_space() {
             return self.most_reclaimable();
@@ -102,6 +104,7 @@ impl Engine {
         let group = alike(width).find(|group| !has_long_runs(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
         let group = group.or_else(|| self.repeated_states(&all, width, room));
+        let group = group.or_else(|| self.cheapest_of_too_many(&all, width, room));
         let is_due = |alone: &Group<'_>| {
             let (_, segment) = alone[0];
             (self.is_mostly_garbage(segment) && self.can_fetch(segment) && self.fits(alone, room))
@@ -109,6 +112,25 @@ impl Engine {
         };
         let group = group.or_else(|| all.chunks(1).find(|alone| is_due(alone)));
         group.map(|group| group.iter().map(|(cover, _)| *cover).collect())
+    }
+
+    /// Finds the smallest neighbours if there are too many segments for their data. Erasures seal
+    /// the journal at any size, so they leave neighbours that are never alike.
+    fn cheapest_of_too_many<'a>(
+        &self,
+        all: &'a Group<'a>,
+        width: usize,
+        room: u64,
+    ) -> Option<&'a Group<'a>> {
+        let mergeable = || all.iter().filter(|(_, it)| it.is_local() && !it.is_damaged());
+        let bytes: u64 = mergeable().map(|(_, segment)| segment.size).sum();
+        // Without the free ones, 24 for each GiB with journal segments of the default size.
+        let allowed = (3 * bytes / 2).checked_div(self.options.segment_bytes)?;
+        if mergeable().count().saturating_sub(FREE_SEGMENTS) as u64 <= allowed {
+            return None;
+        }
+        let groups = all.windows(width).filter(|it| self.can_merge(it) && self.fits(it, room));
+        groups.min_by_key(|group| group.iter().map(|(_, segment)| segment.size).sum::<u64>())
     }
 
     /// Whether the result of a merge fits into `room` bytes. A merge that fails for lack of space

@@ -292,6 +292,31 @@ async fn frequent_erasures_leave_older_data_alone_and_few_files() {
 }
 
 #[tokio::test]
+async fn erasures_after_uneven_amounts_of_data_leave_few_files() {
+    const SEGMENT_BYTES: u64 = 256 << 10;
+    let env = SimEnv::new(1);
+    let options =
+        LogOptions { segment_bytes: SEGMENT_BYTES, has_reserve: false, ..Default::default() };
+    let (log, _) =
+        LogStorage::open_in(Arc::new(env.process()), Path::new("/log"), options).unwrap();
+    let config = StreamConfig { content_type: ContentType::text(), ..Default::default() };
+    let mut stream = Written::create(&log, config).await;
+    let mut tail = 0;
+    for gap in [60_000, 4_500, 10].into_iter().cycle().take(180) {
+        stream.append(&log, "x".repeat(gap), 0).await;
+        stream.append(&log, message(0), 0).await;
+        tail += gap as u64 + MESSAGE_BYTES;
+        let erased = tail - MESSAGE_BYTES..tail;
+        log.erase(Written::ID, vec![erased], Vec::new()).await.unwrap();
+        log.settle();
+        let is_compacted = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "filed");
+        let files = env.paths().into_iter().filter(is_compacted).count() as u64;
+        assert!(files <= 9 + 3 * tail / SEGMENT_BYTES / 2, "{files} files for {tail} bytes");
+    }
+    assert_eq!(Written::messages(&log).await.concat().len() as u64, tail);
+}
+
+#[tokio::test]
 async fn more_erasures_than_fit_into_a_pass_are_all_executed() {
     let env = SimEnv::new(1);
     let log = Arc::new(filled(&env, 20).await.0);
