@@ -210,3 +210,28 @@ async fn space_on_disk_is_given_back_after_a_restart_too() {
     .await;
     assert_eq!(stream.bytes().await, vec![b'p'; 65_536]);
 }
+
+#[tokio::test]
+async fn a_limit_of_bytes_keeps_the_newest_message() {
+    let server = start(&SOON);
+    let stream = kept_by(&server, &[("Max-Bytes", "4")]).await;
+    let becomes = async |stream: &Stream, text: &str| {
+        eventually("older messages are dropped", async || stream.text().await == text).await;
+    };
+    stream.append("a").await;
+    stream.append("too large").await;
+    becomes(&stream, "too large").await;
+
+    let source = Stream::create(server.address(), "text/plain").await;
+    source.append("a").await;
+    source.append("inherited").await;
+    let fork = Stream::fresh(server.address(), "text/plain");
+    let create = fork.put_fork(&source).header("Stream-Retention-Max-Bytes", "4");
+    fork.send(&create).await.expect(201);
+    becomes(&fork, "inherited").await;
+
+    for stream in [stream, fork] {
+        stream.append("b").await;
+        becomes(&stream, "b").await;
+    }
+}

@@ -266,6 +266,7 @@ impl StreamModel {
             limits.age.is_some_and(|limit| age(message) >= limit)
                 || limits.messages.is_some_and(|limit| self.count - message.number > limit)
                 || limits.bytes.is_some_and(|limit| self.tail - message.start > limit)
+                    && message.end < self.tail
         };
         self.messages.iter().rev().find(exceeds).map_or(self.earliest(), |message| message.end)
     }

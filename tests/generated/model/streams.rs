@@ -243,7 +243,9 @@ impl Model {
         let stream = &self.streams[id];
         stream.retention.is_some_and(|retention| match retention {
             Retention::Messages(most) => stream.end() - stream.first.max(stream.own) > most,
-            Retention::Bytes(most) => self.bytes(id, stream.first..stream.end()) > most,
+            Retention::Bytes(most) => {
+                stream.end() - stream.first > 1 && self.bytes(id, stream.first..stream.end()) > most
+            }
         })
     }
 

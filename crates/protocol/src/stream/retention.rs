@@ -31,7 +31,7 @@ pub struct Retention {
     pub max_age: Option<MaxAge>,
     /// Drops the oldest messages beyond this number. For a fork, only its own messages count.
     pub max_messages: Option<NonZeroU64>,
-    /// Drops the oldest messages beyond this many bytes.
+    /// Drops the oldest messages beyond this many bytes, but never the newest message.
     pub max_bytes: Option<NonZeroU64>,
 }
 
@@ -57,7 +57,7 @@ impl Retention {
     }
 
     /// Keeps the newest messages up to this many bytes, at least one and at most
-    /// [`MAX_RETENTION_LIMIT`].
+    /// [`MAX_RETENTION_LIMIT`]. The newest message remains even if it is larger.
     pub fn max_bytes(bytes: u64) -> Self {
         Self { max_bytes: limit(bytes), ..Self::default() }
     }
@@ -190,6 +190,8 @@ pub struct Compaction {
     pub min_position: u64,
     /// Minimum number of messages of this incarnation before the cut.
     pub min_messages: u64,
+    /// The end of a message that remains in spite of these bounds: the newest one.
+    pub spared_end: Option<u64>,
 }
 
 /// A message boundary. All messages before it are dropped.
@@ -215,7 +217,8 @@ impl StreamState {
             return None;
         }
         let over = |limit: Option<NonZeroU64>, kept: u64| limit.is_some_and(|max| kept > max.get());
-        if over(policy.max_bytes, self.tail - self.earliest)
+        let has_only_newest = self.message_count() == Some(1);
+        if over(policy.max_bytes, self.tail - self.earliest) && !has_only_newest
             || over(policy.max_messages, self.messages - self.dropped)
         {
             return Some(Timestamp::MIN);
@@ -245,7 +248,9 @@ impl StreamState {
         };
         let min_position = aged.max(beyond(policy.max_bytes, self.tail));
         let min_messages = self.dropped.max(beyond(policy.max_messages, self.messages));
-        Some(self.plan_cut(min_position, min_messages))
+        // Only its age drops the newest message.
+        let spared_end = (aged < self.tail).then_some(self.tail);
+        Some(Compaction { spared_end, ..self.plan_cut(min_position, min_messages) })
     }
 
     /// Plans a trim: to drop the messages before the first one that is at or after a position and
@@ -260,7 +265,7 @@ impl StreamState {
         let marks = self.marks.marks.iter().copied().chain([self.tail_mark()]);
         let short = |mark: &Mark| mark.position < min_position || mark.messages < min_messages;
         let from = marks.take_while(short).last().unwrap_or(self.earliest_mark());
-        Compaction { id: self.id, from, min_position, min_messages }
+        Compaction { id: self.id, from, min_position, min_messages, spared_end: None }
     }
 
     /// Position from which a read returns all messages appended at `time` or later. All messages
@@ -314,10 +319,14 @@ impl Compaction {
         let mut ends = ends.into_iter();
         loop {
             let at = self.from;
+            let cut = Cut { before: at.position, messages: at.messages };
             if at.position >= self.min_position && at.messages >= self.min_messages {
-                return Some(Cut { before: at.position, messages: at.messages });
+                return Some(cut);
             }
             let end = ends.next()?;
+            if Some(end) == self.spared_end {
+                return Some(cut);
+            }
             self.from.messages += u64::from(end > own);
             self.from.position = end;
         }

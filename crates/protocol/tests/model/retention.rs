@@ -82,7 +82,7 @@ proptest! {
                 messages.iter().filter(|message| message.begin >= state.earliest).collect();
             prop_assert_eq!(state.dropped as usize, messages.len() - kept.len());
             prop_assert!(most == 0 || kept.len() as u64 <= most);
-            prop_assert!(bytes == 0 || state.tail - state.earliest <= bytes);
+            prop_assert!(bytes == 0 || state.tail - state.earliest <= bytes || kept.len() == 1);
             let too_old = |message: &Message, slack| {
                 policy.max_age.is_some_and(|age| {
                     now.since(message.at) >= age.duration() + slack
@@ -96,7 +96,7 @@ proptest! {
                 let last = messages.iter().rev().find(|message| message.end <= cut.before).unwrap();
                 let asked = too_old(last, Duration::ZERO)
                     || (most > 0 && (kept.len() as u64) + 1 > most)
-                    || (bytes > 0 && state.tail - last.begin > bytes);
+                    || (bytes > 0 && state.tail - last.begin > bytes && !kept.is_empty());
                 prop_assert!(asked, "{:?} was dropped of {:?}", last, before);
             }
         }

@@ -52,7 +52,7 @@ async fn whichever_limit_comes_first() {
         (policy(0, 3, 0), 3),
         (policy(0, 0, 35), 3),
         (policy(0, 0, 30), 3),
-        (policy(0, 0, 9), 0),
+        (policy(0, 0, 9), 1),
         (policy(5, 7, 35), 3),
         (policy(2, 7, 35), 2),
         (policy(5, 4, 80), 4),
