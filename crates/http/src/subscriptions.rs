@@ -83,6 +83,7 @@ impl Call<'_> {
                 let page = self.page()?;
                 let description = self.subscriptions.get_page(&self.id()?, page).await?;
                 self.check_page(&description).await?;
+                self.check_pattern(&description.config)?;
                 Ok(self.describe(StatusCode::OK, &description).await)
             }
             (ControlAction::Subscription, &Method::DELETE) => {
@@ -111,6 +112,12 @@ impl Call<'_> {
             (ControlAction::Claim, &Method::POST) => {
                 let claim = ClaimRequest::from_json(&body)?;
                 self.check().await?;
+                if !self.api.options.listing {
+                    let page = LinkPage { after: None, limit: 1 };
+                    self.check_pattern(
+                        &self.subscriptions.get_page(&self.id()?, page).await?.config,
+                    )?;
+                }
                 let claimed = self.subscriptions.claim(&self.id()?, claim).await?;
                 Ok(json(StatusCode::OK, claimed.to_json()))
             }
@@ -148,9 +155,19 @@ impl Call<'_> {
         }
     }
 
+    /// Refuses a wildcard if streams are not listed, because the subscription would list them.
+    fn check_pattern(&self, config: &SubscriptionConfig) -> Result<(), Problem> {
+        let has_wildcard = config.pattern.as_ref().is_some_and(|it| it.as_str().contains('*'));
+        if has_wildcard && !self.api.options.listing {
+            return Err(Problem::pattern_without_listing(self.api.program));
+        }
+        Ok(())
+    }
+
     async fn create(&self, body: &[u8]) -> Result<Response, Failure> {
         let config = SubscriptionConfig::from_json(body)?;
         self.authorization.check_config(&config, self.request).await?;
+        self.check_pattern(&config)?;
         let callback = self.route.callback_url(self.request, &self.api.options);
         let id = self.id()?;
         if let Err(invalid) = id.check_new()

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
-use streamkeeper_testkit::{Request, Response, Subscription};
+use streamkeeper_testkit::{Request, Response, Server, Subscription};
 use streamkeeper_testkit_http::{InProcess, Setup};
 
 async fn list(server: &InProcess, query: &str) -> Response {
@@ -91,4 +91,34 @@ async fn other_methods_of_the_listing_stay_reserved() {
         let refused = Subscription::fresh(server.address).send(&request).await;
         refused.expect_problem(404, "reserved_name");
     }
+}
+
+#[tokio::test]
+async fn without_listing_a_subscription_reveals_no_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = ["--data-dir", dir.path().to_str().unwrap()];
+    let server = Server::start(&flags).unwrap();
+    let earlier = Subscription::pull_wake(server.address(), 60_000).await;
+    earlier.append("unguessable").await;
+    server.kill().unwrap();
+
+    let server = Server::start(&[&flags[..], &["--no-listing"]].concat()).unwrap();
+    let earlier = Subscription { address: server.address(), ..earlier };
+    let new = Subscription::fresh(server.address());
+    let mut config = json!({"type": "pull-wake", "wake_stream": earlier.wake_stream()});
+    config["pattern"] = "**".into();
+    for refused in [
+        new.put(config.clone()).await,
+        earlier.send(&Request::new("GET", &earlier.path)).await,
+        earlier.claim("worker").await,
+    ] {
+        refused.expect_problem(403, "pattern_not_allowed");
+    }
+    earlier.send(&Request::new("DELETE", &earlier.path)).await.expect(204);
+
+    config["pattern"] = new.stream("first").into();
+    config["streams"] = json!([new.stream("second")]);
+    new.put(config).await.expect(201);
+    new.append("second").await;
+    assert!(new.claim("worker").await.expect(200).text().contains("second"));
 }

@@ -15,6 +15,15 @@ impl Problem {
         Self::new(StatusCode::MISDIRECTED_REQUEST, "host_not_allowed", detail)
     }
 
+    pub(crate) fn proxy_not_allowed(sign: &str, grant: &str) -> Self {
+        let detail = format!(
+            "without credentials, the server serves only its own machine, and this request seems \
+             to come through a proxy: {sign}. To require a key, start the server with --keys. To \
+             serve everyone who can reach the proxy, start it with --anonymous '{grant}'"
+        );
+        Self::new(StatusCode::FORBIDDEN, "proxy_not_allowed", detail)
+    }
+
     pub(crate) fn origin_not_allowed(program: Program) -> Self {
         let setting = program.setting("HttpConfig::allowed_origins", "--cors-origin");
         let detail = format!(
@@ -30,6 +39,15 @@ impl Problem {
              its path; nothing was done"
         );
         Self::new(StatusCode::FORBIDDEN, "confined_to_path", detail)
+    }
+
+    pub(crate) fn pattern_without_listing(program: Program) -> Self {
+        let setting = program.setting("HttpConfig::listing(false)", "--no-listing");
+        let detail = format!(
+            "the pattern of this subscription would reveal names, which {setting} hides: use a \
+             subscription that names its `streams`; nothing was done"
+        );
+        Self::new(StatusCode::FORBIDDEN, "pattern_not_allowed", detail)
     }
 
     pub(crate) fn no_listing(program: Program) -> Self {
