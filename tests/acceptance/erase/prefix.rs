@@ -71,11 +71,22 @@ async fn an_erasure_of_a_folder_removes_the_deleted_data_below_it() {
     let server = Server::start(&["--data-dir", dir.path().to_str().unwrap()]).unwrap();
     let address = server.address();
     let folder = create(address, "ada/", "of the stream ada/".to_owned()).await;
-    create(address, "ada/notes/1", "secret".to_owned()).await.delete().await.expect(204);
-    assert!(has_secret(dir.path()));
+    let other = create(address, "other", "erased".to_owned()).await;
+    for value in ["deleted-below", "deleted"] {
+        let notes = create(address, "ada/notes/1", "secret".to_owned()).await;
+        // After a compaction, an erasure of another name no longer removes it by chance.
+        other.append("erased").await;
+        erase(&other, "now-1", "").await.expect(200);
+        notes.delete().await.expect(204);
+        for pattern in ["ada/*", "ada/%2A", "ada*", "*"] {
+            let pattern = Stream::at(address, format!("/v1/stream/{pattern}"), "text/plain");
+            erase(&pattern, value, "").await.expect_problem(400, "prefix_required");
+        }
+        assert!(has_secret(dir.path()));
 
-    erase(&folder, "deleted-below", "").await.expect(200);
-    assert!(!has_secret(dir.path()));
+        erase(&folder, value, "").await.expect(200);
+        assert!(!has_secret(dir.path()), "{value}");
+    }
     assert_eq!(folder.text().await, "of the stream ada/");
 }
 

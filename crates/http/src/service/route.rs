@@ -50,9 +50,10 @@ fn destination(api: &Api, target: &mut Target) -> Result<Destination, Problem> {
         return route.map(Destination::Control).ok_or_else(Problem::nothing_here);
     }
     let path = below.trim_prefix('/');
-    // `a/` is also the name of a stream, so a request for a folder has to say so.
+    // `a/` is also the name of a stream, so a request for a folder has to say so. Erasing what is
+    // deleted need not, because the folder includes that stream.
     match target.operation.of_folder() {
-        Operation::ErasePrefix if erase::is_of_folder(headers) => {
+        Operation::ErasePrefix if erase::is_of_folder(headers, path)? => {
             check_confinement(api, Operation::ErasePrefix)?;
             target.operation = Operation::ErasePrefix;
             return Ok(Destination::Deleted(ErasureScope::Folder(folder(path)?)));

@@ -35,8 +35,18 @@ pub(super) struct Erasure {
 }
 
 /// Whether a request erases below the folder in its path.
-pub(crate) fn is_of_folder(headers: &HeaderMap) -> bool {
-    header::get(headers, &header::STREAM_ERASE) == Some(DELETED_BELOW.as_bytes())
+///
+/// # Errors
+///
+/// The path looks like a pattern. As the name of a folder, it would match nothing.
+pub(crate) fn is_of_folder(headers: &HeaderMap, path: &str) -> Result<bool, Problem> {
+    let ends_with = |last| StreamName::from_path(path).is_ok_and(|it| it.as_str().ends_with(last));
+    let value = header::get(headers, &header::STREAM_ERASE).unwrap_or_default();
+    let is_below = value == DELETED_BELOW.as_bytes();
+    if is_below && ends_with('*') {
+        return Err(EraseError::Wildcard.into());
+    }
+    Ok(is_below || value == DELETED.as_bytes() && ends_with('/'))
 }
 
 impl Erasure {
@@ -182,6 +192,7 @@ impl From<EraseError> for Problem {
         let (status, code) = match &error {
             EraseError::Read(error) => return error.clone().into(),
             EraseError::NoMessage => (StatusCode::BAD_REQUEST, "no_message"),
+            EraseError::Wildcard => (StatusCode::BAD_REQUEST, "prefix_required"),
             EraseError::NotJson => (StatusCode::BAD_REQUEST, "json_required"),
             EraseError::Inherited { .. } | EraseError::Shared { .. } => {
                 (StatusCode::CONFLICT, "message_inherited")

@@ -1,5 +1,5 @@
-//! Erases what is deleted below a prefix: PATCH of a folder with `Stream-Erase: deleted-below`, or
-//! of the mount point with `Stream-Erase: deleted`.
+//! Erases what is deleted below a prefix: PATCH of a folder, or of the mount point with the
+//! parameter `prefix`.
 
 use std::sync::Arc;
 
@@ -79,7 +79,7 @@ fn full_prefix(
 /// Refuses parameters that select names. A proxy that drops them would widen the erasure.
 fn check_folder(query: &Query) -> Result<(), Problem> {
     if query.allows_all || query.prefix.as_ref().is_some_and(|prefix| !prefix.is_empty()) {
-        let detail = "`deleted-below` covers the whole folder, and takes neither `prefix` nor \
+        let detail = "this erasure covers the whole folder, and takes neither `prefix` nor \
                       `all`; nothing was erased";
         return Err(Problem::invalid("unknown_parameter", detail));
     }

@@ -133,6 +133,11 @@ pub enum EraseError {
     /// The [prefix](Streamkeeper::erase_deleted_by_prefix) is empty.
     #[error("the prefix is empty, and `ErasePrefix::all` covers all names; nothing was erased")]
     EmptyPrefix,
+    /// The name for [erasing what is deleted](Streamkeeper::erase_deleted) ends with `*`.
+    #[error(
+        "a final `*` is no wildcard here: end the name with `/` for all names below it, or erase by prefix; nothing was erased"
+    )]
+    Wildcard,
     /// The storage has no [`Eraser`], or it cannot erase deleted messages.
     #[error(
         "this storage cannot erase these messages. A trim or a deletion makes them unreadable, but \

@@ -5,7 +5,7 @@ use streamkeeper_protocol::stream::StreamState;
 
 use super::EraseError;
 use super::forks::first_own;
-use crate::{IntoStreamName, ReadError, Streamkeeper};
+use crate::{ErasePrefix, IntoStreamName, ReadError, Streamkeeper};
 
 /// The position before which a stream cannot read its own messages; `None` if it can read all.
 pub(super) fn unread_until(state: &StreamState) -> Option<u64> {
@@ -17,6 +17,9 @@ impl Streamkeeper {
     /// Erases all that was deleted under a name: streams that were deleted or have expired, and
     /// messages that were trimmed. Nothing that can be read changes, so the name may be unused, or
     /// belong to a new stream.
+    ///
+    /// A name that ends with `/` also covers [all names below it](Self::erase_deleted_by_prefix).
+    /// One that ends with `*` is refused, because it looks like a pattern.
     ///
     /// Returns once the storage has no copy of these messages. Those that forks still read stay,
     /// and the result is [`EraseError::KeptForForks`]. Messages that a deleted fork has inherited
@@ -35,7 +38,18 @@ impl Streamkeeper {
     /// # }
     /// ```
     pub async fn erase_deleted(&self, name: impl IntoStreamName) -> Result<(), EraseError> {
-        let name = &name.into_stream_name()?;
+        let name = name.into_stream_name()?;
+        match name.as_str() {
+            folder if folder.ends_with('/') => {
+                self.erase_deleted_by_prefix(ErasePrefix::new(folder)).await.map(drop)
+            }
+            pattern if pattern.ends_with('*') => Err(EraseError::Wildcard),
+            _ => self.erase_deleted_of(&name).await,
+        }
+    }
+
+    /// Erases all that was deleted under exactly this name.
+    pub(super) async fn erase_deleted_of(&self, name: &StreamName) -> Result<(), EraseError> {
         let eraser = self.eraser()?;
         self.remove_if_expired(name).await.map_err(ReadError::from)?;
         let state = self.system.runtime.storage.load_without_producers(name).await?;

@@ -154,7 +154,7 @@ impl Streamkeeper {
         let mut failure = None;
         let mut kept_for = None::<Vec<StreamName>>;
         for names in names.chunks(AT_ONCE) {
-            for outcome in join_all(names.iter().map(|name| self.erase_deleted(name))).await {
+            for outcome in join_all(names.iter().map(|name| self.erase_deleted_of(name))).await {
                 match outcome {
                     Ok(()) => {}
                     Err(EraseError::KeptForForks { forks }) => {
