@@ -35,7 +35,7 @@ pub fn is_parameter(name: &str) -> bool {
 
 /// Parameters that are not signed: those that readers change, and those that only shape the
 /// response.
-const UNSIGNED: [&str; 11] = [
+const UNSIGNED: [&str; 12] = [
     SIGNATURE,
     "offset",
     "live",
@@ -45,6 +45,7 @@ const UNSIGNED: [&str; 11] = [
     "closed",
     "keep-alive",
     "page-size",
+    "page-end",
     "message-offsets",
     "view",
 ];

@@ -3,11 +3,35 @@
 /** @param {string} offset */
 export const position = (offset) => BigInt(offset.split("_")[1])
 
-/**
- * Returns the offset of an earlier position. The server accepts a later epoch for a position, but not an earlier one.
- * @param {string} offset @param {bigint} bytes
- */
-export const at = (offset, bytes) => `${offset.split("_")[0]}_${String(bytes).padStart(16, "0")}`
+/** @param {string} offset */
+const epoch = (offset) => offset.split("_")[0]
+
+/** The offsets of a stream, as far as a page has read it. Each batch must have only one epoch. */
+export class Offsets {
+  /** The last offset of each epoch, oldest first. */
+  #ends
+
+  /** @param {string} start */
+  constructor(start) {
+    this.#ends = [start]
+  }
+
+  /** The end of what has arrived. */
+  get end() {
+    return this.#ends.at(-1)
+  }
+
+  set end(offset) {
+    if (epoch(offset) === epoch(this.end)) this.#ends.pop()
+    this.#ends.push(offset)
+  }
+
+  /** Returns the offset of a position. @param {bigint} bytes */
+  at(bytes) {
+    const before = this.#ends.findLastIndex((end) => position(end) < bytes)
+    return `${epoch(this.#ends[before + 1] ?? this.end)}_${String(bytes).padStart(16, "0")}`
+  }
+}
 
 // Copies the whole offset of a message. The lists show only its position, which commands do not take.
 document.addEventListener("click", async ({ target }) => {

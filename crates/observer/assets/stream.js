@@ -9,7 +9,7 @@ import { Events } from "./events.js"
 import { measure } from "./facts.js"
 import { hex, hexColumns } from "./hex.js"
 import { COMMA, Values, coloured, pretty } from "./json.js"
-import { at, position } from "./offsets.js"
+import { Offsets, position } from "./offsets.js"
 import { here, keepFilter, linkedEnd, linkedFilter, offerLink } from "./share.js"
 import { follow } from "./streams.js"
 import { Terminal } from "./terminal.js"
@@ -42,8 +42,7 @@ const LEAST_STEP = 8
 /** Bytes that are shown at a time once the page follows the stream. It handles clicks between two steps. */
 const ROLLING_STEP = 1024 * 1024
 
-/** The end of what has arrived. All offsets of the page are counted back from it. */
-let offset = page.dataset.offset
+const offsets = new Offsets(page.dataset.offset)
 /** Whether the oldest messages are removed: the page follows the stream, or its address has no offset. */
 let rolls = isRecent
 
@@ -192,7 +191,7 @@ const views = {
         const rows = []
         for (const { bytes, length } of values.feed(piece)) {
           const text = () => new TextDecoder().decode(bytes)
-          rows.push({ token: at(offset, next), className: "json", text, cut: length - bytes.length })
+          rows.push({ token: offsets.at(next), className: "json", text, cut: length - bytes.length })
           // A message is stored with a comma.
           next += BigInt(length) + 1n
           if (!rolls && sizes.length + rows.length >= MOST_MESSAGES) break
@@ -213,7 +212,7 @@ const views = {
       add(piece) {
         const shown = [...events.feed(piece)].filter(({ data }) => data !== undefined)
         showRows(shown.map(({ name, data, start, cut }) => (
-          { token: at(offset, next + BigInt(start)), className: "event", name, text: () => data, cut }
+          { token: offsets.at(next + BigInt(start)), className: "event", name, text: () => data, cut }
         )))
         next += BigInt(piece.length)
       },
@@ -294,7 +293,7 @@ const views = {
         const shown = piece.subarray(0, SHOWN_BYTES)
         const start = next
         const text = () => hex(shown)
-        showRows([{ token: at(offset, next), className: "hex", text, start, cut: piece.length - shown.length }])
+        showRows([{ token: offsets.at(next), className: "hex", text, start, cut: piece.length - shown.length }])
         next += BigInt(piece.length)
       },
       resume: () => next,
@@ -349,7 +348,7 @@ const asStored = (bytes) => (isArray ? bytes.subarray(1).fill(COMMA, -1) : bytes
 async function showBatch(batch) {
   await untilWanted()
   const bytes = asStored(batch.bytes)
-  const asked = position(offset)
+  const asked = position(offsets.end)
   const counted = position(batch.offset) - BigInt(bytes.length)
   // The server sends a whole message if the offset lies inside it. With gaps, the positions are only estimates.
   const start = counted < asked ? counted : asked
@@ -357,9 +356,9 @@ async function showBatch(batch) {
   const isWhole = isRecent || mode === "json" || mode === "chat"
   const first = isWhole ? start : asked
   if (first <= BigInt(page.dataset.earliest)) by("older")?.remove()
-  offset = batch.offset
+  offsets.end = batch.offset
   await showBytes(bytes.subarray(Number(first - start)), first)
-  by("offset").textContent = offset
+  by("offset").textContent = offsets.end
   measure(target)
   rolls ||= batch.upToDate
   updatedAt = new Date()
@@ -403,7 +402,7 @@ function scrollIfReached() {
 /** Waits until the visitor wants the messages that do not fit. @param {bigint} next The position of the first one. */
 async function offerNextPart(next) {
   view.flush?.()
-  by("offset").textContent = at(offset, next)
+  by("offset").textContent = offsets.at(next)
   const more = element("button", "more", "Show the next messages")
   more.type = "button"
   more.addEventListener("click", () => {
@@ -430,13 +429,14 @@ async function read() {
   const address = new URL(target, location.href)
   // Positions are counted from the lengths of the messages, so the server must not add to them.
   if (isArray) address.searchParams.set("message-offsets", "false")
+  if (!hasGaps) address.searchParams.set("page-end", "epoch")
   const onStatus = ({ error }) => update({ failure: error })
   try {
-    for await (const batch of follow(address, { offset, onStatus, raw: true })) await showBatch(batch)
+    for await (const batch of follow(address, { offset: offsets.end, onStatus, raw: true })) await showBatch(batch)
   } catch (error) {
     if (error.code !== "trimmed") throw error
-    offset = error.earliestOffset
-    messages.append(element("p", "notice", `The messages before ${offset} were deleted, by a trim or by retention`))
+    offsets.end = error.earliestOffset
+    messages.append(element("p", "notice", `The messages before ${offsets.end} were deleted, by a trim or by retention`))
     await read()
   }
 }
@@ -467,7 +467,7 @@ by("newest").addEventListener("click", (event) => {
 // A link begins with the oldest data on this page. If this page opened with the newest data, the link scrolls there.
 offerLink(() => {
   const first = view.first?.()
-  const start = first === undefined ? page.dataset.offset : at(offset, first)
+  const start = first === undefined ? page.dataset.offset : offsets.at(first)
   return here(start, { end: isRecent ? view.resume() : linkedEnd(), filter: filter?.value })
 }, Boolean(query))
 

@@ -87,6 +87,6 @@ pub(crate) fn parameter(request: &Parts, name: &str) -> Option<String> {
 
 /// Returns the offset of the last `bytes` of a stream, or of all that it has.
 pub(crate) fn recent_offset(stream: &Metadata, bytes: u64) -> Offset {
-    let recent = stream.next_offset.earlier(bytes);
-    recent.filter(|recent| *recent > stream.earliest_offset).unwrap_or(stream.earliest_offset)
+    let recent = stream.next_offset.position().saturating_sub(bytes);
+    stream.epochs.offset(recent.max(stream.earliest_offset.position()))
 }

@@ -155,6 +155,8 @@ async fn a_request_that_deletes_refuses_a_filter() {
         "fold=key",
         "offset=now-1",
         "dryRun",
+        "before=3",
+        "tenant=acme",
     ] {
         let trim = request("PATCH", query).header("Stream-Earliest-Offset", "now");
         stream.send(&trim).await.expect_problem(400, "unknown_parameter");

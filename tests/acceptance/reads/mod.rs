@@ -13,4 +13,5 @@ mod metadata;
 mod offsets;
 mod relative_offsets;
 mod repeated_loads;
+mod restarts;
 mod tables;

@@ -67,6 +67,23 @@ test("offsets are exact after erased messages, across restarts, and for live mes
   }
 })
 
+test("a restart changes no offset of a message", async () => {
+  const stream = new Stream(server, "restarted")
+  await stream.create("application/json", "[]")
+  const starts = []
+  for (let run = 0; run < 3; run++) {
+    await server.kill()
+    await server.start()
+    for (const message of ["1", "2"]) {
+      starts.push((await fetch(stream.url, { method: "HEAD" })).headers.get("stream-next-offset"))
+      await stream.append(message)
+    }
+    const page = await open(stream.page)
+    assert.deepEqual(await copied(page, starts.length), starts)
+    await page.close()
+  }
+})
+
 test("the hex view shows the stored bytes at their positions", async () => {
   const page = await open(server.url)
   for (const [type, first, second, digits] of [

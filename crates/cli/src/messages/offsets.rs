@@ -1,6 +1,6 @@
 //! Arithmetic with the offsets of Streamkeeper, which count bytes. Pure.
 
-use streamkeeper_client::StreamOffset;
+use streamkeeper_client::{Stream, StreamOffset};
 use streamkeeper_protocol::Offset;
 
 /// The end of an item, as its distance from a later offset. Most items are printed without their
@@ -29,6 +29,12 @@ impl End {
             bytes => earlier(&self.later, bytes),
         }
     }
+}
+
+/// Requests pages in which all offsets have the epoch of the page's end. Otherwise the offset that
+/// is computed for a message would change whenever a restart begins another epoch.
+pub(crate) fn countable(stream: Stream) -> Stream {
+    stream.with_parameter("page-end", "epoch")
 }
 
 /// Whether a position has the form of an offset of Streamkeeper.

@@ -32,6 +32,18 @@ pub(crate) enum Unit<'a> {
     Values(Option<&'a Conditions>),
 }
 
+/// Parses a position at which data ends. A time resolves to an earlier offset, which is safe only for
+/// a start.
+pub(crate) fn parse_end(text: &str) -> Result<String, &'static str> {
+    if text.starts_with('@') {
+        return Err(
+            "a time is not exact, so messages before it would be missing. Use an offset, or \
+             message:N to end before the message with the number N",
+        );
+    }
+    Ok(text.to_owned())
+}
+
 /// Resolves a position to its current offset. `flag` is the name of its flag, for errors.
 pub(crate) async fn resolve(
     stream: &Stream,
@@ -41,7 +53,7 @@ pub(crate) async fn resolve(
 ) -> Result<StreamOffset, Failure> {
     let is_time = text.starts_with('@');
     let is_numbered = text.starts_with("message:");
-    let is_counted = text.contains('-') && !is_time && text != "-1";
+    let is_counted = is_counted(text);
     if text == "now" {
         return Ok(found.next_offset.clone());
     }
@@ -92,6 +104,11 @@ pub(crate) async fn resolve(
         Err(ReadError::Gone { .. }) => Ok(text.into()),
         Err(error) => Err(invalid(error)),
     }
+}
+
+/// Whether a position is a number of messages before another one.
+pub(crate) fn is_counted(text: &str) -> bool {
+    text.contains('-') && !text.starts_with('@') && text != "-1"
 }
 
 /// The number in `now-5`.

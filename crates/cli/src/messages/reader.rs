@@ -114,13 +114,16 @@ impl StreamReader {
         mut from: StreamOffset,
         plan: ReadPlan<'_>,
     ) -> Result<(), Failure> {
-        let (items, whole, pages) = self.pages(self.client(client)?.stream(path), found, &plan);
+        let stream = self.client(client)?.stream(path);
+        let (items, whole, pages) = self.pages(stream.clone(), found, &plan);
         // Selected messages have offsets only in whole pages.
         let needs_whole = items.counts_bytes
             && self.conditions.is_some()
             && (plan.form != Form::Plain || plan.is_limited());
-        if needs_whole && !offsets::is_offset(from.as_str()) {
-            from = position::resolve(&whole, found, "--from", from.as_str()).await?;
+        // A page that is counted back has only the newest of its messages.
+        let is_counted = items.counts_bytes && position::is_counted(from.as_str());
+        if (needs_whole || is_counted) && !offsets::is_offset(from.as_str()) {
+            from = position::resolve(&stream, found, "--from", from.as_str()).await?;
         }
         let live = match self.live {
             _ if !self.follow => Live::CatchUp,
@@ -200,6 +203,9 @@ impl StreamReader {
             // Without the offsets that the server would add to messages of the State Protocol.
             items.has_offsets = false;
             whole = whole.with_parameter(MESSAGE_OFFSETS, "false");
+        }
+        if counts_bytes && (!is_plain || plan.is_limited()) {
+            whole = offsets::countable(whole);
         }
         let mut pages = self.conditions.as_ref().map_or(whole.clone(), |only| only.select(&whole));
         if split == Split::Batches && !is_plain {

@@ -36,6 +36,7 @@ const PARAMETERS: &[(&str, u16, u16)] = &[
     ("cursor", PAGES | RAW, 0),
     ("timeout", PAGES | RAW, 0),
     ("page-size", PAGES | RAW, 0),
+    ("page-end", PAGES, 0),
     ("message-offsets", PAGES | RAW, 0),
     ("where", PAGES | HEAD | ERASE, RAW | LIST | FOLLOW | FORK | DELETE),
     ("fold", PAGES | RAW, LIST | FOLLOW | FORK),
@@ -60,6 +61,8 @@ pub(crate) struct Projection {
     /// Whether messages of the State Protocol contain their offsets. Its official clients rely on
     /// them.
     pub(crate) offsets: bool,
+    /// Whether a page ends where the epoch of its offsets changes.
+    pub(crate) is_within_epochs: bool,
 }
 
 /// The parameters that an operation takes. The others have their defaults.
@@ -121,8 +124,8 @@ impl Query {
             } else if refused & set != 0 {
                 let detail = format!("`{name}` does not apply to {description}; nothing was done");
                 return Err(Problem::invalid(code(&name), detail));
-            } else if set == ERASE && !name.starts_with("ds-")
-                || set & (TRIM | DELETE) != 0 && restricts(&name)
+            } else if set & (ERASE | TRIM) != 0 && !name.starts_with("ds-")
+                || set == DELETE && restricts(&name)
             {
                 // If a misspelt `where` were ignored, all messages of a range would be destroyed.
                 return Err(unknown_parameter(&name, description));
@@ -185,6 +188,8 @@ impl Query {
                 let form = "is a number of bytes, such as 65536, or all";
                 self.page_bytes = Some(size.filter(|size| *size > 0).ok_or_else(|| invalid(form))?);
             }
+            ("page-end", "epoch") => self.projection.is_within_epochs = true,
+            ("page-end", _) => Err(invalid("has only one value: page-end=epoch"))?,
             ("message-offsets", "true" | "false") => self.projection.offsets &= value == "true",
             ("message-offsets", _) => Err(invalid("is true or false"))?,
             ("where", _) => {
@@ -245,7 +250,7 @@ fn code(name: &str) -> &'static str {
     match name {
         "live" => "invalid_live",
         "timeout" => "invalid_timeout",
-        "page-size" => "invalid_page_size",
+        "page-size" | "page-end" => "invalid_page_size",
         "message-offsets" => "invalid_message_offsets",
         "limit" => "invalid_limit",
         "where" => "invalid_where",
@@ -396,6 +401,8 @@ mod tests {
             ("message-offsets=true", "ok"),
             ("message-offsets=false", "ok"),
             ("message-offsets", "invalid_message_offsets"),
+            ("page-end=epoch", "ok"),
+            ("page-end=run", "invalid_page_size"),
             ("page-size=1", "ok"),
             ("page-size=all", "ok"),
             ("page-size=99999999999999999999999", "ok"),

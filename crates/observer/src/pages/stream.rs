@@ -22,7 +22,8 @@ const ANSWER_BYTES: u64 = 16 << 20;
 
 /// Parameters of the page itself; all others are credentials of the visitor and are passed on to
 /// the stream.
-const OWN: &[&str] = &["offset", "view", "live", "cursor", "page-size", "message-offsets"];
+const OWN: &[&str] =
+    &["offset", "view", "live", "cursor", "page-size", "page-end", "message-offsets"];
 
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
     let (mut request, _) = request.into_parts();

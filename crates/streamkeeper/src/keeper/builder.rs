@@ -388,7 +388,16 @@ impl<S> Builder<S> {
             settings.prefix_storages,
             settings.invalid_prefix,
         );
-        (Streamkeeper { system, _run: None, bound: None, account: None }, starter)
+        (
+            Streamkeeper {
+                system,
+                _run: None,
+                bound: None,
+                account: None,
+                is_within_epochs: false,
+            },
+            starter,
+        )
     }
 }
 

@@ -184,6 +184,10 @@ impl ServerExt for Streamkeeper {
         Self { account: Some(account), ..self.clone() }
     }
 
+    fn within_epochs(self) -> Self {
+        Self { is_within_epochs: true, ..self }
+    }
+
     async fn open_page(
         &self,
         name: &StreamName,

@@ -9,6 +9,7 @@ use streamkeeper_client::{
 use super::Tail;
 use crate::messages::incoming::Incoming;
 use crate::messages::items::{Item, Items, Split};
+use crate::messages::offsets;
 use crate::messages::position::{self, Unit};
 use crate::messages::printer::{Form, Printer};
 use crate::remote::explain::is_outage;
@@ -133,7 +134,7 @@ impl Tail {
         };
         // The first line of an update may be a part of one.
         if items.len() <= self.messages {
-            let stream = client.stream(&update.stream);
+            let stream = offsets::countable(client.stream(&update.stream));
             let conditions = self.reader.conditions.as_ref();
             let unit = if update.is_json { Unit::Values(conditions) } else { Unit::Lines };
             let mut pages = Vec::new();

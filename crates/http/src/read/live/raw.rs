@@ -64,8 +64,7 @@ pub(in crate::read) async fn handle(
     let start = follower.next_offset();
     let erased = if revision == 0 { String::new() } else { format!(":r{revision}") };
     let of_data = format!("\"{}:raw:{}{erased}", stream.id, start.position());
-    let run = stream.next_offset.run_tag().map_or_default(|tag| format!(":{tag}"));
-    let etag = format!("{of_data}{run}\"");
+    let etag = format!("{of_data}{}\"", name_runs(&stream));
     // Comments and lines change the length.
     let is_stored = !stream.content_type.is_json() && query.keep_alive.is_none();
     // A range needs the same beginning in each request.
@@ -75,11 +74,9 @@ pub(in crate::read) async fn handle(
     };
     // The tag of an earlier run is still that of the bytes which the stream had in that run.
     let is_same = |first: &u64| {
-        let run = target.headers().get(IF_RANGE).map(|known| run_of(known, &of_data));
         let end = start.position().saturating_add(*first);
-        run.is_none_or(|run| {
-            run.is_some_and(|run| stream.epochs.has_tag(run.strip_prefix(':'), end))
-        })
+        let known = target.headers().get(IF_RANGE);
+        known.is_none_or(|tag| runs_of(tag, &of_data).any(|run| stream.epochs.has_tag(run, end)))
     };
     let range = target.headers().get(RANGE).filter(|_| is_stored && is_fixed);
     let first = range.and_then(|range| range_start(range.as_bytes())).filter(is_same);
@@ -114,11 +111,23 @@ pub(in crate::read) async fn handle(
     Ok(response)
 }
 
-/// The part of an entity tag that names its run, which may be empty; `None` if the tag has another
-/// beginning.
-fn run_of<'a>(tag: &'a HeaderValue, beginning: &str) -> Option<&'a str> {
-    let run = tag.to_str().ok()?.strip_prefix(beginning)?.strip_suffix('"')?;
-    (run.is_empty() || run.starts_with(':')).then_some(run)
+/// The end of an entity tag: the run of the last message, and after a `+` that of the messages to
+/// come. The latter alone would be unknown after a restart, if it had appended nothing.
+fn name_runs(stream: &Metadata) -> String {
+    let stored = stream.next_offset.run_tag();
+    let current = stream.epochs.offset(stream.next_offset.position() + 1).run_tag();
+    let current = current.filter(|run| !stream.closed && Some(run) != stored.as_ref());
+    let stored = stored.map_or_default(|run| format!(":{run}"));
+    stored + &current.map_or_default(|run| format!("+{run}"))
+}
+
+/// The runs that an entity tag [names](name_runs), with `None` for the stream's first one. There
+/// are none if the tag has another beginning.
+fn runs_of<'a>(tag: &'a HeaderValue, beginning: &str) -> impl Iterator<Item = Option<&'a str>> {
+    let runs = tag.to_str().ok().and_then(|tag| tag.strip_prefix(beginning)?.strip_suffix('"'));
+    let runs = runs.filter(|runs| runs.is_empty() || runs.starts_with([':', '+']));
+    let named = runs.into_iter().flat_map(|runs| runs.trim_prefix(':').split('+'));
+    named.map(|run| (!run.is_empty()).then_some(run))
 }
 
 /// The last bytes before a position, because a read may begin within an event. `None` if they

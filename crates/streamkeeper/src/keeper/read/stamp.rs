@@ -53,8 +53,12 @@ impl Streamkeeper {
         name: &StreamName,
         live: &Live,
         from: ReadFrom,
-        max_bytes: u64,
+        mut max_bytes: u64,
     ) -> Result<Page, ReadError> {
+        if self.is_within_epochs {
+            let start = live.start(from)?;
+            max_bytes = max_bytes.min(live.epochs.extent(start).end - start);
+        }
         loop {
             let erasures = self.erasures(live);
             let page = self.reader_page(live, from, max_bytes).await?;

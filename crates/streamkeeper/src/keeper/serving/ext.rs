@@ -261,6 +261,12 @@ pub trait ServerExt: sealed::Sealed {
     /// or drop it before the next read.
     fn charged_to(&self, account: Arc<ReadAccount>) -> Self;
 
+    /// Returns a handle whose [opened pages](Self::open_page) and live reads contain messages of
+    /// only one epoch. A reader can then compute the offset of each message from the end of its
+    /// page.
+    #[must_use]
+    fn within_epochs(self) -> Self;
+
     /// Opens a page as [`read`](Streamkeeper::read) defines it, for reading in pieces. Renews the stream's
     /// TTL, but reads no messages yet.
     ///

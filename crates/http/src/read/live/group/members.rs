@@ -58,6 +58,8 @@ impl Members {
         let now = millis(api.keeper.now());
         let page_bytes = api.options.live_page_bytes().min(SMALL_BYTES);
         let keeper = api.budget.reader(&api.keeper, Form::GroupEvents, query.projection.offsets);
+        // Readers compute the offsets of messages from that of their update.
+        let keeper = keeper.within_epochs();
         let mut members = Self {
             group: keeper.group().page_bytes(page_bytes).until_restart(),
             known_horizon: resumed.as_ref().and_then(Positions::horizon),
