@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use streamkeeper_auth::{Secret, signed_url};
+use streamkeeper_protocol::Prefix;
 use streamkeeper_server::{Clock, SystemClock};
 
 use crate::key::lifetime;
@@ -14,8 +15,8 @@ use crate::key::lifetime;
 ///
 /// The URL allows one operation with the permissions of the key, until it expires or the key is
 /// revoked. Clients can add the parameters offset, live, cursor, timeout, missing, closed,
-/// keep-alive, page-size, message-offsets and view. To follow many streams, sign the URL with
-/// live=sse.
+/// keep-alive, page-size, page-end, message-offsets and view. To follow many streams, sign the URL
+/// with live=sse, and with their names or a prefix that ends with `/`.
 ///
 /// If the operation needs a header, add it to the URL as ds-header-NAME=VALUE. For example, add
 /// ds-header-stream-closed=true to close a stream, or ds-header-stream-forked-from=PATH for a fork.
@@ -50,6 +51,9 @@ pub(crate) fn run(args: &Sign) -> Result<(), Box<dyn Error>> {
         .map_err(|error| format!("{}: {error}", args.url.escape_debug()))?;
     let expires_at = SystemClock.now().plus(args.expires);
     let method = args.method.to_ascii_uppercase();
+    for (_, prefix) in url.query_pairs().filter(|(name, _)| name == "prefix" && method == "GET") {
+        Prefix::folder(&prefix)?;
+    }
     let query = url.query().unwrap_or_default();
     let signed = signed_url::sign(secret.parts(), &method, url.path(), query, expires_at);
     let origin = url.origin().ascii_serialization();

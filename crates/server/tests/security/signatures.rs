@@ -82,10 +82,9 @@ async fn a_url_that_closes_is_live_only_if_it_is_signed_so() {
 async fn a_url_either_lists_streams_or_follows_them() {
     let (server, root) = prepared().await;
     let sign = |url: &str| signed(&root, "GET", url, future());
-    for mount in ["/v1/stream", "/v1/stream/", "/v1/stream/?prefix=a"] {
+    for mount in ["/v1/stream?prefix=a/", "/v1/stream/?prefix=a/", "/v1/stream/a/?list=true"] {
         let listing = sign(mount);
-        let joint = if mount.contains('?') { '&' } else { '?' };
-        let following = sign(&format!("{mount}{joint}live=sse&offset=-1"));
+        let following = sign(&format!("{mount}&live=sse&offset=-1"));
         for (url, expected) in [
             (format!("{listing}&live=sse&offset=-1"), 403),
             (format!("{listing}&l%69ve=%73se&offset=-1"), 403),
@@ -103,11 +102,45 @@ async fn a_url_either_lists_streams_or_follows_them() {
 }
 
 #[tokio::test]
+async fn the_prefix_of_a_url_ends_with_a_slash() {
+    let (server, root) = prepared().await;
+    for (target, expected) in [
+        ("/?prefix=users/1/", 200),
+        ("/?prefix=users%2F1%2F", 200),
+        ("/users/1?list=true", 200),
+        ("/users/?list=true&prefix=1/", 200),
+        ("/?prefix=users/1", 403),
+        ("/?pr%65fix=users/1", 403),
+        ("/?prefix=users/1*", 403),
+        ("/?prefix=", 403),
+        ("/?limit=5", 403),
+        ("/users/?list=true&prefix=1", 403),
+        ("/users/?list=true&prefix=", 403),
+    ] {
+        for live in ["", "&live=sse&offset=-1", "&live=sse&offset=-1&stream=a"] {
+            // Without a prefix, the last form reads only the stream that it names.
+            let is_named = live.ends_with("stream=a") && !target.contains("fix=");
+            let expected = if is_named { 200 } else { expected };
+            let url = signed(&root, "GET", &format!("/v1/stream{target}{live}"), future());
+            assert_eq!(status(&server, "GET", &url, &[]).await, expected, "{url}");
+        }
+    }
+    for (prefix, expected) in [("users/1/", 200), ("users/1", 403)] {
+        let path = format!("/v1/stream/__ds/subscriptions?prefix={prefix}");
+        let url = signed(&root, "GET", &path, future());
+        assert_eq!(status(&server, "GET", &url, &[]).await, expected, "{url}");
+    }
+    // The holder of the key itself chooses any prefix.
+    assert_eq!(server.send(&root, "GET", "/v1/stream/?prefix=users/1").await.status(), 200);
+}
+
+#[tokio::test]
 async fn a_reader_may_change_the_parameters_that_shape_the_response() {
     let (server, root) = prepared().await;
     let url = signed(&root, "GET", "/v1/stream/none?keep-alive=15&live=sse", future());
     let url = url.replacen("keep-alive=15&live=sse", "keep-alive=5&live=raw&offset=-1", 1);
-    let shaped = format!("{url}&missing=204&closed=204&page-size=9&message-offsets=false");
+    let shaped =
+        format!("{url}&missing=204&closed=204&page-size=9&page-end=epoch&message-offsets=false");
     assert_eq!(status(&server, "GET", &shaped, &[]).await, 204);
     assert_eq!(status(&server, "GET", &format!("{url}&fold=key"), &[]).await, 401);
 }
@@ -132,8 +165,8 @@ async fn a_signature_without_a_version_passes_the_same_checks() {
     };
     for (method, url, headers, expected) in [
         ("GET", sign("GET", "a", ""), &[][..], 200),
-        ("GET", sign("GET", "", "&prefix=a"), &[], 200),
-        ("GET", sign("GET", "", "&prefix=a") + "&live=sse&offset=-1", &[], 403),
+        ("GET", sign("GET", "", "&prefix=a%2F"), &[], 200),
+        ("GET", sign("GET", "", "&prefix=a%2F") + "&live=sse&offset=-1", &[], 403),
         ("GET", sign("GET", "", "&stream=a") + "&live=sse&offset=-1", &[], 200),
         ("GET", sign("GET", "", "&stream=a"), &[], 400),
         ("POST", sign("POST", "b", ""), &[CLOSE], 403),

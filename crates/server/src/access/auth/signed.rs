@@ -3,6 +3,7 @@
 use http::Method;
 use http::request::Parts;
 use streamkeeper::protocol::header::stream_closed;
+use streamkeeper::protocol::{InvalidPrefix, Prefix};
 use streamkeeper_auth::signed_url::LIVE;
 use streamkeeper_http::{Access, Action, Resource};
 
@@ -49,6 +50,9 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
             return Some(format!("the URL is signed for the header `{header}: {value}`"));
         }
     }
+    if let Some(unbounded) = unbounded_prefix(access) {
+        return Some(format!("the URL is signed for too many names: {unbounded}"));
+    }
     let needs = |header: &str| {
         (!has(&format!("{HEADER}{header}"))).then(|| {
             format!("the URL is not signed for the header {header}: sign it with the parameter {HEADER}{header}=VALUE")
@@ -84,4 +88,17 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
         Action::ManageSubscription if depends_on_body(request) => Some(BODY.to_owned()),
         _ => None,
     }
+}
+
+/// The fault of a prefix that hands out names or messages, and does not end with `/`. Applications
+/// build it from an id, so `users/1` would include `users/12`, and a missing id everything.
+fn unbounded_prefix(access: &Access<'_>) -> Option<InvalidPrefix> {
+    let of_path = match (access.action, access.resource) {
+        (Action::List | Action::ListAll, Resource::Streams { prefix }) => Some(prefix),
+        (Action::InspectSubscription, _) => None,
+        _ => return None,
+    };
+    let query = access.request.uri.query().unwrap_or_default();
+    let given = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "prefix");
+    Prefix::folder(given.as_ref().map(|(_, value)| &**value).or(of_path)?).err()
 }
