@@ -12,9 +12,9 @@ use streamkeeper_testkit::{Connection, DEADLINE, Request, Server, binary};
 
 use super::{Stored, answers, server, written_at};
 
-const RELEASES: [&str; 12] = [
+const RELEASES: [&str; 13] = [
     "ccd8d3b", "5781d37", "420b0f1", "5c7900d", "f53fb4e", "0797714", "d958152", "2e4da37",
-    "420bf33", "27d2357", "d192827", "0fd8781",
+    "420bf33", "27d2357", "d192827", "0fd8781", "692575c",
 ];
 
 impl Stored {
@@ -204,6 +204,18 @@ async fn offsets_that_a_restore_has_lost_stay_refused() {
         assert_eq!(format, "streamkeeper-log 5\n");
     }
     stored.tool(&["log", "import", "restored.jsonl", "imported"]);
+    forget_revisions(&mut recorded);
+    stored.serves("imported", &recorded, &[]).await;
+}
+
+/// Six runs have appended to this log, and a snapshot has undone one of them.
+#[tokio::test]
+async fn the_offsets_of_several_runs_keep_their_meaning() {
+    let stored = Stored::unpack("692575c");
+    let mut recorded = stored.answers("runs");
+    stored.tool(&["log", "check", "runs"]);
+    stored.serves("runs", &recorded, &[]).await;
+    stored.tool(&["log", "import", "runs.jsonl", "imported"]);
     forget_revisions(&mut recorded);
     stored.serves("imported", &recorded, &[]).await;
 }
