@@ -25,6 +25,7 @@ mod proxies;
 mod refused_appends;
 mod reloads;
 mod replaced;
+mod restarts;
 mod servers;
 mod service;
 mod supervision;
