@@ -256,3 +256,20 @@ test("a key that may not create streams can erase an account without chats", asy
   const { call } = await startClient(t, `${server.url}/v1/stream`, { STREAM_AUTH: key })
   assert.deepEqual(await call("erase", ["nobody"]), { chats: 0, notErased: [] })
 })
+
+for (const [flag, other] of [
+  ["--confined", /grant|--no-listing/],
+  ["--no-listing", /grant|--confined/],
+]) {
+  test(`under ${flag}, an erasure names only that cause, and a chat can be deleted`, async (t) => {
+    const server = await startServer(t, flag)
+    const { call } = await startClient(t, `${server.url}/v1/stream`)
+    const name = ["ada", "chat"]
+    await call("add", name, [question("q", "one")])
+    const { code, message } = await call("erase", ["ada"]).catch((error) => error)
+    assert.deepEqual([code, message.includes(flag)], ["forbidden", true], message)
+    assert.doesNotMatch(message, other)
+    await call("delete", name)
+    assert.deepEqual(await call("load", name), [])
+  })
+}

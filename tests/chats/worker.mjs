@@ -56,7 +56,7 @@ async function call({ verb, args }) {
     const result = await (answers[ofAnswers] ?? profiles.chat.chats[verb])(...args)
     return { result: result instanceof Response ? null : (result ?? null) }
   } catch (error) {
-    return { error: error.code ?? error.stack }
+    return { error: error.code ?? error.stack, message: error.message }
   }
 }
 

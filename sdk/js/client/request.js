@@ -238,8 +238,11 @@ function describe(stream, method, { status, code, detail = "", retryAfter }, rep
     const cause = stream.whyNoKey ?? "the key is missing or wrong"
     return new AnswerError("unauthorized", `${message} (${cause})`, details)
   }
-  if (status === 403)
-    return new AnswerError("forbidden", `${message} (the key lacks a grant)`, details)
+  if (status === 403) {
+    // The response to a HEAD has no code.
+    const hint = !code || code === "insufficient_scope" ? " (the key lacks a grant)" : ""
+    return new AnswerError("forbidden", message + hint, details)
+  }
   if (code === "invalid_stream_name") return new AnswerError("invalid_name", message, details)
   return new AnswerError(isTemporary(status) ? "unavailable" : "refused", message, details)
 }

@@ -78,8 +78,8 @@ export class ChatApp {
       headers: { Connection: "close" },
       body: JSON.stringify({ verb, args }),
     }
-    const { result, error } = await (await fetch(`${worker.url}/call`, init)).json()
-    if (error) throw Object.assign(new Error(`${verb}: ${error}`), { code: error })
+    const { result, error, message } = await (await fetch(`${worker.url}/call`, init)).json()
+    if (error) throw Object.assign(new Error(`${verb}: ${error}: ${message}`), { code: error })
     return result
   }
 

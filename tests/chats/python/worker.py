@@ -101,7 +101,7 @@ async def call(request):
             return JSONResponse({"result": {**result, **doubts}})
         return JSONResponse({"result": await getattr(chats, verb)(*args)})
     except (AnswerError, ChatError) as error:
-        return JSONResponse({"error": error.code})
+        return JSONResponse({"error": error.code, "message": str(error)})
 
 
 async def save_ending(end):

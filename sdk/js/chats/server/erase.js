@@ -9,7 +9,7 @@ const { allOf, eraseAll, eraseDeleted, eraseFolder, untilDecided } = require("./
 const { addressOf, partsOf } = require("./options.js")
 const { isListed, isRunName, judgeAnswer, judgeChat, judgeList } = require("./ownership.js")
 const { reportUnsettled } = require("./settle.js")
-const { namesBelow } = require("./streams.js")
+const { isListingRefused, namesBelow } = require("./streams.js")
 
 /** @typedef {import("./options.js").Settings} Settings */
 /** @typedef {import("./ownership.js").Judged} Judged */
@@ -83,13 +83,13 @@ class Eraser {
 
   /** The names below the owner. */
   async #names() {
-    const names = await namesBelow(this.#parent)
-    if (names) return names
-    throw new AnswerError(
-      "forbidden",
-      `${this.#parent.url}/ cannot be listed. \`erase\` needs the grant \`list\`, ` +
-        "the right `url`, and a server without --no-listing",
-    )
+    try {
+      return await namesBelow(this.#parent)
+    } catch (cause) {
+      if (!isListingRefused(cause)) throw cause
+      const message = `\`erase\` cannot list the owner's streams. ${cause.message}`
+      throw new AnswerError("forbidden", message, { cause })
+    }
   }
 
   /** Resolves to true if it has found nothing to delete. */

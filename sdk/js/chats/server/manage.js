@@ -26,7 +26,7 @@ const { announce } = require("./new-chats.js")
 const { isRunName, judgeChat, judgeKept, judgeLog } = require("./ownership.js")
 const { deleteRun } = require("./runs.js")
 const { readSettled, reportUnsettled } = require("./settle.js")
-const { namesBelow } = require("./streams.js")
+const { isListingRefused, namesBelow } = require("./streams.js")
 
 /** @typedef {import("./options.js").Address} Address */
 
@@ -106,8 +106,12 @@ async function add(chat, messages, { title, at }) {
  */
 async function listedRuns({ kept }) {
   const runs = { ...kept, url: `${kept.url}/runs` }
-  const names = await namesBelow(runs)
-  return (names ?? []).filter(isRunName)
+  try {
+    return (await namesBelow(runs)).filter(isRunName)
+  } catch (error) {
+    if (isListingRefused(error)) return []
+    throw error
+  }
 }
 
 /**

@@ -8,26 +8,27 @@ const { request } = require("../../client/request.js")
 /** @typedef {import("../../client/request.js").Stream} Stream */
 
 /**
- * The names below a stream, relative to it. Undefined if the key may not list them, or the server
- * has no listing.
+ * The names below a stream, relative to it.
  * @param {Stream} parent
  */
 async function namesBelow(parent) {
   const folder = { ...parent, url: `${parent.url}/` }
   /** @type {string[]} */
   const names = []
-  try {
-    for (let after; ;) {
-      const page = await readPage(folder, after)
-      for (const { name } of page.streams) names.push(name)
-      if (page.next === undefined) return names
-      after = page.next
-    }
-  } catch (error) {
-    if (hasStatus(error, 403) || Object(error).problem === "not_found") return undefined
-    throw error
+  for (let after; ;) {
+    const page = await readPage(folder, after)
+    for (const { name } of page.streams) names.push(name)
+    if (page.next === undefined) return names
+    after = page.next
   }
 }
+
+/**
+ * Whether the key may not list a folder, or the server has no listing.
+ * @param {unknown} error
+ * @returns {error is AnswerError}
+ */
+const isListingRefused = (error) => hasStatus(error, 403) || Object(error).problem === "not_found"
 
 /**
  * Without its query, the request would read the stream with the folder's name, or repeat a page.
@@ -50,4 +51,4 @@ async function readPage(folder, after) {
   )
 }
 
-module.exports = { namesBelow }
+module.exports = { isListingRefused, namesBelow }

@@ -15,7 +15,7 @@ from .address import Address, Settings, parts_of
 from .log import all_of, erase_all, erase_deleted, erase_folder, until_decided
 from .ownership import Judged, is_listed, is_run_name, judge_answer, judge_chat, judge_list
 from .settle import report_unsettled
-from .streams import names_below
+from .streams import is_listing_refused, names_below
 
 Item = TypeVar("Item")
 
@@ -58,13 +58,13 @@ class _Eraser:
 
     async def _names(self) -> list[str]:
         """The names below the owner."""
-        if (names := await names_below(self._parent)) is None:
-            message = (
-                f"{self._parent.url}/ cannot be listed. erase needs the grant list, "
-                "the right url, and a server without --no-listing"
-            )
-            raise AnswerError("forbidden", message)
-        return names
+        try:
+            return await names_below(self._parent)
+        except AnswerError as cause:
+            if not is_listing_refused(cause):
+                raise
+            message = f"erase cannot list the owner's streams. {cause}"
+            raise AnswerError("forbidden", message) from cause
 
     async def _pass(self) -> bool | None:
         """Returns true if it has found nothing to delete."""

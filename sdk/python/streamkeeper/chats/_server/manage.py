@@ -31,7 +31,7 @@ from .ownership import Judged, is_run_name, judge_chat, judge_kept, judge_log
 from .rows import delete_row, erase_titles, stored_row_types, write_row, write_title
 from .runs import delete_run, now
 from .settle import read_settled, report_unsettled
-from .streams import names_below
+from .streams import is_listing_refused, names_below
 
 
 async def load(chat: Address) -> list[Message]:
@@ -183,7 +183,12 @@ async def _append_removal(
 
 async def _listed_runs(chat: Address) -> list[str]:
     """The runs that exist. A worker that dies during a claim leaves one that no record names."""
-    return list(filter(is_run_name, await names_below(chat.kept.below("runs")) or []))
+    try:
+        return list(filter(is_run_name, await names_below(chat.kept.below("runs"))))
+    except AnswerError as error:
+        if is_listing_refused(error):
+            return []
+        raise
 
 
 async def _delete_if_own(chat: Address, found: Judged) -> None:

@@ -7,22 +7,20 @@ from ..._client.stream import MISSING, Stream
 from .log import request
 
 
-async def names_below(parent: Stream) -> list[str] | None:
-    """The names below a stream, relative to it. `None` if the key may not list them, or the server
-    has no listing.
-    """
+async def names_below(parent: Stream) -> list[str]:
+    """The names below a stream, relative to it."""
     names: list[str] = []
     after = None
-    try:
-        while True:
-            page, after = await _read_page(parent.below(""), after)
-            names += page
-            if after is None:
-                return names
-    except AnswerError as error:
-        if error.status in (403, 404):
-            return None
-        raise
+    while True:
+        page, after = await _read_page(parent.below(""), after)
+        names += page
+        if after is None:
+            return names
+
+
+def is_listing_refused(error: AnswerError) -> bool:
+    """Whether the key may not list a folder, or the server has no listing."""
+    return error.status in (403, 404)
 
 
 async def _read_page(folder: Stream, after: str | None) -> tuple[list[str], str | None]:
