@@ -9,7 +9,7 @@ _streamkeeper_streams() {
         *) return 0 ;;
     esac
     case ${COMP_WORDS[COMP_CWORD - 1]} in
-        --out | --input | --token-file | --epoch-file | --ca | -o | -i) return 0 ;;
+        --out | --input | --token-file | --ca | -o | -i) return 0 ;;
     esac
     COMPREPLY=()
     while IFS= read -r name; do

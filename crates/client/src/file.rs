@@ -94,7 +94,7 @@ fn unwritable(path: &Path, error: &io::Error) -> BoxError {
     on(path, format!("cannot write: {error}"))
 }
 
-pub(crate) fn on(path: &Path, what: impl Display) -> BoxError {
+fn on(path: &Path, what: impl Display) -> BoxError {
     format!("{}: {what}", path.display()).into()
 }
 

@@ -140,6 +140,5 @@ pub use subscriptions::{Subscription, SubscriptionError, SubscriptionSpec, Worke
 pub use transport::Transport;
 pub use value::Value;
 pub use writer::{
-    EpochError, EpochStore, FileEpochs, Receipt, ReceiptFuture, StreamEpochs, Unwritten, Writer,
-    WriterBuilder, WriterError, WriterStats,
+    Receipt, ReceiptFuture, Unwritten, Writer, WriterBuilder, WriterError, WriterStats,
 };

@@ -5,7 +5,6 @@
 
 mod builder;
 mod driver;
-mod epochs;
 mod error;
 mod item;
 mod machine;
@@ -25,7 +24,6 @@ use tokio::sync::oneshot;
 
 pub use builder::WriterBuilder;
 use driver::Shared;
-pub use epochs::{EpochError, EpochStore, FileEpochs, StreamEpochs};
 pub use error::{Unwritten, WriterError};
 
 use crate::{InvalidOption, Stream, StreamError, StreamOffset};

@@ -155,18 +155,6 @@ async fn a_run_whose_end_is_in_doubt_promises_no_safe_repetition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_run_with_an_epoch_file_is_repeated_without_writing_twice() {
-    let bench = Bench::start().await;
-    bench.create("s", "text/plain").await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("epoch");
-    let arguments = ["s", "--producer", "till", "--epoch-file", file.to_str().unwrap()];
-    ended(&bench.append(0, "a\n", &arguments).await, 6);
-    ended(&bench.append(ALL, "a\nb\n", &arguments).await, 0);
-    assert_eq!(bench.text("s").await, "a\nb\n");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_run_that_has_failed_does_not_count_for_the_next_stream() {
     let bench = Bench::start().await;
     bench.create("s", "text/plain").await;

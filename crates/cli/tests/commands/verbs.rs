@@ -321,25 +321,6 @@ fn a_second_ctrl_c_stops_at_once_and_says_what_is_in_doubt() {
 }
 
 #[test]
-fn an_epoch_file_fences_the_start_before() {
-    let home = tempfile::tempdir().expect("a directory");
-    let file = home.path().join("epoch");
-    let file = file.to_str().expect("a path of UTF-8");
-    let server = serve(&[]);
-    server.does(&["create", "a"]);
-    for text in ["one", "two"] {
-        server.does(&["append", "a", text, "--producer", "till", "--epoch-file", file]);
-    }
-    assert_eq!(server.does(&["read", "a"]), "one\ntwo\n");
-    let late = server.run(&["append", "a", "late", "--producer", "till", "--epoch", "0"]);
-    assert_eq!(late.status.code(), Some(4), "{}", text(&late.stderr));
-    fs::write(file, "seven").expect("it is written");
-    let damaged = server.run(&["append", "a", "x", "--producer", "till", "--epoch-file", file]);
-    assert!(text(&damaged.stderr).contains("--epoch-file"), "{}", text(&damaged.stderr));
-    assert_eq!(server.does(&["read", "a"]), "one\ntwo\n");
-}
-
-#[test]
 fn a_reader_of_a_server_that_dies_is_told_where_to_go_on() {
     let mut server = serve(&[]);
     let create = ["create", "a", "--data", "one\ntwo", "--no-newline"];

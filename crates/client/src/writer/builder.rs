@@ -73,13 +73,9 @@ impl WriterBuilder {
         builder
     }
 
-    pub(super) fn producer_id(&self) -> &str {
-        &self.options.producer_id
-    }
-
     /// Epoch of the producer. Raise it at each start, so that an earlier instance that still runs
-    /// cannot write; [`epoch_from`](Self::epoch_from) does that. A writer with an epoch that
-    /// another one has used fails with [`AppendError::StaleEpoch`](crate::AppendError::StaleEpoch).
+    /// cannot write. A writer with an epoch that another one has used fails with
+    /// [`AppendError::StaleEpoch`](crate::AppendError::StaleEpoch).
     ///
     /// A reuse can go unnoticed if the earlier writer sent only one batch, and the first response
     /// to the new writer is lost.
