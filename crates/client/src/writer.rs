@@ -250,20 +250,12 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// The writer has failed.
+    /// The writer has failed, or a [verified replay](WriterBuilder::replay_verified) has received
+    /// fewer items than its name has stored.
     pub async fn detach(&self) -> Result<(), WriterError> {
+        self.shared.expect_whole_replay().await?;
         self.shared.stop_taking();
         self.flush().await
-    }
-
-    /// Like [`detach`](Self::detach), and then marks the [run](WriterBuilder::replay_unfinished) as
-    /// finished, so that the next writer of the name stores all of its input.
-    ///
-    /// # Errors
-    ///
-    /// The writer has failed, or its input was shorter than that of the unfinished run.
-    pub async fn finish(&self) -> Result<(), WriterError> {
-        self.shared.finish().await
     }
 
     /// The number of items that writers of this name have stored in the stream, including this

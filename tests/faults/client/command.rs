@@ -1,4 +1,4 @@
-//! `streamkeeper append --producer`: a second run writes its input, and a run that has failed can
+//! `streamkeeper append --producer` behind a proxy that loses responses: a run that has failed can
 //! be repeated without writing anything twice. No run has a home folder.
 
 use std::io::Write;
@@ -97,18 +97,6 @@ fn ended(output: &Output, code: i32) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_run_of_a_producer_appends_its_input() {
-    let bench = Bench::start().await;
-    bench.create("s", "text/plain").await;
-    for input in ["first\n", "second\n", "second\n", "a\nb\n"] {
-        let said = ended(&bench.append(ALL, input, &["s", "--producer", "till"]).await, 0);
-        let count = input.lines().count();
-        assert_eq!(said, format!("acknowledged: {count} of {count} lines\n"));
-    }
-    assert_eq!(bench.text("s").await, "first\nsecond\nsecond\na\nb\n");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_run_that_has_failed_is_repeated_without_writing_twice() {
     let bench = Bench::start().await;
     let lines = "1\n2\n3\n4\n5\n";
@@ -124,9 +112,8 @@ async fn a_run_that_has_failed_is_repeated_without_writing_twice() {
             let unit = if content_type == "text/plain" { "lines" } else { "messages" };
             assert!(said.contains(&format!("acknowledged: 5 of 5 {unit}")), "{said}");
             assert_eq!(bench.text(&stream).await, once, "{answered}");
-            // The next run is not a repetition, although its input is the same.
             ended(&bench.append(ALL, lines, &arguments).await, 0);
-            assert_eq!(bench.text(&stream).await.matches('5').count(), 2, "{answered}");
+            assert_eq!(bench.text(&stream).await, once, "{answered}");
         }
     }
 }
@@ -140,18 +127,10 @@ async fn another_input_after_a_failure_is_refused() {
     assert_eq!(bench.text("s").await, "a\nb\nc\nd\n", "the answer of the second batch was lost");
     for other in ["a\nb\nc\nx\ne\n", "a\nb\n", ""] {
         let said = ended(&bench.append(ALL, other, &arguments).await, 4);
-        assert!(said.contains("has not finished") && said.contains("--producer"), "{said}");
+        assert!(said.contains("does not begin with") && said.contains("--producer"), "{said}");
     }
     ended(&bench.append(ALL, "a\nb\nc\nd\ne\n", &arguments).await, 0);
     assert_eq!(bench.text("s").await, "a\nb\nc\nd\ne\n");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_run_whose_end_is_in_doubt_promises_no_safe_repetition() {
-    let bench = Bench::start().await;
-    bench.create("s", "text/plain").await;
-    let said = ended(&bench.append(1, "a\n", &["s", "--producer", "till"]).await, 6);
-    assert!(said.contains("all input is stored") && !said.contains("twice"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,8 +141,7 @@ async fn a_run_that_has_failed_does_not_count_for_the_next_stream() {
     ended(&bench.append(1, "a\nb\nc\nd\n", &arguments).await, 6);
     bench.client.stream("s").delete().await.unwrap();
     bench.create("s", "text/plain").await;
-    bench.answered.store(ALL, Ordering::SeqCst);
-    bench.client.stream("s").append("other\n").producer("till", 0, 0).await.unwrap();
+    bench.client.stream("s").append("other\n").await.unwrap();
     ended(&bench.append(ALL, "a\nb\nc\nd\n", &arguments).await, 0);
     assert_eq!(bench.text("s").await, "other\na\nb\nc\nd\n");
 }

@@ -350,20 +350,15 @@ impl From<WriterError> for Failure {
                 Self::new(Code::Conflict, format!("{}: {why}", context.url)).then(next)
             }
             WriterError::Failed { error, .. } => Self::from(error),
-            WriterError::UnknownCount => {
-                let what = "this server cannot keep the progress of --producer, so a second run \
-                            would write duplicates";
-                let next = "Omit --producer, or upgrade the server or all of its nodes";
-                Self::general(what).with_outcome(Some(Outcome::Unchanged)).then(next)
-            }
-            WriterError::OtherInput { stored, .. } => {
-                let what = format!(
-                    "the last run of this producer has not finished or has closed the stream, and \
-                     the input does not begin with what it has stored (lines or messages: {stored})"
-                );
-                let next = "Repeat its input, or choose another name with --producer, or none";
-                Self::new(Code::Conflict, what).with_outcome(Some(Outcome::Unchanged)).then(next)
-            }
+            WriterError::UnknownCount => other_job(
+                "it is unknown which input this name has stored. It was used with --epoch, by \
+                 another program or by a finished run of version 0.2.0, or the server keeps no \
+                 progress for any name",
+            ),
+            WriterError::OtherInput { stored, .. } => other_job(&format!(
+                "a name is one job, and the input does not begin with what this name has stored \
+                 (lines or messages: {stored})"
+            )),
             error => Self::general(error),
         };
         if doubt {
@@ -372,6 +367,13 @@ impl From<WriterError> for Failure {
             failure
         }
     }
+}
+
+/// The input cannot continue the job of --producer.
+fn other_job(why: &str) -> Failure {
+    Failure::new(Code::Conflict, format!("--producer: {why}"))
+        .with_outcome(Some(Outcome::Unchanged))
+        .then("To append new input, choose a new name, or omit --producer")
 }
 
 impl From<WorkerExit> for Failure {

@@ -1,5 +1,7 @@
-//! Streams that have had many producers.
+//! The jobs of `append --producer`, and streams that have had many producers.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::path::Path;
 
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId};
@@ -8,6 +10,83 @@ use streamkeeper_storage::{Entry, Storage};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
 
 use crate::kit::Server;
+use crate::kit::client::{read_head, text};
+
+/// Appends lines to the JSON stream `log` as the job `job`.
+const JOB: [&str; 5] = ["append", "log", "--json", "--producer", "job"];
+
+/// Creates `log` with the messages 1 and 23, as the job `job` has stored them with this note.
+fn with_note(note: &str) -> Server {
+    let server = Server::in_memory(&[]);
+    server.does(&["create", "log", "--json"]);
+    let address = server.url.split('/').nth(2).expect("an address");
+    let request = format!(
+        "POST /v1/stream/log HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n\
+         Producer-Id: job\r\nProducer-Epoch: 1\r\nProducer-Seq: 0\r\nProducer-Note: {note}\r\n\
+         Content-Length: 6\r\n\r\n[1,23]"
+    );
+    let mut connection = TcpStream::connect(address).expect("a connection");
+    connection.write_all(request.as_bytes()).expect("it is sent");
+    assert!(read_head(&mut connection).starts_with("HTTP/1.1 200"));
+    server
+}
+
+#[track_caller]
+fn assert_refused(server: &Server, input: &str) {
+    let before = server.does(&["read", "log"]);
+    let refused = server.fed(&JOB, input.as_bytes());
+    let said = text(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(4), "{input:?}: {said}");
+    assert!(said.contains("choose a new name, or omit --producer"), "{input:?}: {said}");
+    assert!(!said.contains("skipped"), "{input:?}: {said}");
+    assert_eq!(server.does(&["read", "log"]), before, "{input:?}");
+}
+
+#[test]
+fn a_rerun_continues_its_job_and_says_what_it_has_skipped() {
+    let server = Server::in_memory(&[]);
+    // The program before the pipe has failed, which looks like the end of its output.
+    assert_eq!(server.takes(&JOB, b"1\n2\n"), "acknowledged: 2 of 2 messages\n");
+    for skipped in ["skipped: 2 messages", "skipped: 4 messages"] {
+        let said = server.takes(&JOB, b"1\n2\n3\n4\n");
+        assert!(said.contains(skipped), "{said}");
+        assert_eq!(server.does(&["read", "log"]), "1\n2\n3\n4\n");
+    }
+}
+
+#[test]
+fn other_input_needs_a_new_name_or_none() {
+    let server = Server::in_memory(&[]);
+    server.takes(&JOB, b"1\n2\n");
+    for other in ["3\n", "3\n4\n", "1\n3\n4\n", "1\n", ""] {
+        assert_refused(&server, other);
+    }
+    let invalid = text(&server.fed(&JOB, b"3\n{\n").stderr);
+    assert!(invalid.contains("Nothing was written") && !invalid.contains("skipped"), "{invalid}");
+    server.takes(&["append", "log", "--producer", "second"], b"3\n");
+    for _ in 0..2 {
+        server.takes(&["append", "log"], b"4\n");
+    }
+    assert_eq!(server.does(&["read", "log"]), "1\n2\n3\n4\n4\n");
+}
+
+#[test]
+fn an_unfinished_run_of_0_2_0_continues() {
+    let server = with_note("2:aa900a53");
+    server.takes(&JOB, b"1\n23\n4\n");
+    assert_eq!(server.does(&["read", "log"]), "1\n23\n4\n");
+}
+
+#[test]
+fn a_name_whose_input_is_unknown_is_refused() {
+    // The notes of a finished run of 0.2.0, and of a writer that keeps no checksum.
+    for note in ["finished", "2"] {
+        let server = with_note(note);
+        for input in ["1\n23\n4\n", "5\n", ""] {
+            assert_refused(&server, input);
+        }
+    }
+}
 
 /// Stores a stream `log` whose producers have appended long ago.
 async fn store_producers(directory: &Path, ids: impl Iterator<Item = String>) {

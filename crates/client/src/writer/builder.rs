@@ -123,14 +123,14 @@ impl WriterBuilder {
         self
     }
 
-    /// Like [`replay`](Self::replay), for a name whose runs have different input. The writer skips
-    /// only the items of a last run that has not called [`finish`](Writer::finish), and
-    /// [`count`](Writer::count) refers to that run. If its input does not begin with those items,
-    /// it fails with [`WriterError::OtherInput`].
+    /// Like [`replay`](Self::replay), but compares a checksum of the skipped items with that of the
+    /// stored ones. If the items differ, or the writer is detached or closed before it has
+    /// received all of them, it fails with [`WriterError::OtherInput`].
     ///
-    /// With a server that keeps no count, it fails with [`WriterError::UnknownCount`].
-    pub fn replay_unfinished(mut self) -> Self {
-        self.options.replay = Replay::UnfinishedRun;
+    /// Only such writers keep the checksum. If another kind has used the name, the first item fails
+    /// with [`WriterError::UnknownCount`].
+    pub fn replay_verified(mut self) -> Self {
+        self.options.replay = Replay::Verified;
         self
     }
 

@@ -279,7 +279,7 @@ impl Shared {
         if let Some(item) = last.clone().filter(|_| !self.core.lock().closing) {
             self.append(item, None).await?;
         }
-        self.expect_whole_run().await?;
+        self.expect_whole_replay().await?;
         {
             let mut core = self.core.lock();
             if let Some(failure) = &core.failure {

@@ -44,12 +44,12 @@ pub enum WriterError {
          name has written without a count, or the server keeps none. Choose another name"
     )]
     UnknownCount,
-    /// The items differ from those of an [unfinished run](crate::WriterBuilder::replay_unfinished).
-    /// The writer has stored nothing.
-    #[error("an unfinished run of this name has stored {stored} items, and the input differs")]
+    /// The items of a [verified replay](crate::WriterBuilder::replay_verified) differ from the
+    /// stored ones. The writer has stored nothing.
+    #[error("this name has stored {stored} items, and the input does not begin with them")]
     #[non_exhaustive]
     OtherInput {
-        /// The number of items that the run has stored.
+        /// The number of items that the name has stored.
         stored: u64,
     },
     /// The task of the writer panicked, perhaps in a function of the caller, such as one that

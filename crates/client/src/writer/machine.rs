@@ -185,18 +185,6 @@ impl<R> Machine<R> {
         self.sealed.push_back(self.open.seal(self.received));
     }
 
-    /// Ends a run that has items with a batch that has none, unless the writer is stopped.
-    pub(crate) fn mark_finished(&mut self) {
-        if self.stopping || self.received.items == 0 {
-            return;
-        }
-        if self.open.items() > 0 {
-            self.seal();
-        }
-        self.sealed.push_back(SealedBatch::empty());
-        self.stopping = true;
-    }
-
     /// Ends the linger time: the open batch is sent without more items.
     pub(crate) fn linger_expired(&mut self) {
         self.due = self.open.items() > 0;

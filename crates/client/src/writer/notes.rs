@@ -7,16 +7,13 @@
 //! | note | written by | meaning |
 //! |---|---|---|
 //! | `200` | a writer in any language | the name has stored 200 items |
-//! | `200:1c291ca3` | [`Replay::UnfinishedRun`] | a run has stored 200 items with this [digest](Progress::add) |
-//! | `finished` | the same | the last run has stored all of its items |
+//! | `200:1c291ca3` | [`Replay::Verified`] | the name has stored 200 items with this [digest](Progress::add) |
+//! | `finished` | `append --producer` of 0.2.0 | the count is unknown, as with any other text |
 
 use crc_fast::{CrcAlgorithm, Digest};
 
 /// The note of a name that has stored nothing.
 pub(super) const FIRST: &str = "0";
-
-/// The note after a run that is complete.
-pub(super) const FINISHED: &str = "finished";
 
 /// The items that a writer receives again, and skips.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,8 +21,8 @@ pub(crate) enum Replay {
     Nothing,
     /// All that its name has stored.
     Everything,
-    /// Those of the name's last run, unless that has finished.
-    UnfinishedRun,
+    /// The same, and the writer compares them with the stored ones.
+    Verified,
 }
 
 /// A number of items, and their digest if the writer compares them.
@@ -53,23 +50,21 @@ impl Progress {
 impl Replay {
     /// The progress of a writer that has received no item.
     pub(super) fn start(self) -> Progress {
-        Progress { items: 0, digest: (self == Self::UnfinishedRun).then_some(0) }
+        Progress { items: 0, digest: (self == Self::Verified).then_some(0) }
     }
 
-    /// Reads the note that a claim has returned. `None` if the count is unknown.
+    /// Reads the note that a claim has returned. `None` if it lacks what this kind of writer needs.
     pub(super) fn stored(self, note: Option<&str>) -> Option<Progress> {
-        let count = |text: &str| text.parse().ok().filter(|_| !text.starts_with('+'));
-        if self != Self::UnfinishedRun {
-            return Some(Progress { items: count(note?)?, digest: None });
+        let note = note?;
+        if note == FIRST {
+            return Some(self.start());
         }
-        let unfinished = note.and_then(|note| {
-            let (items, digest) = note.split_once(':')?;
-            Some(Progress {
-                items: count(items)?,
-                digest: Some(u32::from_str_radix(digest, 16).ok()?),
-            })
-        });
-        Some(unfinished.unwrap_or(self.start()))
+        let count = |text: &str| text.parse().ok().filter(|_| !text.starts_with('+'));
+        if self != Self::Verified {
+            return Some(Progress { items: count(note)?, digest: None });
+        }
+        let (items, digest) = note.split_once(':')?;
+        Some(Progress { items: count(items)?, digest: Some(u32::from_str_radix(digest, 16).ok()?) })
     }
 
     /// The note of a batch. `stored` is the progress of earlier writers, and `received` that of
@@ -95,27 +90,26 @@ mod tests {
 
     #[test]
     fn a_stored_note_is_read_by_its_own_kind_of_writer() {
-        let run = Replay::UnfinishedRun;
-        for (note, count, unfinished) in [
-            (Some("200"), Some(200), run.start()),
-            (Some("2:aa900a53"), None, after(run, &["1", "23"])),
-            (Some(FINISHED), None, run.start()),
-            (Some("+2"), None, run.start()),
-            (None, None, run.start()),
+        let job = Replay::Verified;
+        for (note, count, verified) in [
+            (Some(FIRST), Some(0), Some(job.start())),
+            (Some("200"), Some(200), None),
+            (Some("2:aa900a53"), None, Some(after(job, &["1", "23"]))),
+            (Some("finished"), None, None),
+            (Some("+2"), None, None),
+            (None, None, None),
         ] {
             assert_eq!(Replay::Everything.stored(note).map(|it| it.items), count, "{note:?}");
-            assert_eq!(run.stored(note), Some(unfinished), "{note:?}");
+            assert_eq!(job.stored(note), verified, "{note:?}");
         }
-        assert_ne!(after(run, &["1", "23"]), after(run, &["12", "3"]));
+        assert_ne!(after(job, &["1", "23"]), after(job, &["12", "3"]));
     }
 
     #[test]
     fn a_note_counts_each_item_of_the_name_once() {
-        for (replay, note) in [
-            (Replay::Nothing, "3"),
-            (Replay::Everything, "2"),
-            (Replay::UnfinishedRun, "2:aa900a53"),
-        ] {
+        for (replay, note) in
+            [(Replay::Nothing, "3"), (Replay::Everything, "2"), (Replay::Verified, "2:aa900a53")]
+        {
             assert_eq!(replay.note(after(replay, &["1"]), after(replay, &["1", "23"])), note);
         }
     }

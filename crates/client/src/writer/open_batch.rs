@@ -26,14 +26,9 @@ pub(crate) struct SealedBatch<R> {
 }
 
 impl<R> SealedBatch<R> {
-    /// A batch without items.
-    pub(crate) fn empty() -> Self {
-        OpenBatch::new(Encoding::Bytes).seal(Progress::default())
-    }
-
     /// A batch that only closes the stream.
     pub(crate) fn closing() -> Self {
-        Self { close: true, ..Self::empty() }
+        Self { close: true, ..OpenBatch::new(Encoding::Bytes).seal(Progress::default()) }
     }
 
     pub(crate) fn items(&self) -> usize {

@@ -55,6 +55,20 @@ async fn a_replay_stores_each_item_once_whatever_its_claim_meets() {
 }
 
 #[tokio::test]
+async fn a_verified_replay_refuses_other_and_fewer_items() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    let run =
+        async |items| write(stream.writer("w").replay_verified(), items).await?.detach().await;
+    run(&["a", "b"]).await.unwrap();
+    for other in [&["a", "x", "c"][..], &["a"], &[]] {
+        assert_matches!(run(other).await, Err(WriterError::OtherInput { stored: 2, .. }));
+    }
+    run(&["a", "b", "c"]).await.unwrap();
+    assert_eq!(bench.content("a").await, "abc");
+}
+
+#[tokio::test]
 async fn a_replay_with_an_unknown_count_is_refused_and_stops_nobody() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;
@@ -82,7 +96,7 @@ async fn a_writer_works_with_a_server_without_claims() {
     stream.append("c").producer("w", 1 << 50, 0).await.unwrap();
     bench.proxy.script("POST", &[NO_CLAIMS]);
     assert_eq!(write(stream.writer("w"), &["d"]).await.unwrap().epoch(), (1 << 50) + 1);
-    for replaying in [stream.writer("w").replay(), stream.writer("w").replay_unfinished()] {
+    for replaying in [stream.writer("w").replay(), stream.writer("w").replay_verified()] {
         bench.proxy.script("POST", &[NO_CLAIMS]);
         let refused = write(replaying, &["e"]).await;
         assert_matches!(refused, Err(WriterError::UnknownCount));

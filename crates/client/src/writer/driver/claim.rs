@@ -93,7 +93,7 @@ impl Shared {
     fn claim_of(&self, reply: &Reply) -> Result<Claim, WriterError> {
         let Options { replay, is_temporary, .. } = self.options;
         let stored = replay.stored(reply.note.as_deref()).filter(|_| !is_temporary);
-        if stored.is_none() && replay == Replay::Everything {
+        if stored.is_none() && replay != Replay::Nothing {
             return Err(WriterError::UnknownCount);
         }
         let is_closed = reply.appended.closed;

@@ -16,7 +16,6 @@ use super::{Options, Shared, not_sent};
 use crate::stream::Attempts;
 use crate::writer::WriterError;
 use crate::writer::machine::{BatchOutcome, BatchResult, SendOrder};
-use crate::writer::notes;
 use crate::{AppendError, Appended, RequestContext, Stream, hurry, task};
 
 /// Pause after which a temporary producer checks its epoch. The server remembers it for an hour.
@@ -154,10 +153,8 @@ async fn send(shared: Arc<Shared>, stream: Stream, claim: Claim, order: SendOrde
     if close {
         append = append.close();
     }
-    match claim.stored {
-        Some(stored) if has_items => append = append.note(&options.replay.note(stored, received)),
-        Some(_) if !close => append = append.note(notes::FINISHED),
-        _ => {}
+    if has_items && let Some(stored) = claim.stored {
+        append = append.note(&options.replay.note(stored, received));
     }
     let confirmed = shared.core.lock().last_offset.clone();
     // A proxy that has let the claim or a batch pass is not refusing the credential for good.
