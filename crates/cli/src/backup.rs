@@ -23,6 +23,7 @@ use crate::cluster::NatsFlags;
 use crate::log::Location;
 use crate::progress;
 use crate::remote::address::admin_base;
+use crate::remote::admin::selected_url;
 use crate::remote::connection::authorization_of_operator;
 use crate::remote::trust::Trust;
 use crate::terminal;
@@ -70,7 +71,8 @@ pub(crate) struct Backup {
     unchecked: bool,
 
     /// File with the token for the URL. The token needs the grant admin:*. Alternatively, set the
-    /// token itself in STREAM_AUTH, unless STREAM_URL names another host or port
+    /// token itself in STREAM_AUTH, which is sent only to the host and port of STREAM_URL, or else
+    /// of STREAM_ADMIN_URL, or else to localhost:4438
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 
@@ -151,7 +153,8 @@ impl Backup {
             return terminal::block_on(of_cluster::copy(&nats, target));
         }
         let url = admin_base(url);
-        let authorization = authorization_of_operator(&url, self.token_file.as_ref())?;
+        let authorization =
+            authorization_of_operator(&url, &selected_url(None), self.token_file.as_ref())?;
         terminal::block_on(download::copy(&url, &self.trust, authorization, target)).map(|()| None)
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub(crate) mod admin;
+pub(crate) mod auth_variable;
 pub(crate) mod binding;
 pub(crate) mod connection;
 pub(crate) mod contexts;

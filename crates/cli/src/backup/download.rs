@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use url::{Host, Url};
 
 use crate::progress;
+use crate::remote::admin::token_hint;
 use crate::remote::explain::{CERTIFICATE_HINT, cause};
 use crate::remote::trust::Trust;
 use crate::remote::waiting::while_answering;
@@ -102,11 +103,8 @@ async fn accepted(url: &str, response: Response<TransportBody>) -> Result<Transp
     let text = String::from_utf8_lossy(&text);
     let problem: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
     let why = problem["detail"].as_str().unwrap_or(&text).escape_debug();
-    let hint = match status.as_u16() {
-        401 | 403 => "; --token-file names a file with a token that has the grant admin:*",
-        _ => "",
-    };
-    Err(Failure::general(format!("{url}: {status}: {why}{hint}")))
+    let failure = Failure::general(format!("{url}: {status}: {why}"));
+    Err(if matches!(status.as_u16(), 401 | 403) { failure.then(token_hint(url)) } else { failure })
 }
 
 fn failed(url: &str, error: &TransportError) -> Failure {

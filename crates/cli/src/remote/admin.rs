@@ -18,6 +18,7 @@ use streamkeeper_server::config::path::bare;
 use tokio::time::timeout;
 
 use super::address::admin_base;
+use super::auth_variable::why_withheld;
 use super::connection::{Format, authorization_of_operator};
 use super::explain::{CERTIFICATE_HINT, cause};
 use super::trust::Trust;
@@ -58,18 +59,29 @@ pub(crate) struct AdminFlags {
     pub(crate) output: Format,
 }
 
+/// The base URL of the admin listener that --admin-url selects, or else its variable or the default.
+pub(crate) fn selected_url(flag: Option<String>) -> String {
+    let given = flag.or_else(|| std::env::var("STREAM_ADMIN_URL").ok());
+    let given = given.as_deref().map(bare).filter(|url| !url.is_empty());
+    admin_base(given.unwrap_or(DEFAULT_URL))
+}
+
+/// The next step after the admin listener at `url` has refused a credential.
+pub(crate) fn token_hint(url: &str) -> String {
+    let hint = "--token-file names a file with a token that has the grant admin:*";
+    why_withheld(url).unwrap_or_else(|| hint.to_owned())
+}
+
 impl AdminFlags {
     pub(crate) fn connect(&self) -> Result<Admin, Failure> {
-        let given = self.admin_url.clone().or_else(|| std::env::var("STREAM_ADMIN_URL").ok());
-        let given = given.as_deref().map(bare).filter(|url| !url.is_empty());
-        let base = admin_base(given.unwrap_or(DEFAULT_URL));
+        let base = selected_url(self.admin_url.clone());
         if let Err(error) = url::Url::parse(&base) {
             let base = base.escape_debug();
             return Err(Failure::usage(format!(
                 "--admin-url {base}: {error}; expected an address such as localhost:4438"
             )));
         }
-        let authorization = authorization_of_operator(&base, self.token_file.as_ref())?;
+        let authorization = authorization_of_operator(&base, &base, self.token_file.as_ref())?;
         Ok(Admin { transport: self.trust.transport(&base)?, base, authorization, timeout: TIMEOUT })
     }
 }
@@ -224,8 +236,7 @@ impl Admin {
         match status.as_u16() {
             400 => Failure::usage(detail),
             403 if problem["code"] == "acts_off" => Failure::new(Code::Unauthorized, detail),
-            401 | 403 => Failure::new(Code::Unauthorized, detail)
-                .then("--token-file names a file with a token that has the grant admin:*"),
+            401 | 403 => Failure::new(Code::Unauthorized, detail).then(token_hint(&self.base)),
             404 if problem["code"] == "stream_not_found" => Failure::new(Code::NotFound, detail),
             404 => Failure::general(format!("{} has no such route of the admin API", self.base))
                 .then(WRONG_ADDRESS),

@@ -12,14 +12,13 @@ use streamkeeper_client::{Client, RetryPolicy, Stream, Value};
 use streamkeeper_protocol::Prefix;
 
 use super::address::base;
-use super::credential;
 use super::folder::Folder;
 use super::name::{self, Named};
-use super::server::{FlagValue, ServerChoice, Target};
+use super::server::{ServerChoice, Target};
 use super::trust::Trust;
 use super::waiting::{OutageReporter, REQUEST_TIMEOUT, UNLIMITED};
+use super::{auth_variable, credential};
 use crate::terminal::exit::Failure;
-use crate::terminal::notes::note;
 
 /// Default time for which a request is retried.
 const SHORT: Duration = Duration::from_secs(10);
@@ -61,7 +60,9 @@ pub(crate) struct Connection {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Server")]
 pub(crate) struct Access {
-    /// File with the token. STREAM_AUTH may hold the token itself, or a whole Authorization header
+    /// File with the token. STREAM_AUTH may hold the token itself, or a whole Authorization header.
+    /// That variable is sent only to the server of STREAM_URL, or else to that of --url, the context
+    /// or the default
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     token_file: Option<PathBuf>,
 
@@ -180,10 +181,7 @@ impl Connection {
                     "{name} is on {other}, and --url or --context names {own}: give one of them"
                 )));
             }
-            Some(other) => {
-                let url = Some(FlagValue { text: other, is_typed: true });
-                ServerChoice { url, ..self.server.clone() }.target()?
-            }
+            Some(other) => self.server.target_at(&other)?,
         };
         Ok((self.access.client_of(&target, self.access.limit_or(SHORT))?, named.path))
     }
@@ -192,7 +190,7 @@ impl Connection {
 impl Access {
     /// A client of the server at a URL that was typed. It gets no token of another server.
     pub(crate) fn client(&self, url: &str) -> Result<Client, Failure> {
-        self.client_of(&ServerChoice::of_url(url).target()?, self.limit_or(SHORT))
+        self.client_of(&ServerChoice::new(None, None).target_at(url)?, self.limit_or(SHORT))
     }
 
     /// The same client for several streams at once. Under a rate limit, each request then waits as
@@ -231,18 +229,11 @@ impl Access {
 
     fn authorization(&self, target: &Target) -> Result<Option<Value>, Failure> {
         let Target { url, token_file, prefers_file, other } = target;
-        let file = match (&self.token_file, token_file, other) {
-            (Some(file), _, _) => file,
-            (None, Some(file), _) if *prefers_file || other.is_some() || variable().is_none() => {
-                file
-            }
-            (None, _, Some(other)) => {
-                if variable().is_some() {
-                    note(not_sent(url, other));
-                }
-                return Ok(None);
-            }
-            (None, _, None) => return Ok(of_variable()?.map(Value::from)),
+        let has_variable = other.is_none() && auth_variable::token().is_some();
+        let file = match (&self.token_file, token_file) {
+            (Some(file), _) => file,
+            (None, Some(file)) if *prefers_file || !has_variable => file,
+            (None, _) => return Ok(auth_variable::header(url, other.as_deref())?.map(Value::from)),
         };
         renewed_from(file).map(Some)
     }
@@ -269,39 +260,19 @@ fn of_file(path: &Path) -> Result<String, Failure> {
     header.map_err(|error| Failure::usage(format!("--token-file {}: {error}", path.display())))
 }
 
-/// The value of `Authorization` from STREAM_AUTH.
-fn of_variable() -> Result<Option<String>, Failure> {
-    let header = variable().map(|token| credential::header(token.as_bytes())).transpose();
-    header.map_err(|error| Failure::usage(format!("STREAM_AUTH: {error}")))
-}
-
-/// The value of `Authorization` for the address for operators. Another port may be another program,
-/// so the token of STREAM_URL does not go there.
+/// The value of `Authorization` for the admin listener at `url`. `selected` is the one that a flag,
+/// a variable or the default selects. Another port may be another program, so the token of
+/// STREAM_URL does not go there.
 pub(crate) fn authorization_of_operator(
     url: &str,
+    selected: &str,
     token_file: Option<&PathBuf>,
 ) -> Result<Option<String>, Failure> {
-    let other = ServerChoice::of_url(url).target()?.other;
-    match other.filter(|_| token_file.is_none()) {
-        Some(other) => {
-            if variable().is_some() {
-                note(not_sent(url, &other));
-            }
-            Ok(None)
-        }
-        None => token_file.map_or_else(of_variable, |file| of_file(file).map(Some)),
+    if let Some(file) = token_file {
+        return of_file(file).map(Some);
     }
-}
-
-/// The message about a token that belongs to another server.
-fn not_sent(url: &str, other: &str) -> String {
-    format!(
-        "STREAM_AUTH is not sent to {url}: it belongs to {other} (STREAM_URL); --token-file names another token"
-    )
-}
-
-fn variable() -> Option<String> {
-    std::env::var("STREAM_AUTH").ok().filter(|token| !token.trim().is_empty())
+    let target = ServerChoice::new(Some(selected.to_owned()), None).target_at(url)?;
+    auth_variable::header(url, target.other.as_deref())
 }
 
 fn read(flag: &str, path: &Path) -> Result<Vec<u8>, Failure> {

@@ -9,6 +9,7 @@ use streamkeeper_client::{
     StreamError, SubscriptionError, WriterError,
 };
 
+use super::auth_variable::why_withheld;
 use crate::terminal::exit::{Code, Failure, Outcome, sentences};
 
 /// The accepted forms of a position.
@@ -20,6 +21,7 @@ const FULL: [&str; 2] = ["stream_limit_reached", "quota_exceeded"];
 
 const FULL_STREAM_HINT: &str = "Write to another stream, or create it with a higher --max-bytes";
 const FULL_QUOTA_HINT: &str = "Delete streams that are no longer needed, or ask for a higher quota";
+const UNAUTHORIZED_HINT: &str = "Set STREAM_AUTH or --token-file to a valid token";
 const FORBIDDEN_HINT: &str = "Set another token with STREAM_AUTH or --token-file; \
     `streamkeeper key --help` explains the grants";
 const CONFINED_HINT: &str = "Name each stream instead";
@@ -119,13 +121,13 @@ fn proxy_hint(context: &RequestContext) -> String {
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         let is_unknown = error.outcome_unknown();
+        let withheld;
         let (code, context, what, next) = match error {
-            RequestError::Unauthorized { context, detail } => (
-                Code::Unauthorized,
-                context,
-                format!("unauthorized (401): {detail}"),
-                "Set STREAM_AUTH or --token-file to a valid token",
-            ),
+            RequestError::Unauthorized { context, detail } => {
+                withheld = why_withheld(&context.url);
+                let next = withheld.as_deref().unwrap_or(UNAUTHORIZED_HINT);
+                (Code::Unauthorized, context, format!("unauthorized (401): {detail}"), next)
+            }
             RequestError::Forbidden { context, code, detail } => {
                 let what = forbidden(&context, code.as_deref(), &detail);
                 let is_confined = code.as_deref() == Some("confined_to_path");

@@ -8,6 +8,7 @@ use streamkeeper_server::config::path::bare;
 use url::Url;
 
 use super::address::with_scheme;
+use super::auth_variable;
 use super::contexts::{self, Server};
 use crate::terminal::exit::Failure;
 
@@ -32,17 +33,17 @@ struct ServerFlags {
 }
 
 /// A server as flags and variables name it.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct ServerChoice {
-    pub(crate) url: Option<FlagValue>,
-    pub(crate) context: Option<FlagValue>,
+    url: Option<FlagValue>,
+    context: Option<FlagValue>,
 }
 
 /// A value, and whether it comes from a flag or from a variable.
 #[derive(Debug, Clone)]
-pub(crate) struct FlagValue {
-    pub(crate) text: String,
-    pub(crate) is_typed: bool,
+struct FlagValue {
+    text: String,
+    is_typed: bool,
 }
 
 impl FlagValue {
@@ -63,7 +64,7 @@ pub(crate) struct Target {
     pub(crate) token_file: Option<PathBuf>,
     /// Whether that file overrides STREAM_AUTH, because its context was given as a flag.
     pub(crate) prefers_file: bool,
-    /// The server of STREAM_URL, if that is another one. STREAM_AUTH belongs to it.
+    /// The server to which STREAM_AUTH belongs, if that is another one.
     pub(crate) other: Option<String>,
 }
 
@@ -80,9 +81,7 @@ impl Args for ServerChoice {
 impl FromArgMatches for ServerChoice {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let ServerFlags { url, context } = ServerFlags::from_arg_matches(matches)?;
-        let url = FlagValue::given(url, "STREAM_URL");
-        let url = url.map(|url| FlagValue { text: with_scheme(&url.text), ..url });
-        Ok(Self { url, context: FlagValue::given(context, "STREAM_CONTEXT") })
+        Ok(Self::new(url, context))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -93,17 +92,29 @@ impl FromArgMatches for ServerChoice {
 
 /// The URL of the server that is used without a flag.
 pub(crate) fn current_url() -> Result<String, Failure> {
-    let url = FlagValue::given(None, "STREAM_URL");
-    let url = url.map(|url| FlagValue { text: with_scheme(&url.text), ..url });
-    let context = FlagValue::given(None, "STREAM_CONTEXT");
-    Ok(ServerChoice { url, context }.target()?.url)
+    Ok(ServerChoice::new(None, None).target()?.url)
 }
 
 impl ServerChoice {
-    /// The server of a URL that was typed.
-    pub(crate) fn of_url(url: &str) -> Self {
+    /// The server that the flags --url and --context name, or else their variables.
+    pub(crate) fn new(url: Option<String>, context: Option<String>) -> Self {
+        let url = FlagValue::given(url, "STREAM_URL");
+        let url = url.map(|url| FlagValue { text: with_scheme(&url.text), ..url });
+        Self { url, context: FlagValue::given(context, "STREAM_CONTEXT") }
+    }
+
+    /// The server of a URL among the arguments. Such a URL selects no server, so STREAM_AUTH still
+    /// belongs to that of [`target`](Self::target).
+    pub(crate) fn target_at(&self, url: &str) -> Result<Target, Failure> {
         let url = FlagValue { text: with_scheme(bare(url)), is_typed: true };
-        Self { url: Some(url), context: None }
+        let target = Self { url: Some(url), ..self.clone() }.target()?;
+        // Without a token, the contexts need not be readable.
+        if auth_variable::token().is_none() {
+            return Ok(target);
+        }
+        let selected = self.target()?;
+        let owner = selected.other.unwrap_or(selected.url);
+        Ok(Target { other: Some(owner).filter(|owner| !is_same(owner, &target.url)), ..target })
     }
 
     /// The selected server. Order of precedence: the URL flag, the context flag, STREAM_URL,
@@ -157,7 +168,7 @@ fn default_server() -> Server {
 }
 
 /// Whether two URLs have the same server.
-fn is_same(one: &str, other: &str) -> bool {
+pub(super) fn is_same(one: &str, other: &str) -> bool {
     match (Url::parse(one), Url::parse(other)) {
         (Ok(one), Ok(other)) => one.origin() == other.origin(),
         _ => false,

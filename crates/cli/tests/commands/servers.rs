@@ -99,6 +99,55 @@ fn a_token_is_sent_to_the_server_of_its_context_and_to_no_other() {
 }
 
 #[test]
+fn a_url_among_the_arguments_gets_no_token_of_the_selected_server() {
+    let own = Recorder::start("401 Unauthorized", "");
+    let other = Recorder::start("401 Unauthorized", "");
+    let contexts = Contexts::new();
+    let run = |line: &str, url: &str| {
+        let line = line.replace("URL", url).replace("STREAM", &format!("{url}/v1/stream/a"));
+        let mut verb = contexts.command("", &line.split(' ').collect::<Vec<_>>());
+        verb.env("STREAM_AUTH", "SECRET").env("STREAM_ADMIN_URL", &own.url);
+        text(&verb.current_dir(contexts.0.path()).output().expect("it runs").stderr)
+    };
+    let source = Server::in_memory(&[]);
+    source.does(&["create", "a"]);
+    let export = source.does(&["log", "export", &source.url]);
+    fs::write(contexts.file("export"), export).expect("it is written");
+    let lines = [
+        "read STREAM",
+        "create STREAM",
+        "delete STREAM",
+        "list STREAM",
+        "log export URL",
+        "log import export URL",
+        "backup URL copy",
+    ];
+    let assert_withheld = || {
+        for line in lines {
+            let said = run(line, &other.url);
+            let seen = other.seen();
+            assert!(!seen.is_empty() && !seen.contains("SECRET"), "{line}: {seen}");
+            assert!(said.contains("no token, because STREAM_AUTH is sent only to"), "{said}");
+        }
+    };
+    // The default selects the server, and then the current context.
+    assert_withheld();
+    run("context add own --url URL", &own.url);
+    assert_withheld();
+    for line in lines.into_iter().chain(["read a", "ps"]) {
+        let said = run(line, &own.url);
+        assert!(
+            own.seen().contains("Bearer SECRET") && !said.contains("no token"),
+            "{line}: {said}"
+        );
+    }
+    for line in ["read a --url URL", "read STREAM --url URL", "ps --admin-url URL"] {
+        run(line, &other.url);
+        assert!(other.seen().contains("Bearer SECRET"), "{line}");
+    }
+}
+
+#[test]
 fn a_context_finds_its_token_from_every_directory() {
     let server = recorder();
     let contexts = Contexts::new();
