@@ -9,7 +9,7 @@ pub(crate) mod contexts;
 mod credential;
 pub(crate) mod explain;
 pub(crate) mod folder;
-mod name;
+pub(crate) mod name;
 pub(crate) mod nearest;
 pub(crate) mod server;
 pub(crate) mod trust;

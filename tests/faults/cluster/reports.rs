@@ -75,7 +75,7 @@ async fn corrupt_streams_are_named_block_no_others_and_can_be_deleted() {
     assert!(stream(&copy, &names[2]).text().await == format!("[{message},{message}]"));
     stream(&copy, &names[1]).head().await.expect(404);
     refused(run("log export NATS"), "is corrupt");
-    run("log export NATS --prefix whole").unwrap();
+    run("log export NATS --prefix whole*").unwrap();
 
     let node = cluster.node("n1");
     node.until_shards(&[("n1", SHARDS)]).await;

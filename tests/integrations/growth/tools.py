@@ -124,9 +124,9 @@ def kill_and_repeat(line, result=None):
     return measure(line)
 
 
-def digest(folder, prefix=""):
+def digest(folder, *flags):
     """Hashes streams and messages, without the record of a restore."""
-    command = [BINARY, "log", "export", folder, "--prefix", prefix]
+    command = [BINARY, "log", "export", folder, *flags]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as export:
         result = hashlib.sha256()
         for line in export.stdout:
@@ -153,7 +153,7 @@ def assert_bounded_files(folder, limit):
 
 def back_up_a_cluster():
     """Moves the large stream into a cluster, and backs that up."""
-    measure("log export data --prefix large -o large.jsonl")
+    measure("log export data --prefix large* -o large.jsonl")
     options = ["-js", "-sd=nats", "-a=127.0.0.1", "-p=-1", "-l=nats.log", "--ports_file_dir=."]
     with subprocess.Popen([os.environ["STREAMKEEPER_NATS"], *options]) as nats:
         try:
@@ -165,7 +165,7 @@ def back_up_a_cluster():
             nats.kill()
     assert_nothing_is_left()
     assert_bounded_files("of-cluster", MAX_IMPORTED_BYTES)
-    assert digest("of-cluster", "large") == digest("data", "large")
+    assert digest("of-cluster", "--prefix=large*") == digest("data", "--prefix=large*")
 
 
 def exercise(streams):
@@ -186,7 +186,7 @@ def exercise(streams):
         # These hold some parts of files, however many streams there are.
         assert kill_and_repeat(f"backup {server.admin} {bucket}") < 200 * MIB
         assert kill_and_repeat(f"read {server.url}/large") < 100 * MIB
-        assert kill_and_repeat(f"log export {server.url} --prefix large -o url.jsonl") < 100 * MIB
+        assert kill_and_repeat(f"log export {server.url} --prefix large* -o url.jsonl") < 100 * MIB
     assert kill_and_repeat(f"restore {bucket} fetched") < max(200 * MIB, 2 * of_server)
     assert_nothing_is_left()
 

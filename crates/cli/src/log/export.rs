@@ -14,6 +14,7 @@ use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_export};
 use crate::cluster::{self, NatsFlags};
 use crate::progress;
 use crate::remote::connection::{AT_ONCE, Access};
+use crate::remote::name::bounded_prefix;
 use crate::terminal;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::{counted, for_shell, note};
@@ -38,10 +39,14 @@ pub(crate) struct Export {
     #[arg(value_name = "DIR|URL")]
     source: PathBuf,
 
-    /// Only export streams whose names start with this prefix. If one of them is a fork, an export
-    /// of a directory also includes its source
-    #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
-    prefix: String,
+    /// Only export the streams below a prefix such as users/ada/. For all names that begin with a
+    /// text, add a star: 'logs-*'
+    ///
+    /// If one of them is a fork, an export of a directory or a cluster also contains its whole
+    /// source, with the messages that the fork has not inherited. To hand the streams to someone
+    /// who may not read the source, export them from a URL.
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
 
     /// Output: a new file, which only you can read, a device, a FIFO, or - for standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
@@ -70,6 +75,10 @@ impl Export {
     }
 
     fn export(&self) -> Result<(), Failure> {
+        let prefix = self.prefix.as_deref().map(bounded_prefix).transpose();
+        let prefix =
+            prefix.map_err(|failure| failure.then("To export all streams, omit --prefix"))?;
+        let prefix = prefix.as_deref().unwrap_or_default();
         // Never replaced, not even with `--force`: a file of this name may have the API keys.
         if let Some(keys) =
             self.webhook_keys.as_ref().filter(|it| it.exists() || **it == self.output)
@@ -91,43 +100,45 @@ impl Export {
             )));
         }
         let ExportReport { streams, bytes, ancestors } = match target {
-            Target::Stdout => self.write(&mut BufWriter::new(io::stdout().lock()))?,
-            Target::Special(file) => self.write(&mut BufWriter::new(file))?,
-            Target::File(path) => self.write_file(&path)?,
+            Target::Stdout => self.write(prefix, &mut BufWriter::new(io::stdout().lock()))?,
+            Target::Special(file) => self.write(prefix, &mut BufWriter::new(file))?,
+            Target::File(path) => self.write_file(prefix, &path)?,
         };
         // To standard error, because standard output may be the export.
         let streams = counted(streams, "stream");
         note(format_args!("exported {streams}, {} of messages", ByteSize::b(bytes)));
         for ancestor in ancestors {
-            note(format_args!("included, because forks inherit from it: `{ancestor}`"));
+            note(format_args!(
+                "included with all its messages, because forks inherit from it: `{ancestor}`"
+            ));
         }
         Ok(())
     }
 
-    fn write_file(&self, path: &Path) -> Result<ExportReport, Failure> {
+    fn write_file(&self, prefix: &str, path: &Path) -> Result<ExportReport, Failure> {
         let with_name = |error: io::Error| {
             Failure::general(format!("cannot write {}: {error}", durable::partial(path).display()))
         };
         let (draft, file) = Draft::file(path, durable::PRIVATE).map_err(with_name)?;
         let mut file = BufWriter::new(file);
-        let summary = self.write(&mut file)?;
+        let summary = self.write(prefix, &mut file)?;
         file.flush().map_err(with_name)?;
         draft.finish().map_err(with_name)?;
         Ok(summary)
     }
 
-    fn write(&self, output: &mut impl Write) -> Result<ExportReport, Failure> {
+    fn write(&self, prefix: &str, output: &mut impl Write) -> Result<ExportReport, Failure> {
         let mut output = NamedOutput { output, name: self.output.display().to_string() };
         match (self.nats.of(&self.source), Location::of(&self.source)) {
             (Some(nats), _) => {
                 let keys = self.webhook_keys.as_deref();
-                terminal::block_on(cluster::export(&nats, &self.prefix, keys, &mut output))
+                terminal::block_on(cluster::export(&nats, prefix, keys, &mut output))
             }
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
-            (_, Location::Directory(dir)) => write_log(dir, &self.prefix, &mut output),
+            (_, Location::Directory(dir)) => write_log(dir, prefix, &mut output),
             (_, Location::Server(url)) => terminal::block_on(async {
                 let client = self.access.concurrent(&self.access.client(url)?, AT_ONCE)?;
-                remote_export::write(&client, &self.prefix, &mut output).await
+                remote_export::write(&client, prefix, &mut output).await
             }),
         }
     }
@@ -142,10 +153,12 @@ fn write_log(dir: &Path, prefix: &str, output: &mut impl Write) -> Result<Export
         Ok(report) => Ok(report),
         Err(ExportError::Open(error)) if !dir.exists() => {
             let name = dir.to_string_lossy();
+            let prefix = format!("{name}*");
+            let prefix = for_shell(&prefix);
             let name = for_shell(&name);
             Err(Failure::general(refused(dir, &error)).then(format!(
                 "The source is a data directory or a URL. For streams of a running server, use \
-                 `streamkeeper log export http://localhost:4437 --prefix {name}`; `streamkeeper read {name}` prints the data of one"
+                 `streamkeeper log export http://localhost:4437 --prefix {prefix}`; `streamkeeper read {name}` prints the data of one"
             )))
         }
         Err(ExportError::Open(error)) => Err(Failure::general(refused(dir, &error))),

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use streamkeeper_client::{Client, RetryPolicy, Stream, Value};
-use streamkeeper_protocol::Prefix;
 
 use super::address::base;
 use super::folder::Folder;
@@ -153,17 +152,10 @@ impl Connection {
         Ok((client, folder))
     }
 
-    /// The server and a prefix below which data is removed. It must end at a boundary, and must not
-    /// cover all names, because an unset variable of a script could cause that.
+    /// The server and a [prefix](name::bounded_prefix) below which data is removed.
     pub(crate) fn locate_removal(&self, prefix: &str) -> Result<(Client, String), Failure> {
-        let covers_all = || Failure::usage("--prefix must not be empty, or cover all names");
-        if prefix.is_empty() {
-            return Err(covers_all());
-        }
-        let prefix =
-            Prefix::new(prefix).map_err(|error| Failure::usage(error).after("--prefix"))?;
-        let (client, prefix) = self.locate_prefix(prefix.as_str())?;
-        if prefix.is_empty() { Err(covers_all()) } else { Ok((client, prefix)) }
+        let (client, prefix) = self.locate_prefix(&name::bounded_prefix(prefix)?)?;
+        if prefix.is_empty() { Err(name::covers_all()) } else { Ok((client, prefix)) }
     }
 
     fn locate_by(

@@ -1,6 +1,7 @@
 //! The name of a stream on the command line: its path or its URL.
 
 use percent_encoding::percent_decode_str;
+use streamkeeper_protocol::Prefix;
 
 use super::address;
 use crate::terminal::exit::{Failure, MOUNT};
@@ -70,6 +71,22 @@ pub(crate) fn read_prefix(name: &str, base: &str) -> Result<Named, Failure> {
             Err(Failure::usage(format!("{name}: expected the URL of a stream, without a query")))
         }
     }
+}
+
+/// Checks a --prefix that removes data or hands it out, and returns it without its star. It must end
+/// at a boundary, and must not cover all names, because an unset variable of a script could cause
+/// that.
+pub(crate) fn bounded_prefix(written: &str) -> Result<String, Failure> {
+    if written.trim_suffix('*').trim_matches('/').is_empty() {
+        return Err(covers_all());
+    }
+    let prefix = Prefix::new(written).map_err(|error| Failure::usage(error).after("--prefix"))?;
+    Ok(prefix.into_string())
+}
+
+/// The refusal of a [`bounded_prefix`] that covers all names.
+pub(super) fn covers_all() -> Failure {
+    Failure::usage("--prefix must not be empty, or cover all names")
 }
 
 /// The name with its scheme, if it is a URL.

@@ -40,6 +40,39 @@ fn a_prefix_that_removes_data_ends_at_a_boundary() {
 }
 
 #[test]
+fn the_prefix_of_an_export_ends_at_a_boundary() {
+    let home = tempfile::tempdir().unwrap();
+    let data = home.path().to_str().unwrap();
+    let server = Server::start(&["--data-dir", data]);
+    for name in ["users/ada/a", "users/adam/a", "users/bob/a"] {
+        server.does(&["create", name]);
+    }
+    let check = |source: &str| {
+        let export = |prefix| command("", &["log", "export", source, "--prefix", prefix]);
+        for (prefix, cause) in [
+            ("users/ada", "`/` or `*`"),
+            ("users/*/", "no wildcard"),
+            ("", "all names"),
+            ("*", "all names"),
+            ("/", "all names"),
+        ] {
+            let refused = export(prefix).output().unwrap();
+            assert_eq!((refused.status.code(), &*refused.stdout), (Some(2), &b""[..]), "{prefix}");
+            assert!(text(&refused.stderr).contains(cause), "{prefix}: {refused:?}");
+        }
+        for (prefix, expected) in
+            [("users/ada/", [true, false, false]), ("users/ada*", [true, true, false])]
+        {
+            let lines = succeeded(&mut export(prefix));
+            assert_eq!(["/ada/", "/adam/", "/bob/"].map(|user| lines.contains(user)), expected);
+        }
+    };
+    check(&server.url);
+    drop(server);
+    check(data);
+}
+
+#[test]
 fn a_proxy_that_drops_parameters_widens_no_command() {
     let server = with_streams(&["a", "users/one/", "users/one/a", "users/two/a"]);
     server.does(&["sub", "create", "other", "--pattern", "x/*", "--wake-stream", "a"]);

@@ -26,7 +26,7 @@ fn a_mistake_gets_the_command_that_was_meant() {
         ("read a b", "streamkeeper tail A B"),
         ("read room --from message:0", "by `trim` or by retention"),
         ("export room", "streamkeeper log export"),
-        ("log export room", "log export http://localhost:4437 --prefix room"),
+        ("log export room", "log export http://localhost:4437 --prefix 'room*'"),
         ("read room -o json", "a file named json; to choose the format, use --output json"),
     ] {
         assert!(said(line).contains(hint), "{line}: {}", said(line));

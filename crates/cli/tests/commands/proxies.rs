@@ -129,7 +129,7 @@ impl Site {
                 "export",
                 &self.server.url,
                 "--prefix",
-                &format!("{folder}/shut"),
+                &format!("{folder}/shut*"),
             ]);
             std::fs::write(self.dir.path().join(format!("{folder}.export")), export).unwrap();
             self.send("DELETE", &format!("{folder}/shut"), "", "");
@@ -218,7 +218,7 @@ fn commands_that_read_print_everything_or_fail() {
         "head @/open",
         "list @/ --page-size 3",
         "list @/shut --long",
-        "log export URL --prefix @/shut",
+        "log export URL --prefix @/shut*",
     ] {
         site.check(line);
     }

@@ -137,7 +137,7 @@ fn only_an_export_with_a_folded_table_has_version_2() {
     fs::write(home.path().join("all.jsonl"), STORED).expect("it is written");
     run(&["log", "import", "all.jsonl", "data"]);
     for (flags, version, is_folded) in
-        [(["--prefix", "table"], 2, true), (["--prefix", "text"], 1, false)]
+        [(["--prefix", "table*"], 2, true), (["--prefix", "text/"], 1, false)]
     {
         let export = run(&[&["log", "export", "data"], &flags[..]].concat());
         let header = format!("{{\"format\":\"streamkeeper-export\",\"version\":{version},");
