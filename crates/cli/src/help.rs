@@ -19,7 +19,7 @@ const EXAMPLES: &[(&str, [&str; 2])] = &[
     ("erase", ["erase chat --where user=ada", "erase chat now-1 message:12"]),
     ("close", ["close orders", r#"append orders --close '{"last": true}'"#]),
     ("delete", ["delete room", "delete --prefix test/"]),
-    ("fork", ["fork orders test/orders", "fork orders may --at @2026-06-01T00:00:00Z"]),
+    ("fork", ["fork orders test/orders", "fork orders first-100 --at message:100"]),
     (
         "sub create",
         [

@@ -14,7 +14,7 @@ use crate::terminal::exit::{Code, Failure, Outcome, sentences};
 
 /// The accepted forms of a position.
 pub(crate) const POSITIONS: &str = "expected an offset as `read` and `head` show it, \
-    -1 (the beginning), now (the end), now-5, message:5, or a time such as @2026-01-31T12:00:00Z";
+    -1 (the beginning), now (the end), now-5, message:5, or for a start, a time such as @2026-01-31T12:00:00Z";
 
 /// Codes of requests that are refused until data is deleted.
 const FULL: [&str; 2] = ["stream_limit_reached", "quota_exceeded"];

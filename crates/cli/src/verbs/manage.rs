@@ -162,8 +162,8 @@ pub(crate) struct Fork {
     stream: String,
 
     /// Position in the source at which the fork begins: an offset, `-1` (the beginning), `now` or
-    /// `@TIME`. Default: the end of the source
-    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    /// `message:5` (before the message with this number). Default: the end of the source
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, value_parser = position::parse_end)]
     at: Option<String>,
 
     #[command(flatten)]

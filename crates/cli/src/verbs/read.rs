@@ -48,9 +48,9 @@ pub(crate) struct Read {
     )]
     from: String,
 
-    /// End position: an offset, `now` (the end of the stream when the command starts), `message:5`
-    /// or `@TIME`
-    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    /// End position: an offset, `now` (the end of the stream when the command starts) or
+    /// `message:5` (before the message with this number). A time is not exact enough
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true, value_parser = position::parse_end)]
     until: Option<String>,
 
     /// Maximum number of lines to print. A JSON message is one line

@@ -100,6 +100,19 @@ fn a_proxy_that_drops_parameters_widens_no_command() {
 }
 
 #[test]
+fn a_time_can_start_a_read_but_cannot_end_data() {
+    let server = with_streams(&["a"]);
+    for line in [&["read", "a", "--until"][..], &["fork", "a", "b", "--at"]] {
+        let refused = server.run(&[line, &["@2100-01-01T00:00:00Z"]].concat());
+        assert_eq!((refused.status.code(), &*refused.stdout), (Some(2), &b""[..]), "{refused:?}");
+        assert!(text(&refused.stderr).contains("message:N"), "{refused:?}");
+    }
+    assert_eq!(server.does(&["list"]), "a\n");
+    let first = ["read", "a", "--from", "@2001-01-01T00:00:00Z", "--until", "message:1"];
+    assert_eq!(server.does(&first), "{\"n\":10}\n");
+}
+
+#[test]
 fn a_follower_behind_a_proxy_that_drops_the_query_repeats_nothing() {
     let server = Server::in_memory(&[]);
     server.does(&["create", "log", "--data", "once"]);

@@ -252,8 +252,7 @@ fn a_read_ends_at_the_offset_that_was_asked_for() {
         assert_eq!(server.does(&["read", name, "--until", "now"]), all);
         assert_eq!(server.does(&["read", name, "--until", "-1"]), "");
         assert_eq!(server.does(&["read", name, "--until", "now-2"]), lines[..58].concat());
-        assert_eq!(server.does(&["read", name, "--until", "@2001-01-01T00:00:00Z"]), "");
-        assert_eq!(server.does(&["read", name, "--until", "@2100-01-01T00:00:00Z"]), all);
+        assert_eq!(server.does(&["read", name, "--until", "message:7"]), lines[..7].concat());
         // The offset of another server.
         let plain = format!("{}_{}", "0".repeat(16), ends[2].split('_').nth(1).expect("a half"));
         assert!(!server.run(&["read", name, "--until", &plain]).status.success());
@@ -272,14 +271,16 @@ fn a_fork_leaves_its_source_at_any_position() {
     server.does(&["create", "a", "--data", "one"]);
     server.does(&["append", "a", "two"]);
     for (number, (at, data)) in
-        [("-1", ""), ("now", "one\ntwo\n"), ("now-1", "one\n")].iter().enumerate()
+        [("-1", ""), ("now", "one\ntwo\n"), ("now-1", "one\n"), ("message:1", "one\n")]
+            .iter()
+            .enumerate()
     {
         let name = format!("fork{number}");
         server.does(&["fork", "a", &name, "--at", at]);
         assert_eq!(server.does(&["read", &name]), *data, "{at}");
     }
-    let wrong = server.run(&["fork", "a", "b", "--at", "@noon"]);
-    assert!(text(&wrong.stderr).contains("--at @noon: expected"), "{}", text(&wrong.stderr));
+    let wrong = server.run(&["fork", "a", "b", "--at", "noon"]);
+    assert!(text(&wrong.stderr).contains("--at noon: expected"), "{}", text(&wrong.stderr));
 }
 
 #[test]
