@@ -13,7 +13,7 @@ use crate::messages::{offsets, position};
 use crate::remote::binding::{self, Binding};
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_nearest;
-use crate::terminal::exit::Failure;
+use crate::terminal::exit::{Code, Failure};
 use crate::terminal::notes::{for_shell, note};
 use crate::terminal::output::Output;
 
@@ -95,7 +95,8 @@ pub(crate) struct Create {
     #[command(flatten)]
     new: NewStream,
 
-    /// Initial data. In a text stream, a missing line ending is added
+    /// Initial data. In a text stream, a missing line ending is added. If the stream exists, the
+    /// data is not stored, and the exit status is 4
     #[arg(long, value_name = "TEXT")]
     data: Option<String>,
 
@@ -107,7 +108,8 @@ pub(crate) struct Create {
     #[arg(long)]
     closed: bool,
 
-    /// Accept an existing stream of the same content type, whatever its other configuration
+    /// Accept an existing stream of the same content type, whatever its other configuration. It does
+    /// not receive --data
     #[arg(long)]
     ensure: bool,
 
@@ -136,12 +138,14 @@ impl Create {
         }
         let create = create.data(data);
         let created = if self.ensure { create.ensure().await? } else { create.await? };
-        report(&stream, &created, self.connection.output)?;
         if has_data && !created.created {
-            note(
-                "--data was not written, because the stream existed already; `streamkeeper append` adds to it",
-            );
+            let unstored = unstored_data(&stream, &created);
+            if !self.ensure {
+                return Err(unstored.then("To accept an existing stream, pass --ensure"));
+            }
+            note(unstored);
         }
+        report(&stream, &created, self.connection.output)?;
         if let Some(name) = stream.path().strip_suffix('/').filter(|_| created.created) {
             note(format_args!(
                 "its name ends with a slash, so it is a different stream from {}",
@@ -150,6 +154,17 @@ impl Create {
         }
         Ok(())
     }
+}
+
+/// Explains why the server has not confirmed --data.
+fn unstored_data(stream: &Stream, found: &Created) -> Failure {
+    let what = if found.may_be_new {
+        "a response was lost, so --data was written only if the stream did not exist before. \
+         `streamkeeper read` shows it"
+    } else {
+        "--data was not written, because the stream existed already. `streamkeeper append` adds to it"
+    };
+    Failure::new(Code::Conflict, format!("{}: {what}", stream.url()))
 }
 
 /// Create a stream that begins with another one's data

@@ -344,10 +344,15 @@ fn the_hint_of_a_list_can_be_pasted() {
 #[test]
 fn data_of_a_stream_that_exists_is_not_dropped_in_silence() {
     let server = Server::in_memory(&[]);
-    let create = |data: &str| text(&server.run(&["create", "a", "--data", data]).stderr);
-    assert!(!create("one").contains("not written"));
-    let said = create("two");
-    assert!(said.contains("--data was not written") && said.contains("append"), "{said}");
+    let create = ["create", "a", "--data", "one"];
+    assert!(!server.takes(&create, b"").contains("not written"));
+    for (flags, code) in [(&[][..], 4), (&["--output", "json"], 4), (&["--ensure"], 0)] {
+        let again = server.run(&[&create, flags].concat());
+        assert_eq!((again.status.code(), &*again.stdout), (Some(code), &b""[..]), "{again:?}");
+        let said = text(&again.stderr);
+        assert!(said.contains("--data was not written") && said.contains("append"), "{said}");
+    }
+    server.does(&["create", "a"]);
     assert_eq!(server.does(&["read", "a"]), "one\n");
     let said = text(&server.run(&["create", "logs/app/"]).stderr);
     assert!(said.contains("a different stream from logs/app"), "{said}");
