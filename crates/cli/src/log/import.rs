@@ -29,7 +29,8 @@ use crate::terminal::notes::{counted, note};
 /// An import into a URL creates each stream and writes its data exactly once. Existing streams are
 /// not changed, but after a lost response, an empty one with the same settings counts as new. The
 /// whole file is checked before anything is written. It needs an export of a URL, or of a directory
-/// without forks.
+/// without forks. It assigns new offsets, and omits erased JSON messages. Unless a stream is JSON,
+/// it joins the messages into larger ones.
 ///
 /// If the connection is lost, repeat the command, for a URL with --replace. Input from a pipe needs
 /// room for a copy in TMPDIR.

@@ -1,5 +1,5 @@
-//! The line of a stream in a server's export, which is also the part of that line in a log's export
-//! that a server can import. Pure.
+//! The lines of a server's export, which are also the part of a log's export that a server can
+//! import. Pure.
 //!
 //! ```text
 //! {"format":"durable-streams-export","version":1,"streams":2}
@@ -16,10 +16,23 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 /// Name prefix of the server's internal streams, which include the subscriptions.
 const RESERVED: &str = "__ds/";
 const SUBSCRIPTIONS: &str = "__ds/subscriptions/";
+
+/// The messages of a JSON array in stored form, without the blanks of erased and left out ones. Only
+/// its padding distinguishes a blank from a value, and a server removes the padding of an append.
+pub(super) fn without_blanks(array: &[u8]) -> serde_json::Result<Vec<&RawValue>> {
+    let mut messages: Vec<&RawValue> = serde_json::from_slice(array)?;
+    messages.retain(|message| {
+        let text = message.get();
+        let end = text.as_ptr().addr() - array.as_ptr().addr() + text.len();
+        !(matches!(text, "null" | "0") && matches!(array.get(end), Some(b' ' | b'\t')))
+    });
+    Ok(messages)
+}
 
 /// A stream.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

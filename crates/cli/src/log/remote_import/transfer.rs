@@ -3,14 +3,13 @@
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
-use serde_json::value::RawValue;
 use streamkeeper_client::{
     AppendError, Client, CreateError, Created, Metadata, RequestError, RetentionLimits, Stream,
     StreamError, WriterError,
 };
-use streamkeeper_protocol::{Offset, blank};
+use streamkeeper_protocol::Offset;
 
-use crate::log::lines::{StreamLine, Time};
+use crate::log::lines::{StreamLine, Time, without_blanks};
 use crate::messages::items::is_json;
 use crate::terminal::Interruption;
 use crate::terminal::exit::{Code, Failure};
@@ -177,11 +176,10 @@ impl Transfer {
                 writer.append(data).await?;
                 continue;
             }
-            let data = blank::without_left_out(&data.into());
             // Each message ends with a comma, but an array has none after the last one.
             let inside = data.trim_suffix(b",");
             let array = [b"[", inside, b"]"].concat();
-            let items: Vec<&RawValue> = serde_json::from_slice(&array)
+            let items = without_blanks(&array)
                 .map_err(|error| Failure::general(format!("`{}`: {error}", stream.path())))?;
             for item in items {
                 writer.append(item.get().to_owned()).await?;

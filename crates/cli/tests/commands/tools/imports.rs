@@ -93,6 +93,26 @@ fn a_client_that_may_not_append_replaces_nothing() {
 }
 
 #[test]
+fn an_erased_message_does_not_return_as_a_value() {
+    let home = tempfile::tempdir().expect("a directory");
+    let data = home.path().to_str().expect("a path of UTF-8");
+    let source = Server::start(&["--data-dir", data]);
+    let messages = r#"[10,0,null,42,{"user":"bob"},"0 ,",[0,null],"last"]"#;
+    source.does(&["create", "some", "--json", "--data", messages]);
+    source.does(&["erase", "some", "message:0", "message:3..message:5", "message:7"]);
+    source.does(&["create", "all", "--json", "--data", "[10,20]", "--closed"]);
+    source.does(&["erase", "all", "--all"]);
+    let of_url = source.does(&["log", "export", &source.url]);
+    drop(source);
+    let target = Server::in_memory(&[]);
+    for export in [of_url, target.does(&["log", "export", data])] {
+        assert!(replace(&target, &export).status.success());
+        assert_eq!(target.does(&["read", "some"]), "0\nnull\n\"0 ,\"\n[0,null]\n");
+        assert_eq!(target.does(&["read", "all"]), "");
+    }
+}
+
+#[test]
 fn an_export_is_imported_from_a_named_pipe() {
     let server = Server::in_memory(&[]);
     server.takes(&["log", "import", "/dev/stdin", &server.url], export().as_bytes());
