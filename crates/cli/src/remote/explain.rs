@@ -16,11 +16,6 @@ use crate::terminal::exit::{Code, Failure, Outcome, sentences};
 pub(crate) const POSITIONS: &str = "expected an offset as `read` and `head` show it, \
     -1 (the beginning), now (the end), now-5, message:5, or for a start, a time such as @2026-01-31T12:00:00Z";
 
-/// Codes of requests that are refused until data is deleted.
-const FULL: [&str; 2] = ["stream_limit_reached", "quota_exceeded"];
-
-const FULL_STREAM_HINT: &str = "Write to another stream, or create it with a higher --max-bytes";
-const FULL_QUOTA_HINT: &str = "Delete streams that are no longer needed, or ask for a higher quota";
 const UNAUTHORIZED_HINT: &str = "Set STREAM_AUTH or --token-file to a valid token";
 const FORBIDDEN_HINT: &str = "Set another token with STREAM_AUTH or --token-file; \
     `streamkeeper key --help` explains the grants";
@@ -78,6 +73,18 @@ fn forbidden(context: &RequestContext, code: Option<&str>, detail: &str) -> Stri
         return format!("forbidden (403): {detail}");
     }
     format!("forbidden (403): {detail}. The request needs {}", grant(context))
+}
+
+/// The next step if an error code says that a stream or a quota is full.
+fn full_hint(code: &str) -> Option<&'static str> {
+    Some(match code {
+        "stream_limit_reached" => "Write to another stream, or create it with a higher --max-bytes",
+        "quota_exceeded" => "Delete streams that are no longer needed, or ask for a higher quota",
+        "stream_full" => {
+            "Without --producer, `append` does not count towards the limit of producers"
+        }
+        _ => return None,
+    })
 }
 
 /// Whether a request has failed without a response from the server, whose errors have a code.
@@ -153,9 +160,8 @@ impl From<RequestError> for Failure {
                 (Code::Unavailable, context, what, "Try again later")
             }
             RequestError::Server { context, code: Some(code), detail, .. }
-                if FULL.contains(&code.as_str()) =>
+                if let Some(next) = full_hint(&code) =>
             {
-                let next = if code == FULL[0] { FULL_STREAM_HINT } else { FULL_QUOTA_HINT };
                 (Code::Unavailable, context, format!("full: {detail}"), next)
             }
             // Data that is not JSON is no error of the command line.

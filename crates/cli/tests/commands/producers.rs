@@ -10,7 +10,8 @@ use streamkeeper_storage::{Entry, Storage};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
 
 use crate::kit::Server;
-use crate::kit::client::{read_head, text};
+use crate::kit::client::{command, read_head, text};
+use crate::kit::proxy::Proxy;
 
 /// Appends lines to the JSON stream `log` as the job `job`.
 const JOB: [&str; 5] = ["append", "log", "--json", "--producer", "job"];
@@ -137,4 +138,21 @@ async fn idle_runs_of_append_use_no_quota() {
     server.does(&["append", "log", "two"]);
     assert!(!server.run(&["append", "log", "three", "--retry-for", "0s"]).status.success());
     assert_eq!(server.does(&["read", "log"]), "one\ntwo\n");
+}
+
+#[test]
+fn only_data_that_is_too_large_gets_the_advice_to_raise_the_limit() {
+    let server = Server::in_memory(&[]);
+    let proxy = Proxy::start(&server.url);
+    for (problem, code, advice) in [
+        (r#"{"code":"stream_full","detail":"500000 producers"}"#, 6, "Without --producer"),
+        (r#"{"code":"body_too_large","detail":"too large"}"#, 1, "--max-body"),
+    ] {
+        let answer = ("413 Content Too Large", "application/problem+json", problem);
+        proxy.set(move |head| head.starts_with("POST").then_some(answer));
+        let refused = command(&proxy.origin, &JOB).arg("1").output().expect("it runs");
+        let said = text(&refused.stderr);
+        assert!(refused.status.code() == Some(code) && said.contains(advice), "{said}");
+        assert_eq!(said.contains("--max-body"), advice == "--max-body", "{said}");
+    }
 }

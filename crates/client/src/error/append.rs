@@ -90,7 +90,7 @@ pub enum AppendError {
         /// The end of the stream.
         next_offset: Option<StreamOffset>,
     },
-    /// The data exceeds the server's size limit, or the stream is full.
+    /// The data exceeds the server's size limit.
     #[error("{context}: too large: {detail}")]
     TooLarge {
         /// The failed request.
@@ -131,7 +131,10 @@ impl AppendError {
             _ if response.is_replaced() => Self::Replaced { context },
             StatusCode::NOT_FOUND => Self::NotFound { context },
             StatusCode::GONE => Self::Deleted { context },
-            StatusCode::PAYLOAD_TOO_LARGE => Self::TooLarge { context, detail: response.detail() },
+            // A full stream has this status too, but smaller data does not help.
+            StatusCode::PAYLOAD_TOO_LARGE if response.code().as_deref() != Some("stream_full") => {
+                Self::TooLarge { context, detail: response.detail() }
+            }
             StatusCode::PRECONDITION_FAILED => {
                 Self::OffsetMismatch { context, next_offset: response.next_offset() }
             }
