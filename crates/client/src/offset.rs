@@ -68,7 +68,7 @@ impl StreamOffset {
     /// The message with this number. The first message of a stream has number 0, and messages that
     /// were removed keep their numbers. A number after the end reads from the end.
     ///
-    /// This is an extension: other servers, and versions before it, reject the request.
+    /// This is an extension: other servers reject the request.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

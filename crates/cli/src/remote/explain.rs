@@ -23,8 +23,7 @@ const CONFINED_HINT: &str = "Name each stream instead";
 const NO_SERVER_HINT: &str = "Is the server running? `streamkeeper serve` starts one; \
     --url or STREAM_URL names another";
 const NO_LISTING_HINT: &str = "Check the URL. Listing may be disabled, and other servers of the \
-    protocol lack it. A proxy must pass the query on, and the server must not be older than this \
-    command.";
+    protocol lack it. A proxy must pass the query on.";
 const REPLACED: &str = "the stream was deleted and created again (stream_replaced), and this \
     command belongs to the earlier one. `streamkeeper head` shows the new one.";
 const OFFSET_LOST: &str = "the offset belongs to an earlier stream with this name, to another stream \

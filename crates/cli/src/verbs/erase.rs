@@ -83,9 +83,8 @@ const ALL: &str = "-1..now";
 /// The messages that cannot be read any more.
 const DELETED: &str = "deleted";
 
-/// The next steps if the server refuses the user's positions, or those of this command.
+/// The next step if the server refuses a position.
 const POSITIONS: &str = "Name messages as OFFSET-1, now-1, message:7 or message:7..message:9";
-const UPGRADE: &str = "Upgrade the server to the version of this command";
 
 /// Codes of errors whose details say what happened and what to do: those of the server's state, and
 /// those of the command line.
@@ -109,11 +108,10 @@ impl Erase {
             futures::stream::iter(checks).buffered(AT_ONCE).try_collect::<()>().await?;
         }
         let selected = self.conditions.map_or(stream.clone(), |only| only.select(&stream));
-        let next = if self.messages.is_empty() { UPGRADE } else { POSITIONS };
         let unnamed = if self.deleted { DELETED } else { ALL };
         let messages = if self.messages.is_empty() { vec![unnamed.into()] } else { self.messages };
         let is_deleted = messages == [DELETED];
-        let erased = erase(&selected, messages, self.connection.long_timeout(), next).await;
+        let erased = erase(&selected, messages, self.connection.long_timeout()).await;
         let erased = or_nearest(&client, &path, erased).await?;
         if is_deleted && path.contains('*') {
             note(
@@ -141,7 +139,7 @@ impl Erase {
         };
         bar.finish_and_clear();
         let mut result = json!({"url": client.url(), "prefix": prefix});
-        if let Some(warning) = erased.map_err(|error| explained(error.into(), UPGRADE))?.warning {
+        if let Some(warning) = erased.map_err(|error| explained(error.into()))?.warning {
             note(format_args!("warning: {}", warning.escape_debug()));
             result["warning"] = warning.into();
         }
@@ -153,14 +151,9 @@ impl Erase {
     }
 }
 
-async fn erase(
-    stream: &Stream,
-    messages: Vec<String>,
-    limit: Duration,
-    next: &str,
-) -> Result<Erased, Failure> {
+async fn erase(stream: &Stream, messages: Vec<String>, limit: Duration) -> Result<Erased, Failure> {
     match progress::with_time("erasing", timeout(limit, stream.erase(messages))).await {
-        Ok(erased) => erased.map_err(|error| explained(error, next)),
+        Ok(erased) => erased.map_err(explained),
         Err(_) => {
             let what = format!("{}: the erasure has not finished within {limit:?}", stream.url());
             Err(Failure::new(Code::Unavailable, what).then("Repeat it without --retry-for"))
@@ -204,13 +197,13 @@ async fn expect_single_lines(stream: &Stream, messages: &str) -> Result<(), Fail
     }
 }
 
-/// Adds `next` for a refused position, and the next step for a server without the extension.
-fn explained(error: StreamError, next: &str) -> Failure {
+/// Adds the next step for a refused position, and for a server without the extension.
+fn explained(error: StreamError) -> Failure {
     match error {
         StreamError::Request(RequestError::Server { code: Some(code), detail, .. })
             if code == "invalid_offset" =>
         {
-            Failure::usage(detail).then(next)
+            Failure::usage(detail).then(POSITIONS)
         }
         StreamError::Request(RequestError::Server {
             context, code: Some(code), detail, ..
