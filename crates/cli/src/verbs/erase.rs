@@ -5,7 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
-use streamkeeper_client::{EraseProgress, Erased, ReadError, RequestError, Stream, StreamError};
+use streamkeeper_client::{
+    Client, EraseProgress, Erased, ReadError, RequestError, Stream, StreamError,
+};
 use tokio::time::timeout;
 
 use super::manage::print_object;
@@ -25,7 +27,7 @@ use crate::terminal::notes::note;
 ///
 /// JSON becomes `null`, text spaces, and other data zeros. Offsets and message numbers stay.
 /// Messages that were trimmed leave the disk, too. For a deleted stream, use --deleted; for
-/// all deleted streams of an account, --deleted --prefix users/ada/.
+/// all deleted streams of an account, --deleted users/ada/.
 ///
 /// The server rewrites files, which can take minutes. The command gives up on a silent server
 /// within two minutes. With --retry-for TIME, it waits for one stream at most TIME or 30s, whichever
@@ -50,7 +52,7 @@ pub(crate) struct Erase {
     all: bool,
 
     /// Erase only what cannot be read any more: the deleted and expired streams of this name, and
-    /// trimmed messages
+    /// trimmed messages. A name that ends with a slash also covers all names below it
     #[arg(long, conflicts_with_all = ["messages", "conditions", "all", "incarnation"])]
     deleted: bool,
 
@@ -94,13 +96,25 @@ const REFUSALS: [&str; 4] =
 
 impl Erase {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let Some(name) = &self.stream else { return self.erase_below().await };
+        let Some(name) = &self.stream else {
+            let (client, prefix) = self.locate_prefix()?;
+            return self.erase_below(&client, &prefix).await;
+        };
         if self.messages.is_empty() && self.conditions.is_none() && !self.all && !self.deleted {
             return Err(Failure::usage(
                 "name the messages to erase, such as now-1 or message:7, or give --where 'user=ada', --all or --deleted",
             ));
         }
         let (client, path) = self.connection.locate(name)?;
+        if self.deleted && path.contains('*') {
+            return Err(Failure::usage(format!(
+                "{name}: `*` is no wildcard in a name. Nothing was erased. To cover all names below \
+                 users/ada/, pass users/ada/; for all that begin with a text, --prefix 'TEXT*'."
+            )));
+        }
+        if self.deleted && path.ends_with('/') {
+            return self.erase_below(&client, &path).await;
+        }
         let stream = self.binding.apply(client.stream(&path)).await?;
         if !self.all_lines && !self.messages.is_empty() && is_text(&stream).await? {
             let reader = self.connection.concurrent(&client, AT_ONCE)?.stream(&path);
@@ -113,29 +127,27 @@ impl Erase {
         let is_deleted = messages == [DELETED];
         let erased = erase(&selected, messages, self.connection.long_timeout()).await;
         let erased = or_nearest(&client, &path, erased).await?;
-        if is_deleted && path.contains('*') {
-            note(
-                "warning: `*` is not a wildcard, so only this one name is covered. To cover all \
-                  names below users/ada/, pass --prefix users/ada/",
-            );
-        }
         report(&stream, erased, is_deleted, self.connection.output)
     }
 
-    /// Erases what is deleted below the prefix, or under all names.
-    async fn erase_below(&self) -> Result<(), Failure> {
-        let (client, prefix) = match &self.prefix {
+    /// The server, and the beginning of the names that --prefix or --all-streams covers.
+    fn locate_prefix(&self) -> Result<(Client, String), Failure> {
+        match &self.prefix {
             Some(prefix) => self.connection.locate_removal(prefix).map_err(|failure| {
                 failure.then("Nothing was erased. To cover all names, pass --all-streams")
-            })?,
-            None => (self.connection.client()?, String::new()),
-        };
+            }),
+            None => Ok((self.connection.client()?, String::new())),
+        }
+    }
+
+    /// Erases what is deleted under the names that begin with a prefix.
+    async fn erase_below(&self, client: &Client, prefix: &str) -> Result<(), Failure> {
         let bar = progress::bytes();
         let show = |EraseProgress { done, total, .. }| progress::show(&bar, done, total);
-        let folder = Folder::of(&client, &prefix);
+        let folder = Folder::of(client, prefix);
         let erased = match &*folder.rest {
             "" => folder.client.erase_deleted_by_prefix(None, show).await,
-            _ => client.erase_deleted_by_prefix(Some(&prefix), show).await,
+            _ => client.erase_deleted_by_prefix(Some(prefix), show).await,
         };
         bar.finish_and_clear();
         let mut result = json!({"url": client.url(), "prefix": prefix});

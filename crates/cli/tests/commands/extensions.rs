@@ -274,8 +274,26 @@ fn all_that_is_deleted_below_a_prefix_is_erased() {
         let said = text(&server.run(&["erase", "--deleted", names]).stderr);
         assert!(said.starts_with("erased: all that was deleted below http://"), "{said}");
     }
-    let said = text(&server.run(&["erase", "--deleted", "users/ada/*"]).stderr);
-    assert!(said.starts_with("warning: `*` is not a wildcard"), "{said}");
+}
+
+#[test]
+fn the_name_of_a_folder_erases_all_that_is_deleted_in_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&["--data-dir", dir.path().to_str().unwrap()]);
+    // The fork keeps the data, so only an erasure that covers the stream fails.
+    server.does(&["create", "users/ada/chat", "--data", "secret"]);
+    server.does(&["fork", "users/ada/chat", "copy"]);
+    server.does(&["delete", "users/ada/chat"]);
+    for folder in ["users/ada/", "users/", &format!("{}/v1/stream/users/ada/", server.url)] {
+        refused(&server, &["erase", "--deleted", folder], 1, "fork \"copy\"");
+    }
+    for pattern in ["users/ada/*", "users/a*", "users/*/", "users/*/chat", "*"] {
+        refused(&server, &["erase", "--deleted", pattern], 2, "Nothing was erased");
+    }
+    server.does(&["erase", "--deleted", "users/ad/"]);
+    server.does(&["delete", "copy"]);
+    let said = server.takes(&["erase", "--deleted", "users/ada/"], b"");
+    assert!(said.starts_with("erased: all that was deleted below http://"), "{said}");
 }
 
 #[test]
