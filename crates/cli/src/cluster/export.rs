@@ -34,8 +34,6 @@ struct Outline {
     version: u64,
     /// The positions of the messages that the stream stores itself.
     span: (u64, u64),
-    /// Whether it needs version 2 of the export.
-    is_newer: bool,
     /// For a fork: its source, and the last stream whose data it inherits.
     origin: Option<(StreamId, Option<StreamId>)>,
     forks: BTreeSet<StreamId>,
@@ -175,8 +173,7 @@ impl ClusterExport {
     pub(crate) async fn write(&mut self, output: &mut dyn Write) -> Result<bool, Failure> {
         let outlines = &self.outlines;
         let total = outlines.values().map(Outline::bytes).sum();
-        let version = if outlines.values().any(|outline| outline.is_newer) { 2 } else { 1 };
-        let mut writer = Some(ExportWriter::new(output, version, outlines.len() as u64, total)?);
+        let mut writer = Some(ExportWriter::new(output, outlines.len() as u64, total)?);
         let mut write = |part: Part<'_>| match (part, &mut writer) {
             (Part::Stream(stream), Some(writer)) => writer.stream(stream),
             (Part::Messages(chunk), Some(writer)) => writer.messages(chunk),
@@ -255,7 +252,6 @@ impl Outline {
             name,
             version: state.version,
             span: (state.kept().max(origin.map_or(0, |origin| origin.point())), state.tail),
-            is_newer: state.config.folded || state.epochs.points().next().is_some(),
             origin: origin.map(|it| (it.source_id, it.lineage.last().map(|ancestor| ancestor.id))),
             forks: state.forks.keys().copied().collect(),
         }
@@ -358,7 +354,6 @@ mod tests {
                 name: StreamName::new(&name.to_string()).expect("a name"),
                 version: 1,
                 span: (0, 0),
-                is_newer: false,
                 origin: origin.next().map(|source| (source, origin.next())),
                 forks: forks.chars().map(id).collect(),
             };

@@ -176,7 +176,7 @@ fn every_command_rejects_data_of_newer_versions_and_leaves_it_unchanged() {
         fs::read_to_string(&keys).expect("the keys").replace("\"version\": 1", "\"version\": 7");
     fs::write(&keys, newer.replace("\"keys\"", "\"chains\"")).expect("newer keys");
     let export = fs::read_to_string(home.join("all.jsonl")).expect("the export");
-    fs::write(home.join("all.jsonl"), export.replacen("\"version\":1", "\"version\":8", 1))
+    fs::write(home.join("all.jsonl"), export.replacen("\"version\":4", "\"version\":8", 1))
         .expect("a newer export");
     let before = fs::read(&keys).expect("the keys");
     for (command, version) in [

@@ -2,7 +2,7 @@
 //! by a line feed).
 //!
 //! ```text
-//! {"format":"streamkeeper-export","version":1,"streams":2,"bytes":11}
+//! {"format":"streamkeeper-export","version":4,"streams":2,"bytes":11}
 //! {"stream":"chat/1","id":"0193...","content_type":"text/plain","ttl_seconds":60, ...}
 //! {"position":0,"lengths":[5,6],"bytes":"aGVsbG8gd29ybGQ="}
 //! {"stream":"chat/2", ...}
@@ -12,8 +12,7 @@
 //! The first line contains the version of the format, the number of streams, and the number of
 //! message bytes, both including the server's notes, because an import verifies them. The last line
 //! repeats the number of streams and adds the CRC-32C (eight hexadecimal digits) of all bytes
-//! before it, so that a truncated or changed file is detected. The version is the lowest one that
-//! has all content of the export; `FORMAT.md` lists them.
+//! before it, so that a truncated or changed file is detected. `FORMAT.md` lists the versions.
 //!
 //! The first key of a line determines its type. Streams are in ascending order of their ids. The
 //! line of a stream contains
@@ -27,7 +26,7 @@
 //! | `max_age_seconds` or `max_age_millis` | the maximum age of its messages, if limited |
 //! | `max_messages`, `max_bytes` | its other retention limits, if it has any |
 //! | `size_limit` | its maximum size in bytes, if there is a limit |
-//! | `folded` | `true` for a folded table; needs version 2 |
+//! | `folded` | `true` for a folded table |
 //! | `created_at`, `touched_at`, `appended_at` | milliseconds since 1970 |
 //! | `closed`, `soft_deleted` | true or false |
 //! | `earliest`, `tail` | positions, in bytes from its beginning |
@@ -35,14 +34,14 @@
 //! | `marks` | with a retention policy: list of `position`, `messages`, `at`, see below |
 //! | `unmarked_since` | with a retention policy: time of the first append after the last mark |
 //! | `version` | number of records folded into it |
-//! | `producers` | list of `id`, `epoch`, `seq`, `last_seen`, `note` (version 4); least recently seen first |
+//! | `producers` | list of `id`, `epoch`, `seq`, `last_seen`, `note`; least recently seen first |
 //! | `last_seq` | the last `Stream-Seq`, in base64, if there was one |
 //! | `origin` | for a fork: its source, see below |
 //! | `forks` | list of `id`, `keeps`: its forks, and the position from which each may read |
 //! | `restore_points` | the run points, which give its later offsets other epochs, if any |
 //! | `damaged` | the reason why it is not served, if a repair has marked it |
 //! | `gaps` | list of `from`, `until`: missing messages, only in a stream that is not served |
-//! | `omitted` | list of `from`, `until`, `messages`: messages that no fork reads; version 3 |
+//! | `omitted` | list of `from`, `until`, `messages`: messages that no fork reads |
 //!
 //! In a stream with a retention policy, each mark gives the position after a message, the number of
 //! messages before it, and the time when the last of them was appended. `origin` has the keys
@@ -68,7 +67,7 @@ use streamkeeper_storage::{CLOCK_NOTE, NOTES_PREFIX, StorageError, Totals};
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::tools::check::{Catalog, Depth, Stream, check_loaded, holes, intact, start};
-use crate::tools::lines::{ExportWriter, Exported, Gap, WITH_NOTES, WITH_OMITTED};
+use crate::tools::lines::{ExportWriter, Exported, Gap};
 
 /// The totals of an export, without the server's notes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -138,21 +137,10 @@ pub fn export_in(
     }
     let (chosen, ancestors) = choose(&catalog, prefix);
     let streams = || chosen.iter().filter_map(|id| catalog.stream(*id));
-    let mut has_omitted = false;
-    let mut has_notes = false;
-    let mut bytes = 0;
-    let mut needs_version_2 = false;
-    for stream in streams() {
-        let Some(state) = &stream.state() else { continue };
-        has_notes |= state.producers.has_notes();
-        has_omitted |= !omitted(stream, state).is_empty();
-        bytes += size(&catalog, stream, state);
-        needs_version_2 |= state.config.folded || state.epochs.points().next().is_some();
-    }
-    let version = if needs_version_2 { 2 } else { 1 };
-    let version = if has_omitted { WITH_OMITTED } else { version };
-    let version = if has_notes { WITH_NOTES } else { version };
-    let mut writer = ExportWriter::new(output, version, chosen.len() as u64, bytes)?;
+    let sizes =
+        streams().filter_map(|stream| Some(size(&catalog, stream, stream.state().as_ref()?)));
+    let bytes = sizes.sum();
+    let mut writer = ExportWriter::new(output, chosen.len() as u64, bytes)?;
     let mut done = 0;
     let mut totals = Totals::default();
     for stream in streams() {

@@ -35,10 +35,8 @@ pub const OF_SERVER: &str = "durable-streams-export";
 /// Maximum size in bytes of the messages in a line, unless a single message is larger.
 pub const LINE_BYTES: usize = 1 << 20;
 
-/// The version of a log's export in which streams may omit messages.
-pub(crate) const WITH_OMITTED: u64 = 3;
-/// The version of a log's export in which producers may have notes.
-pub(crate) const WITH_NOTES: u64 = 4;
+/// The version of the log's exports that this release writes. `FORMAT.md` lists the earlier ones.
+const LOG_VERSION: u64 = 4;
 
 /// The first line. A newer version may have other keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,7 +158,7 @@ impl<R: BufRead> LineReader<R> {
         let line = reader.line()?;
         reader.header = serde_json::from_str(&line).unwrap_or_default();
         let latest = match reader.header.format.as_str() {
-            OF_LOG => WITH_NOTES,
+            OF_LOG => LOG_VERSION,
             OF_SERVER => 1,
             _ => return Err(reader.wrong("the file does not begin as an export")),
         };

@@ -87,7 +87,7 @@ fn an_incomplete_export_is_rejected_and_leaves_no_files() {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let cases = [
         (
-            text.replace("\"version\":1,\"streams\"", "\"version\":5,\"new\""),
+            text.replace("\"version\":4,\"streams\"", "\"version\":5,\"new\""),
             "line 1: the export has version 5",
         ),
         ([&lines[..], &lines[4..5]].concat().concat(), "something follows the last line"),

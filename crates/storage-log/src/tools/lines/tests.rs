@@ -151,7 +151,7 @@ proptest! {
         let lengths: Vec<u32> = messages.iter().map(|message| message.len() as u32).collect();
         let batch = Batch::many(messages.concat().into(), lengths.clone()).unwrap();
         let mut text = Vec::new();
-        let mut writer = ExportWriter::new(&mut text, 1, 0, 0).unwrap();
+        let mut writer = ExportWriter::new(&mut text, 0, 0).unwrap();
         writer.messages(&Chunk { position, batch }).unwrap();
         writer.finish().unwrap();
         let data = DataLine { position: Some(position), lengths, bytes: messages.concat() };
@@ -232,7 +232,7 @@ fn half_of_a_surrogate_pair_is_replaced_only_in_a_json_stream() {
             "producers": [], "forks": [],
         });
         let mut text = Vec::new();
-        let mut writer = ExportWriter::new(&mut text, 1, 1, WRITTEN.len() as u64).unwrap();
+        let mut writer = ExportWriter::new(&mut text, 1, WRITTEN.len() as u64).unwrap();
         writer.stream(&parsed(&line.to_string()).unwrap()).unwrap();
         writer
             .messages(&Chunk { position: 0, batch: Batch::one(WRITTEN.into()).unwrap() })

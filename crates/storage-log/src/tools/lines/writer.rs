@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use streamkeeper_storage::Chunk;
 
 use super::stream::StreamLine;
-use super::{DataLine, Exported, Header, LINE_BYTES, LineWriter, OF_LOG};
+use super::{DataLine, Exported, Header, LINE_BYTES, LOG_VERSION, LineWriter, OF_LOG};
 
 /// Writes the export of a log. The lines do not depend on how the messages are divided into chunks.
 pub struct ExportWriter<W> {
@@ -15,8 +15,9 @@ pub struct ExportWriter<W> {
 
 impl<W: Write> ExportWriter<W> {
     /// Writes the first line, with the exact number of the streams and message bytes that follow.
-    pub fn new(output: W, version: u64, streams: u64, bytes: u64) -> io::Result<Self> {
-        let header = Header { format: OF_LOG.into(), version, streams, bytes: Some(bytes) };
+    pub fn new(output: W, streams: u64, bytes: u64) -> io::Result<Self> {
+        let header =
+            Header { format: OF_LOG.into(), version: LOG_VERSION, streams, bytes: Some(bytes) };
         Ok(Self { lines: LineWriter::new(output, &header)?, pending: DataLine::default() })
     }
 

@@ -26,6 +26,11 @@ fn exported(dir: &Path) -> String {
     String::from_utf8(lines).unwrap()
 }
 
+/// The lines of an export that do not depend on its version: all but the first and the last.
+fn streams_of(export: &str) -> Vec<&str> {
+    export.lines().skip(1).filter(|line| !line.starts_with(r#"{"end":"#)).collect()
+}
+
 /// The position of each message of the first stream of an export.
 fn positions(export: &str) -> Vec<u64> {
     let mut reader = ExportReader::new(export.as_bytes()).unwrap();
@@ -40,10 +45,10 @@ fn the_stored_segment_and_the_stored_export_have_the_same_streams() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("log");
     import(&mut stored_export().as_bytes(), &dir, false, &mut |_, _| {}).unwrap();
-    assert_eq!(exported(&dir), stored_export());
+    assert_eq!(streams_of(&exported(&dir)), streams_of(&stored_export()));
     let segment = dir.join("filed/0000000000000000-0000000000000000-0000.filed");
     fs::copy(sample("with-gap.filed"), segment).unwrap();
-    assert_eq!(exported(&dir), stored_export());
+    assert_eq!(streams_of(&exported(&dir)), streams_of(&stored_export()));
 }
 
 #[test]
