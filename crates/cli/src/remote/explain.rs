@@ -403,6 +403,14 @@ impl From<SubscriptionError> for Failure {
                 format!("{}: the subscription does not exist.", context.url),
                 "`streamkeeper sub list` shows the existing ones, and `sub create` creates one",
             ),
+            SubscriptionError::NotOffered { context } => Self::missing_with(
+                format!(
+                    "{}: the server offers no subscriptions here. A key with a tenant cannot use \
+                     them, so use a key without one.",
+                    context.url
+                ),
+                "Otherwise check --url",
+            ),
             SubscriptionError::Conflict { context, detail, .. } => Self::new(
                 Code::Conflict,
                 format!(

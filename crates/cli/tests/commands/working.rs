@@ -6,7 +6,7 @@ use std::process::{ChildStdout, Stdio};
 use streamkeeper_testkit::rig::{self, Signal};
 
 use crate::kit::Server;
-use crate::kit::client::{Recorder, Started, command};
+use crate::kit::client::{Recorder, Started, command, succeeded, text};
 
 /// A server with the subscription `s` for `in/*`.
 fn server() -> Server {
@@ -93,5 +93,24 @@ fn concurrent_commands_all_end_with_the_worker() {
         assert_eq!([next_line(&mut output), next_line(&mut output)], ["started"; 2]);
         rig::signal(worker.0.id(), signal).expect("it runs");
         assert_eq!(rest(output), "");
+    }
+}
+
+#[test]
+fn a_key_with_a_tenant_is_told_that_it_cannot_use_subscriptions() {
+    let home = tempfile::tempdir().expect("a directory");
+    let keys = home.path().join("keys.json").display().to_string();
+    let key = |flags: &[&str]| {
+        succeeded(command("", &["key", "create", "--keys", &keys, "--grant", "*:*"]).args(flags))
+    };
+    let of_tenant = key(&["--tenant", "acme/"]);
+    let of_server = key(&[]);
+    let server = Server::in_memory(&["--keys", &keys]);
+    for (key, cause) in [(of_tenant, "with a tenant"), (of_server, "does not exist")] {
+        for line in [&["sub", "work", "s", "--", "true"][..], &["sub", "show", "s"]] {
+            let failed = server.command(line).env("STREAM_AUTH", &key).output().expect("it runs");
+            assert_eq!(failed.status.code(), Some(3), "{failed:?}");
+            assert!(text(&failed.stderr).contains(cause), "{failed:?}");
+        }
     }
 }

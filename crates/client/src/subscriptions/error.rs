@@ -33,6 +33,15 @@ pub enum SubscriptionError {
         /// The failed request.
         context: RequestContext,
     },
+    /// The server has no subscriptions at this URL, or none for a key with a tenant.
+    #[error(
+        "{context}: the server offers no subscriptions here. A key with a tenant cannot use them, \
+         so use a key without one. Otherwise check the URL"
+    )]
+    NotOffered {
+        /// The failed request.
+        context: RequestContext,
+    },
     /// The subscription exists with another configuration, or its state does not allow the request.
     #[error("{context}: conflict: {detail}")]
     Conflict {
@@ -76,6 +85,9 @@ impl SubscriptionError {
 
     pub(super) fn from_response(context: RequestContext, response: &BufferedResponse) -> Self {
         match response.status {
+            StatusCode::NOT_FOUND if response.code().as_deref() == Some("not_found") => {
+                Self::NotOffered { context }
+            }
             StatusCode::NOT_FOUND => Self::NotFound { context },
             StatusCode::CONFLICT => {
                 let code = response.code();
