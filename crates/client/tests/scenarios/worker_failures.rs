@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::{BoxFuture, pending};
 use parking_lot::Mutex;
 use streamkeeper_client::subscriptions::{WorkerEvent, WorkerExit};
@@ -207,6 +208,24 @@ async fn a_handler_is_cancelled_before_its_lease_ends() {
     let exit = queue.worker.clone().run_until(handle, outage).await;
     assert_matches!(exit, WorkerExit::Stopped);
     assert!(!queue.is_acknowledged("jobs/a").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_returns_at_the_stop_is_not_acknowledged() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let stop = sleep(SECOND).shared();
+    let has_begun = AtomicBool::new(false);
+    let handle = async |_: &_, _: &_| {
+        has_begun.store(true, Ordering::SeqCst);
+        stop.clone().await;
+        Ok(())
+    };
+    assert_matches!(
+        queue.worker.clone().run_until(handle, stop.clone()).await,
+        WorkerExit::Stopped
+    );
+    assert!(has_begun.into_inner() && !queue.is_acknowledged("jobs/a").await);
 }
 
 #[tokio::test(start_paused = true)]
