@@ -22,8 +22,8 @@ use serde_json::value::RawValue;
 const RESERVED: &str = "__ds/";
 const SUBSCRIPTIONS: &str = "__ds/subscriptions/";
 
-/// The messages of a JSON array in stored form, without the blanks of erased and left out ones. Only
-/// its padding distinguishes a blank from a value, and a server removes the padding of an append.
+/// The messages of a JSON array in stored form, without the blanks of erased and left out ones.
+/// Only its padding distinguishes a blank from a value, and a server removes that from an append.
 pub(super) fn without_blanks(array: &[u8]) -> serde_json::Result<Vec<&RawValue>> {
     let mut messages: Vec<&RawValue> = serde_json::from_slice(array)?;
     messages.retain(|message| {

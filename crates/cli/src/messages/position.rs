@@ -32,8 +32,8 @@ pub(crate) enum Unit<'a> {
     Values(Option<&'a Conditions>),
 }
 
-/// Parses a position at which data ends. A time resolves to an earlier offset, which is safe only for
-/// a start.
+/// Parses a position at which data ends. A time resolves to an earlier offset, which is safe only
+/// for a start.
 pub(crate) fn parse_end(text: &str) -> Result<String, &'static str> {
     if text.starts_with('@') {
         return Err(

@@ -59,7 +59,7 @@ pub(crate) struct AdminFlags {
     pub(crate) output: Format,
 }
 
-/// The base URL of the admin listener that --admin-url selects, or else its variable or the default.
+/// The URL of the admin listener that --admin-url selects, or else its variable or the default.
 pub(crate) fn selected_url(flag: Option<String>) -> String {
     let given = flag.or_else(|| std::env::var("STREAM_ADMIN_URL").ok());
     let given = given.as_deref().map(bare).filter(|url| !url.is_empty());

@@ -60,8 +60,8 @@ pub(crate) struct Connection {
 #[command(next_help_heading = "Server")]
 pub(crate) struct Access {
     /// File with the token. STREAM_AUTH may hold the token itself, or a whole Authorization header.
-    /// That variable is sent only to the server of STREAM_URL, or else to that of --url, the context
-    /// or the default
+    /// That variable is sent only to the server of STREAM_URL, or else to that of --url, the
+    /// context or the default
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     token_file: Option<PathBuf>,
 

@@ -73,9 +73,9 @@ pub(crate) fn read_prefix(name: &str, base: &str) -> Result<Named, Failure> {
     }
 }
 
-/// Checks a --prefix that removes data or hands it out, and returns it without its star. It must end
-/// at a boundary, and must not cover all names, because an unset variable of a script could cause
-/// that.
+/// Checks a --prefix that removes data or hands it out, and returns it without its star. It must
+/// end at a boundary, and must not cover all names, because an unset variable of a script could
+/// cause that.
 pub(crate) fn bounded_prefix(written: &str) -> Result<String, Failure> {
     if written.trim_suffix('*').trim_matches('/').is_empty() {
         return Err(covers_all());

@@ -108,8 +108,8 @@ pub(crate) struct Create {
     #[arg(long)]
     closed: bool,
 
-    /// Accept an existing stream of the same content type, whatever its other configuration. It does
-    /// not receive --data
+    /// Accept an existing stream of the same content type, whatever its other configuration. It
+    /// does not receive --data
     #[arg(long)]
     ensure: bool,
 
