@@ -57,10 +57,7 @@ pub(super) fn open(url: &str, retry: RetryConfig) -> Result<(Arc<dyn ObjectStore
     }
     let store: Arc<dyn ObjectStore> = match kind {
         Kind::S3 => s3(AmazonS3Builder::from_env().with_url(url), retry)?,
-        Kind::Google => {
-            let store = GoogleCloudStorageBuilder::from_env().with_url(url).with_retry(retry);
-            Arc::new(store.with_http_connector(Connector::new()?).build()?)
-        }
+        Kind::Google => google(GoogleCloudStorageBuilder::from_env().with_url(url), retry)?,
         Kind::Azure | Kind::Other => {
             let store = MicrosoftAzureBuilder::from_env().with_url(url).with_retry(retry);
             Arc::new(store.with_http_connector(Connector::new()?).build()?)
@@ -118,9 +115,33 @@ pub(super) fn s3(
     Ok(Arc::new(store.with_retry(retry).with_http_connector(Connector::new()?).build()?))
 }
 
+/// Connects to a bucket of Google. Sends no request.
+fn google(
+    store: GoogleCloudStorageBuilder,
+    retry: RetryConfig,
+) -> Result<Arc<dyn ObjectStore>, Failure> {
+    // A batch reports its refusals inside a successful response, where the connector misses them.
+    let store = store.with_disable_bulk_delete(true).with_retry(retry);
+    Ok(Arc::new(store.with_http_connector(Connector::new()?).build()?))
+}
+
 #[cfg(test)]
 mod tests {
+    use object_store::ObjectStoreExt;
+
     use super::*;
+    use crate::testing::{BUCKET, S3Server};
+
+    #[tokio::test]
+    async fn google_receives_a_request_for_each_deletion() {
+        let server = S3Server::start();
+        let (_, url) = server.environment().swap_remove(0);
+        let store = GoogleCloudStorageBuilder::new().with_base_url(&url).with_bucket_name(BUCKET);
+        // With a token, the client does not ask its machine for one.
+        let store = google(store.with_bearer_token("token"), RetryConfig::default()).unwrap();
+        store.delete(&Path::from("a")).await.expect_err("the server knows no such token");
+        assert_eq!(server.take_requests(), ["DELETE /bucket/a"]);
+    }
 
     #[test]
     fn settings_that_the_client_cannot_use_are_named() {
