@@ -4,7 +4,7 @@
 #   curl -X PUT localhost:4441/v1/stream/hello -H 'Content-Type: text/plain' -d 'hi there'
 #   curl localhost:4443/v1/stream/hello
 x-nats: &nats
-  image: nats:2.15.1-alpine
+  image: nats:2.15.4-alpine
   configs: [{ source: nats, target: /etc/nats/nats-server.conf }]
   restart: unless-stopped
 

@@ -33,7 +33,7 @@ async fn server(version: &'static str) -> String {
 
 #[tokio::test]
 async fn a_version_that_loses_data_is_refused_even_with_the_waiver() {
-    for version in ["2.11.9", "2.12.1", "2.12.15", "2.14.5"] {
+    for version in ["2.11.9", "2.12.1", "2.12.15", "2.14.7", "2.15.0"] {
         let nats = NatsOptions { servers: vec![server(version).await], ..NatsOptions::default() };
         assert!(NatsLink::connect(&nats, "tool").await.is_ok(), "tools accept {version}");
         let options =
@@ -42,6 +42,6 @@ async fn a_version_that_loses_data_is_refused_even_with_the_waiver() {
             panic!("{version} is accepted")
         };
         let is_named = matches!(&error, ConnectError::Version { version: it, .. } if it == version);
-        assert!(is_named && error.to_string().contains("2.14.6"), "{error}");
+        assert!(is_named && error.to_string().contains("2.15.4"), "{error}");
     }
 }
