@@ -16,6 +16,7 @@ pub(crate) mod version;
 
 use std::fmt;
 use std::future::{Ready, ready};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -117,9 +118,12 @@ impl NatsOptions {
             credentials.check().await.map_err(failed)?;
         }
         if let Some(ca) = &self.ca {
-            // Servers announce each other by their addresses, for which the operator's CA vouches.
-            connect = connect.add_root_certificates(ca.clone()).verify_discovered_servers_by_ip();
-            connect = connect.require_tls(true);
+            connect = connect.add_root_certificates(ca.clone()).require_tls(true);
+            // Servers announce each other by their addresses, and are verified against the name of
+            // the announcing one. If that has no name, the operator's CA vouches for the addresses.
+            if self.has_addresses() {
+                connect = connect.verify_discovered_servers_by_ip();
+            }
         }
         connect = match (&self.certificate, &self.key) {
             (Some(certificate), Some(key)) => {
@@ -149,6 +153,12 @@ impl NatsOptions {
                 }
             }
         }
+    }
+
+    /// Whether any server is given by its IP address.
+    fn has_addresses(&self) -> bool {
+        let mut servers = self.places().into_iter().filter_map(|url| url.parse().ok());
+        servers.any(|server: ServerAddr| server.host().parse::<IpAddr>().is_ok())
     }
 
     /// The URLs without their secrets, for the log.

@@ -28,7 +28,13 @@ impl Authority {
 
     /// Issues a certificate for a server on this machine.
     pub(crate) fn server(&self) -> Issued {
-        self.issue(CertificateParams::new(["localhost", "127.0.0.1"].map(str::to_owned)).unwrap())
+        self.server_at(&["localhost", "127.0.0.1"])
+    }
+
+    /// Issues a certificate for a server with these names or addresses.
+    pub(crate) fn server_at(&self, hosts: &[&str]) -> Issued {
+        let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();
+        self.issue(CertificateParams::new(hosts).unwrap())
     }
 
     /// Issues a certificate for a client with this URI.

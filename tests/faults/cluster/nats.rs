@@ -80,14 +80,24 @@ async fn passwords_and_nkeys_over_tls_with_client_certificates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_with_a_private_ca_moves_to_a_server_that_it_has_discovered() {
+async fn a_client_with_a_private_ca_moves_to_a_discovered_server_that_has_only_an_address() {
+    moves_to_a_discovered_server("127.0.0.1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_with_a_private_ca_moves_to_a_discovered_server_that_has_only_a_name() {
+    moves_to_a_discovered_server("localhost").await;
+}
+
+/// `host` is that of the only listed server, and the only one in the certificates.
+async fn moves_to_a_discovered_server(host: &str) {
     if !rig::require(Tool::Nats) {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new();
     let ca = write(dir.path(), "ca.pem", &authority.pem);
-    let [cert, key] = authority.server().write(dir.path(), "nats");
+    let [cert, key] = authority.server_at(&[host]).write(dir.path(), "nats");
     let tls = format!("tls {{ cert_file: {cert:?}, key_file: {key:?} }}");
     let mut nats = NatsServers::start_with(3, &tls).unwrap();
     for at in 0..3 {
@@ -97,7 +107,7 @@ async fn a_client_with_a_private_ca_moves_to_a_server_that_it_has_discovered() {
     }
     nats.wait(0).unwrap();
 
-    let servers = nats.urls()[..1].to_vec();
+    let servers = vec![nats.urls()[0].replace("127.0.0.1", host)];
     let options = NatsOptions { servers, ca: Some(ca.into()), ..NatsOptions::default() };
     let client = options.connect("test").await.unwrap();
     eventually("a discovery", async || client.server_info().connect_urls.len() > 1).await;
