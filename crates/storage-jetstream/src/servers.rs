@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use self::monitor::Monitors;
-use self::survey::Survey;
+use self::survey::{Identity, Survey};
 use crate::nats::options::{ConnectError, JetStreamOptions, SyncCheck};
 use crate::nats::version::check_version;
 
@@ -44,7 +44,8 @@ impl ServerCheck {
         check.monitors = Some(Monitors::new(urls, options.nats.ca.clone()).await?);
         check.read_monitors().await;
         let connected = client.server_info();
-        let connected = connected.jetstream.then_some(connected.server_name.as_str());
+        let identity = Identity { name: connected.server_name, id: connected.server_id };
+        let connected = connected.jetstream.then_some(&identity);
         check.survey.get_mut().admit(options.replicas as usize, connected)?;
         Ok(check)
     }

@@ -84,6 +84,15 @@ async fn a_server_that_does_not_sync_needs_the_waiver_except_for_backups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_monitoring_url_of_another_server_with_the_same_name_is_refused() {
+    let Some(Cluster { nats, .. }) = Cluster::with_servers(1, LONG_LEASE) else { return };
+    let other = NatsServers::start(1).unwrap();
+    let said = refusal(&nats, &["--nats-monitor", &other.monitors()[0]]);
+    assert!(said.contains("belong to another cluster"), "{said}");
+    start(&nats, &["--nats-monitor", &nats.monitors()[0]]).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_is_down_only_warns_and_is_checked_later() {
     let Some(mut cluster) = Cluster::with_servers(3, LONG_LEASE) else { return };
     let urls = cluster.nats.urls().join(",");

@@ -7,10 +7,19 @@ use serde_json::Value;
 use crate::nats::options::ConnectError;
 use crate::nats::version::check_version;
 
+/// The server of a connection. Servers of different clusters may have the same name.
+#[derive(Debug)]
+pub(super) struct Identity {
+    pub(super) name: String,
+    /// The random id that the server draws at each start.
+    pub(super) id: String,
+}
+
 /// The settings that a server with JetStream reports.
 #[derive(Debug, Clone)]
 pub(super) struct ServerReport {
     name: String,
+    id: String,
     version: String,
     syncs: bool,
     /// The number of servers with JetStream in its cluster.
@@ -24,6 +33,7 @@ impl ServerReport {
         let config = jetstream["config"].as_object()?;
         Some(Self {
             name: varz["server_name"].as_str()?.to_owned(),
+            id: varz["server_id"].as_str()?.to_owned(),
             version: varz["version"].as_str()?.to_owned(),
             syncs: config.get("sync_always") == Some(&Value::Bool(true)),
             cluster_size: jetstream["meta"]["cluster_size"].as_u64().unwrap_or(1) as usize,
@@ -48,12 +58,12 @@ impl Survey {
         }
     }
 
-    /// Decides whether a storage with this many `replicas` may open. `connected` is the name of the
-    /// server of its connection, if that has JetStream.
+    /// Decides whether a storage with this many `replicas` may open. `connected` is the server of
+    /// its connection, if that has JetStream.
     pub(super) fn admit(
         &self,
         replicas: usize,
-        connected: Option<&str>,
+        connected: Option<&Identity>,
     ) -> Result<(), ConnectError> {
         self.reports().try_for_each(ServerReport::check)?;
         let Some(size) = self.cluster_size() else {
@@ -65,14 +75,15 @@ impl Survey {
         if self.covered() < size.min(replicas) {
             return Err(ConnectError::SyncUnknown(self.gap(size)));
         }
+        let Some(Identity { name, id }) = connected else { return Ok(()) };
         let is_complete = self.silences().next().is_none() && self.covered() >= size;
-        let is_known = |name: &&str| self.reports().any(|report| report.name == *name);
-        match connected.filter(|name| is_complete && !is_known(name)) {
-            Some(name) => Err(ConnectError::SyncUnknown(format!(
+        let is_expected = is_complete || self.reports().any(|report| report.name == *name);
+        if is_expected && !self.reports().any(|report| report.id == *id) {
+            return Err(ConnectError::SyncUnknown(format!(
                 "the monitoring URLs belong to another cluster than the NATS server {name}"
-            ))),
-            None => Ok(()),
+            )));
         }
+        Ok(())
     }
 
     /// A sentence for each server that can lose data, or has not been checked yet.
@@ -116,7 +127,12 @@ mod tests {
 
     fn sound(name: &str, cluster_size: usize) -> Result<ServerReport, String> {
         let version = "2.15.1".to_owned();
-        Ok(ServerReport { name: name.to_owned(), version, syncs: true, cluster_size })
+        let Identity { name, id } = server(name);
+        Ok(ServerReport { name, id, version, syncs: true, cluster_size })
+    }
+
+    fn server(name: &str) -> Identity {
+        Identity { name: name.to_owned(), id: name.to_uppercase() }
     }
 
     fn down() -> Result<ServerReport, String> {
@@ -128,7 +144,7 @@ mod tests {
     }
 
     fn refusal(survey: &Survey, connected: &str) -> String {
-        survey.admit(3, Some(connected)).unwrap_err().to_string()
+        survey.admit(3, Some(&server(connected))).unwrap_err().to_string()
     }
 
     #[test]
@@ -136,14 +152,20 @@ mod tests {
         let one_server_twice = survey([sound("a", 3), sound("a", 3), down()]);
         assert!(refusal(&one_server_twice, "a").contains("cover 2 of the 3"));
         assert!(refusal(&survey([sound("other", 1)]), "a").contains("another cluster"));
-        assert!(survey([sound("a", 1)]).admit(3, Some("a")).is_ok());
-        assert!(survey([sound("a", 3), down(), down()]).admit(3, Some("b")).is_ok());
+        assert!(survey([sound("a", 1)]).admit(3, Some(&server("a"))).is_ok());
+        assert!(survey([sound("a", 3), down(), down()]).admit(3, Some(&server("b"))).is_ok());
+    }
+
+    #[test]
+    fn a_server_of_the_same_name_reveals_another_cluster_even_if_others_are_down() {
+        let namesake = sound("a", 3).map(|it| ServerReport { id: "other".to_owned(), ..it });
+        assert!(refusal(&survey([namesake, down(), down()]), "a").contains("another cluster"));
     }
 
     #[test]
     fn an_added_server_without_a_url_is_only_reported() {
         let survey = survey(["a", "b", "c"].map(|name| sound(name, 4)));
-        assert!(survey.admit(3, Some("d")).is_ok());
+        assert!(survey.admit(3, Some(&server("d"))).is_ok());
         assert!(survey.problems().concat().contains("cover 3 of the 4"));
     }
 
