@@ -99,6 +99,7 @@ pub use storage::{ClusterStorage, InCluster};
 pub use streamkeeper_storage_jetstream::{ConnectError, JetStreamOptions, NatsOptions, SyncCheck};
 
 use membership::bucket::ClusterBucket;
+use membership::roster::{BRIDGE_RELEASE, LEAST_VERSION};
 use node::Node;
 use peers::arrival::ClusterKey;
 use peers::relay::Relay;
@@ -162,8 +163,8 @@ pub enum JoinError {
     },
     /// The node with this name would get requests and stored data of this release wrong.
     #[error(
-        "node {0} is too old to share a cluster with this release: upgrade all nodes to 0.1.12 \
-         first, or `streamkeeper cluster forget` it if it is dead"
+        "node {0} is too old to share a cluster with this release: upgrade all nodes to \
+         {BRIDGE_RELEASE} first, or `streamkeeper cluster forget` it if it is dead"
     )]
     OutdatedNode(String),
     /// JetStream does not meet a requirement of the cluster.
@@ -242,7 +243,7 @@ impl Cluster {
             return Err(JoinError::Name(name));
         }
         let bucket = ClusterBucket::of(&storage.shards.jetstream).await?;
-        if let Some(node) = bucket.contents().await?.outdated.pop_first() {
+        if let Some(node) = bucket.contents().await?.node_below(LEAST_VERSION) {
             return Err(JoinError::OutdatedNode(node));
         }
         let url = url.trim_end_matches('/');

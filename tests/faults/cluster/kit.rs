@@ -129,10 +129,9 @@ impl Cluster {
         }
         command.args(["--log-format", "text", "--storage", "jetstream"]);
         command.args(["--nats", nats, "--node-name", name]);
-        // The last release ignores these variables, but would refuse the flags.
         match &self.sync_check {
-            SyncCheck::Monitors(urls) => command.env("STREAMKEEPER_NATS_MONITOR", urls.join(",")),
-            _ => command.env("STREAMKEEPER_NATS_SKIP_SYNC_CHECK", "true"),
+            SyncCheck::Monitors(urls) => command.args(["--nats-monitor", &urls.join(",")]),
+            _ => command.arg("--nats-skip-sync-check"),
         };
         command.args(["--shards", &SHARDS.to_string(), "--retention-interval", "20ms"]);
         command.arg("--webhook-allow-localhost");

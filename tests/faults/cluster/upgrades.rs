@@ -1,6 +1,7 @@
 //! Versions: stored data of an earlier release, data of a later one, and nodes of two versions.
 
 use std::env;
+use std::path::PathBuf;
 
 use async_nats::jetstream::{self, Context};
 use base64::Engine as _;
@@ -279,39 +280,43 @@ async fn notes_survive_a_takeover_a_backup_and_an_import_into_an_older_cluster()
     }
 }
 
-/// Needs the last release in `STREAMKEEPER_OLDER_NODES`.
+/// The binary of the last release, if `STREAMKEEPER_OLDER_NODES` names it.
+pub(super) fn last_release() -> Option<PathBuf> {
+    env::split_paths(&env::var_os("STREAMKEEPER_OLDER_NODES")?).next()
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn notes_begin_when_a_rolling_upgrade_ends() {
-    let Some(binaries) = env::var_os("STREAMKEEPER_OLDER_NODES") else { return };
-    let release = env::split_paths(&binaries).next().unwrap();
+async fn every_node_serves_every_stream_during_a_rolling_upgrade() {
+    let Some(release) = last_release() else { return };
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
-    let start_old =
-        |name| cluster.start_binary(&release, &cluster.nats.urls().join(","), name, &[]);
-    let first = start_old("n1").unwrap();
-    let old = start_old("n2").unwrap();
-    first.server.terminate(DEADLINE).unwrap();
-    let new = cluster.node("n1");
-    settle(&[&new, &old]).await;
-    let streams = [new.create("here").await, new.through(&old.create("there").await)];
-    for stream in &streams {
-        for node in [&new, &old] {
-            node.through(stream).send(&stream.post_claim("job", 0, 0)).await.expect(400);
-        }
-        stream.send(&stream.post("a").producer("earlier", 0, 0)).await.expect(200);
+    let nats = cluster.nats.urls().join(",");
+    let start_old = |name| cluster.start_binary(&release, &nats, name, &[]).unwrap();
+    let mut nodes = Vec::from(["n1", "n2", "n3"].map(start_old));
+    let mut streams = Vec::new();
+    settle(&Vec::from_iter(&nodes)).await;
+    for node in &nodes {
+        streams.push(node.create("job").await);
     }
 
-    old.server.terminate(DEADLINE).unwrap();
-    let upgraded = cluster.node("n2");
-    settle(&[&new, &upgraded]).await;
-    for stream in &streams {
-        assert_eq!(stream.claim("earlier").await.1, None);
-        let (epoch, _) = stream.claim("job").await;
-        stream.send(&stream.post("b").producer("job", epoch, 1).note("1")).await.expect(200);
-        assert_eq!(upgraded.through(stream).claim("job").await.1.as_deref(), Some("1"));
-        assert_eq!(stream.text().await, "ab");
+    let mut written = String::new();
+    for _ in 0..nodes.len() {
+        let Node { name, server } = nodes.remove(0);
+        assert!(server.terminate(DEADLINE).unwrap().success());
+        nodes.push(cluster.node(&name));
+        settle(&Vec::from_iter(&nodes)).await;
+        for node in &nodes {
+            let next = format!("{written}x");
+            for stream in streams.iter().map(|stream| node.through(stream)) {
+                let (epoch, note) = stream.claim("job").await;
+                assert_eq!(note, Some(written.len().to_string()));
+                let append =
+                    stream.post("x").producer("job", epoch, 1).note(&next.len().to_string());
+                stream.send(&append).await.expect(200);
+                assert_eq!(stream.text().await, next);
+            }
+            written = next;
+        }
     }
-    let refusal = start_old("n3").unwrap_err().to_string();
-    assert!(refusal.contains("has format \"4\""), "{refusal}");
 }
 
 /// Writes a heartbeat of the node `old`, with this version of the requests between nodes.
@@ -327,14 +332,16 @@ async fn announce_old_node(cluster: &Cluster, version: Option<u64>) {
 async fn a_node_does_not_join_while_an_outdated_one_is_listed() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     cluster.create_in_first_format().await;
-    for version in [None, Some(2)] {
+    for version in [None, Some(2), Some(3)] {
         announce_old_node(&cluster, version).await;
         let said = cluster.try_node("n1").unwrap_err().to_string();
-        assert!(said.contains("node old is too old") && said.contains("forget"), "{said}");
+        for part in ["node old is too old", "to 0.2.0 first", "forget"] {
+            assert!(said.contains(part), "{said}");
+        }
     }
     assert!(super::operators::cluster_command(&cluster, &["forget", "old"]).status.success());
     cluster.node("n1").until_shards(&[("n1", SHARDS)]).await;
 
-    announce_old_node(&cluster, Some(3)).await;
+    announce_old_node(&cluster, Some(4)).await;
     cluster.try_node("n2").unwrap();
 }

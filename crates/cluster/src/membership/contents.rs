@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use streamkeeper::Timestamp;
 use streamkeeper_storage_jetstream::{FORMAT_KEY, check_format};
 
-use crate::membership::roster::{LEAST_VERSION, Member, VERSION};
+use crate::membership::roster::{Member, VERSION};
 use crate::membership::rules;
 
 /// Prefixes of the keys that change while the cluster runs.
@@ -45,10 +45,8 @@ impl Heartbeat {
 pub(crate) struct Contents {
     /// The last heartbeats, oldest first. `None`: the node has left.
     pub(crate) members: Vec<(String, Option<Member>)>,
-    /// The listed nodes whose version is below [`LEAST_VERSION`]. A silent one may only be paused.
-    pub(crate) outdated: BTreeSet<String>,
-    /// The listed nodes whose version is below [`VERSION`]. They cannot read the latest format.
-    pub(crate) older: BTreeSet<String>,
+    /// The version of each listed node. A silent one may only be paused.
+    versions: BTreeMap<String, u64>,
     /// The digest of each node's retention rules.
     pub(crate) rules: BTreeMap<String, String>,
     /// The digest of each node's quotas, if it announces them.
@@ -83,6 +81,11 @@ pub(crate) fn revision(message: &Message) -> u64 {
 }
 
 impl Contents {
+    /// A listed node whose version is below `version`.
+    pub(crate) fn node_below(&self, version: u64) -> Option<String> {
+        self.versions.iter().find(|(_, own)| **own < version).map(|(node, _)| node.clone())
+    }
+
     /// Adds a message of the bucket. Later messages replace earlier ones with the same key.
     pub(crate) fn add(&mut self, bucket: &str, message: &Message) {
         let subject = header(message, "Nats-Subject");
@@ -96,14 +99,10 @@ impl Contents {
         if let Some(node) = key.strip_prefix(NODE) {
             // The marker of a deletion is empty.
             let heartbeat: Value = serde_json::from_slice(&message.payload).unwrap_or_default();
-            let version = heartbeat["version"].as_u64().unwrap_or(1);
-            for (below, limit) in [(&mut self.outdated, LEAST_VERSION), (&mut self.older, VERSION)]
-            {
-                if is_there && version < limit {
-                    below.insert(node.to_owned());
-                } else {
-                    below.remove(node);
-                }
+            if is_there {
+                self.versions.insert(node.to_owned(), heartbeat["version"].as_u64().unwrap_or(1));
+            } else {
+                self.versions.remove(node);
             }
             let digest = heartbeat["retention_rules"].as_str().unwrap_or(rules::NO_RULES);
             self.rules.insert(node.to_owned(), digest.to_owned());

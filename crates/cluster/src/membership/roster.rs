@@ -12,7 +12,9 @@ use crate::membership::assignment::assign;
 /// fields of [`Member`]. Heartbeats without one have version 1.
 pub(crate) const VERSION: u64 = 4;
 /// The oldest version that can share a cluster with this one.
-pub(crate) const LEAST_VERSION: u64 = 3;
+pub(crate) const LEAST_VERSION: u64 = 4;
+/// A release of [`LEAST_VERSION`] that can also share a cluster with the version before it.
+pub(crate) const BRIDGE_RELEASE: &str = "0.2.0";
 
 /// A heartbeat: the state that a node reports to the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,6 +7,7 @@ use streamkeeper_storage_jetstream::StoredFormat;
 use tokio::time::{Instant, sleep};
 
 use crate::membership::bucket::ClusterBucket;
+use crate::membership::roster::VERSION;
 
 /// Maximum time to retry. JetStream may elect a leader, and a heartbeat may interrupt an attempt.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -81,11 +82,11 @@ impl ClusterBucket {
 
     /// Fails if the bucket, as of a revision or later, lists an older node.
     async fn check_nodes(&self, revision: u64) -> Result<(), UpgradeError> {
-        let mut contents = self.read(revision).await.map_err(failed)?;
+        let contents = self.read(revision).await.map_err(failed)?;
         if let Some(reason) = contents.unreadable {
             return Err(UpgradeError::Unreadable(reason));
         }
-        contents.older.pop_first().map_or(Ok(()), |node| Err(UpgradeError::OlderNode(node)))
+        contents.node_below(VERSION).map_or(Ok(()), |node| Err(UpgradeError::OlderNode(node)))
     }
 
     fn format(&self) -> Result<StoredFormat, UpgradeError> {
