@@ -113,6 +113,10 @@ streamkeeper::settings! {
         /// trailing slash, such as `https://streams.example`. Used in `Location` and in the URLs of
         /// subscriptions. Default: derived from the `Host` header of the request.
         pub public_url: Option<String> = None,
+        /// Whether to refuse requests that show a proxy. Only the server sets it: an application
+        /// has its own login in front of the service.
+        #[doc(hidden)]
+        pub refuses_proxies: bool = false,
     }
 }
 

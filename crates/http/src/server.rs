@@ -13,6 +13,7 @@ pub use crate::header::add_vary;
 pub use crate::read::live::LiveReaderLimits;
 pub use crate::read::page::{FileCopy, FilePage, PagePiece, PagePieces};
 pub use crate::request::cors::CorsPolicy;
+pub use crate::request::host::proxy::{FromNode, refuse_proxied};
 pub use crate::request::live_end::LiveEnd;
 pub use crate::request::operation::{Closure, Operation};
 pub use crate::request_context::{RequestContext, RequestId};

@@ -94,9 +94,11 @@ pub(crate) trait ClusterNode: Send + Sync {
         request: Request<Body>,
     ) -> BoxFuture<'a, Response>;
 
-    /// Gets the response to a read from the owner of a stream; `None` if this node must answer.
+    /// Gets the response to a read from the owner of a stream. `None` if this node must answer,
+    /// which includes a request that `streams` does not admit.
     fn forward<'a>(
         &'a self,
+        streams: &'a StreamService,
         name: &'a StreamName,
         parts: &'a mut Parts,
     ) -> BoxFuture<'a, Option<Response>>;
@@ -179,14 +181,14 @@ pub(crate) trait ClusterNode: Send + Sync {
 
 /// Lets the owner of a stream render its web page, `/streams/NAME`.
 pub(crate) async fn page_of_owner(
-    State(node): State<Arc<dyn ClusterNode>>,
+    State((node, streams)): State<(Arc<dyn ClusterNode>, StreamService)>,
     request: Request<Body>,
     here: Next,
 ) -> Response {
     let (mut parts, body) = request.into_parts();
     let name = parts.uri.path().strip_prefix("/streams/").filter(|_| parts.method.is_safe());
     if let Some(Ok(name)) = name.map(StreamName::from_path)
-        && let Some(page) = node.forward(&name, &mut parts).await
+        && let Some(page) = node.forward(&streams, &name, &mut parts).await
     {
         return page;
     }

@@ -14,9 +14,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 use http::{StatusCode, Uri};
+use streamkeeper_http::server::refuse_proxied;
 use streamkeeper_http::{HttpConfig, Problem};
 use streamkeeper_observer::ObserverPages;
 use tokio::net::TcpListener;
@@ -50,6 +53,18 @@ pub(crate) async fn not_found_for_clients(uri: Uri) -> Response {
     Problem::custom(StatusCode::NOT_FOUND, "not_found", detail).into_response()
 }
 
+/// Closes routes to the clients of a proxy. The refusal names `grant` as the way to allow them. The
+/// gate of a page cannot do this, because the page would replace that explanation.
+pub(crate) fn without_proxies(routes: Router, grant: &'static str) -> Router {
+    routes.layer(middleware::from_fn(move |request: Request, next: Next| async move {
+        let (parts, body) = request.into_parts();
+        match refuse_proxied(&parts, grant) {
+            Ok(()) => next.run(Request::from_parts(parts, body)).await,
+            Err(problem) => problem.into_response(),
+        }
+    }))
+}
+
 /// The routes for operators, and their listener.
 pub(crate) struct Operators {
     pub(crate) gate: OperatorGate,
@@ -63,6 +78,7 @@ pub(crate) struct Operators {
     data_dir: Option<PathBuf>,
     /// Whether operators may make changes.
     acts: bool,
+    refuses_proxies: bool,
 }
 
 impl Operators {
@@ -98,6 +114,7 @@ impl Operators {
             revoker,
             data_dir: config.storage.directory().map(Into::into),
             acts: config.connections.admin_actions,
+            refuses_proxies: !config.auth.decides_operators(),
         }
     }
 
@@ -114,7 +131,8 @@ impl Operators {
         limits: ConnectionLimits,
         ended: impl Future<Output = ()>,
     ) {
-        let Self { gate, observer, added_routes, health, names, revoker, data_dir, acts } = self;
+        let Self { gate, observer, added_routes, health, names, revoker, data_dir, acts, .. } =
+            self;
         let keeper = health.backend.keeper.clone();
         let node = health.backend.node.clone();
         let backups = data_dir.map(Backups::new);
@@ -131,7 +149,11 @@ impl Operators {
         let guarded = gate.guard(added_routes.merge(gate.bound_feeds(api.router())));
         // The observer asks the gate itself, because it has a page for signing in.
         let observer = gate.bound_feeds(observer.router(OBSERVER));
-        let routes = health.routes().merge(guarded).merge(observer);
+        let mut private = guarded.merge(observer);
+        if self.refuses_proxies {
+            private = without_proxies(private, "admin:*");
+        }
+        let routes = health.routes().merge(private);
         let routes =
             routes.method_not_allowed_fallback(method_not_allowed).fallback(api::nothing_here);
         let ended = ended.shared();

@@ -254,7 +254,7 @@ async fn a_read_from_the_start_of_a_trimmed_stream_gets_comments() {
 
 #[tokio::test]
 async fn http_1_0_is_refused_while_the_end_could_not_be_seen() {
-    let server = Shared::with(LONG_TIMEOUTS);
+    let server = Shared::with(&["--anonymous", "*:*"]);
     let stream = Stream::create(server.address(), "text/plain").await;
     let old = async || {
         let mut connection = Connection::open(stream.address).await;

@@ -130,6 +130,7 @@ async fn variables_work_as_flags_do() {
         ("STREAMKEEPER_CACHE", "private"),
         ("STREAMKEEPER_MAX_BODY", "2000"),
         ("STREAMKEEPER_TRUST_FORWARDED", "true"),
+        ("STREAMKEEPER_ANONYMOUS", "*:*"),
         ("STREAMKEEPER_LOG_FORMAT", "json"),
         ("STREAMKEEPER_LOG_LEVEL", "debug"),
     ]);

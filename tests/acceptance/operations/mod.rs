@@ -6,6 +6,7 @@ mod exposure;
 mod metrics;
 mod observer_actions;
 mod operation;
+mod proxied;
 mod request_ids;
 mod restart;
 mod shutdown;

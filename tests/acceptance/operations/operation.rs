@@ -216,6 +216,7 @@ async fn variables_that_are_empty_are_not_set_and_switches_take_common_words() {
         ("STREAMKEEPER_LOG_LEVEL", ""),
         ("STREAMKEEPER_WEBHOOK_ALLOW_LOCALHOST", ""),
         ("STREAMKEEPER_TRUST_FORWARDED", "1"),
+        ("STREAMKEEPER_ANONYMOUS", "*:*"),
     ]);
     let server = Server::spawn(command).unwrap();
     let stream = Stream::fresh(server.address(), "text/plain");

@@ -101,7 +101,7 @@ async fn a_tls_connection_may_complete_its_handshake_and_send_a_request() {
 
 #[tokio::test]
 async fn a_connection_may_send_its_proxy_header_during_the_shutdown() {
-    let server = start(&["--proxy-protocol"]);
+    let server = start(&["--proxy-protocol", "--anonymous=*:*"]);
     let header = b"PROXY UNKNOWN\r\n";
     let health = Request::new("GET", "/healthz");
     let mut late = Connection::open(server.address()).await;

@@ -37,7 +37,7 @@ async fn a_request_for_an_upgrade_is_answered_as_an_ordinary_one() {
 
 #[tokio::test]
 async fn a_connection_that_stays_open_announces_its_idle_time() {
-    let server = Shared::with(&[]);
+    let server = Shared::with(&["--anonymous", "*:*"]);
     let stream = Stream::create(server.address(), "text/plain").await;
     stream.append_and_close("x").await;
     let mut connection = Connection::open(stream.address).await;
@@ -127,7 +127,7 @@ async fn chunked_uploads_are_whole_messages() {
 
 #[tokio::test]
 async fn http_1_0_is_spoken_too() {
-    let server = Shared::with(LONG_TIMEOUTS);
+    let server = Shared::with(&["--anonymous", "*:*"]);
     let stream = Stream::create(server.address(), "text/plain").await;
     stream.append("hello").await;
     let get =

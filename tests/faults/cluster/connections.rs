@@ -47,8 +47,8 @@ fn as_if_forwarded(request: Request) -> Request {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_nodes_are_exempt_from_the_proxy_header_and_the_limit_per_address() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
-    let [entry, owner] =
-        cluster.nodes_with(&["--proxy-protocol", "--max-connections-per-address=8"]).await;
+    let flags = ["--anonymous=*:*", "--proxy-protocol", "--max-connections-per-address=8"];
+    let [entry, owner] = cluster.nodes_with(&flags).await;
     let stream = owner.fresh("shared", "text/plain").await;
     proxied(&owner, 2).await.send(&stream.put()).await.expect(201);
     let read = async |client| begin(proxied(&entry, client).await, &sse(&stream)).await.unwrap();

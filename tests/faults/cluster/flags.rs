@@ -154,7 +154,7 @@ async fn each_limit_refuses_with_its_own_code() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rates_count_the_client_and_not_the_node() {
     let flags = "--proxy-protocol --max-request-rate=20 --max-append-rate=1KiB --max-body=1KiB \
-                 --access-log";
+                 --access-log --anonymous=*:*";
     let Some(pair) = Pair::start(flags).await else { return };
     let stream = pair.fresh("rated").await;
     let client = async |number: u8| {

@@ -28,6 +28,7 @@ mod moves;
 mod names;
 mod nats;
 mod operators;
+mod proxied;
 mod quotas;
 mod recovery;
 mod redirect;

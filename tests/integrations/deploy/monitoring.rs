@@ -29,7 +29,8 @@ pub(super) fn scrape(server: &Server) -> String {
         Some(log.split_once("operators at http://")?.1.split_once('/')?.0.to_owned())
     });
     let mut socket = TcpStream::connect(address.expect("the admin address is printed")).unwrap();
-    socket.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+    let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    socket.write_all(request).unwrap();
     let mut response = String::new();
     socket.read_to_string(&mut response).unwrap();
     response.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n")

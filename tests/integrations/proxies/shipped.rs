@@ -13,6 +13,7 @@ use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::{Connection, EventReader, Request, Stream, eventually};
+use tokio::net::UnixStream;
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -53,6 +54,32 @@ async fn nginx() {
         everything_passes(proxy.address).await;
         a_refusal_arrives_before_the_end_of_the_body(proxy.address).await;
         the_idle_time_is_announced(proxy.address).await;
+    }
+}
+
+/// A client of a Unix socket stands for another machine, because it has no loopback address.
+#[tokio::test]
+async fn nginx_reveals_other_machines_to_a_server_without_keys() {
+    if !rig::require(Tool::Program("nginx")) {
+        return;
+    }
+    let server = Shared::with(LONG_TIMEOUTS);
+    let address = server.address().to_string();
+    let folder = tempfile::tempdir().unwrap();
+    for (name, file) in [
+        ("single", include_str!("../../../deploy/nginx.conf")),
+        ("cluster", include_str!("../../../deploy/cluster/nginx.conf")),
+        ("cache", include_str!("../../../deploy/scaling/cache.conf")),
+    ] {
+        let socket = folder.path().join(name);
+        let listen = format!("listen unix:{}; server_name ", socket.display());
+        let file = file.replace("/var/lib/nginx/streamkeeper", "cache").replace(SERVER, &address);
+        let mut changes: Vec<_> = nodes_in(&file).into_iter().map(|it| (it, &*address)).collect();
+        changes.push(("server_name ", &listen));
+        let proxy = nginx_with(&file, &changes).await;
+        let stream = Stream::create(proxy.address, "text/plain").await;
+        let mut remote = Connection::without_deadline(UnixStream::connect(&socket).await.unwrap());
+        remote.send(&stream.get("")).await.expect_problem(403, "proxy_not_allowed");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Checks the host name of requests (`Host`), which prevents DNS rebinding.
 
+pub(crate) mod proxy;
+
 use std::net::{IpAddr, Ipv6Addr};
 
 use http::header::{HOST, HeaderMap, HeaderValue, ORIGIN};

@@ -108,9 +108,12 @@ fn serve<B: RequestBody>(api: Arc<Api>, mount: usize, request: http::Request<B>)
     }
 }
 
-/// Whether the request addresses this server.
+/// Whether the request addresses this server, and has reached it on a permitted way.
 pub(super) fn admit(api: &Api, request: &Parts, given: Addressing<'_>) -> Result<(), Problem> {
-    let HttpConfig { allowed_hosts, public_url, .. } = &api.options;
+    let HttpConfig { allowed_hosts, public_url, refuses_proxies, .. } = &api.options;
+    if *refuses_proxies {
+        host::proxy::refuse_proxied(request, "*:*")?;
+    }
     let allowed = allowed_hosts.as_ref().unwrap_or(&AllowedHosts::Any);
     host::addressed(
         &request.uri,

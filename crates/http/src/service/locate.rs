@@ -72,13 +72,15 @@ impl Internals<'_> {
     /// admit the sender a moment later, and the wrong server would answer.
     pub async fn locate(&self, request: Parts) -> (Parts, Result<Located, Problem>) {
         let mount = self.mount.length(request.uri.path());
-        let Some(mount) = mount.filter(|_| request.method != Method::OPTIONS) else {
+        // The owner of a stream relies on this server to have admitted the request.
+        let is_routed = request.method != Method::OPTIONS && self.addressed(&request).is_ok();
+        let Some(mount) = mount.filter(|_| is_routed) else {
             return (request, Ok(Located::Nothing));
         };
         let authorization = match self.sender(&request).await {
             Ok(authorization) => authorization,
-            // The refusal of the host or origin comes first.
-            Err(_) if !self.accepts(&request) => return (request, Ok(Located::Nothing)),
+            // The refusal of the origin comes first.
+            Err(_) if !self.allows_origin(&request) => return (request, Ok(Located::Nothing)),
             Err(problem) => return (request, Err(problem)),
         };
         let (target, destination) = route(self.api, request, mount, authorization.clone());
@@ -96,10 +98,8 @@ impl Internals<'_> {
         (request, Ok(located))
     }
 
-    /// Whether the host and the origin of a request are allowed.
-    fn accepts(&self, request: &Parts) -> bool {
+    fn allows_origin(&self, request: &Parts) -> bool {
         self.api.cors(request, request.headers.get(ORIGIN)).is_ok()
-            && self.addressed(request).is_ok()
     }
 
     /// The full names of the streams that a [located](Self::locate) request follows. `None` if it

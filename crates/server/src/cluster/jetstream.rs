@@ -22,6 +22,7 @@ use streamkeeper_cluster::{
     Arrival, Cluster, ClusterOptions, ClusterStatus, ClusterStorage, InCluster, NodeStatus,
     PeerLimits,
 };
+use streamkeeper_http::server::FromNode;
 use streamkeeper_http::{Problem, StreamService};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_jetstream::{
@@ -259,6 +260,7 @@ impl Node {
             // Apply limits and credentials of the client, not of the node that forwards its
             // request.
             Some(arrival) => {
+                parts.extensions.insert(FromNode);
                 arrival.client.map(|client| parts.extensions.insert(Peer(client)));
                 let names = arrival.certificate.clone();
                 names.map(|names| parts.extensions.insert(ClientCertificate(names)));
@@ -277,11 +279,13 @@ impl Node {
 impl ClusterNode for Node {
     fn forward<'a>(
         &'a self,
+        streams: &'a StreamService,
         name: &'a StreamName,
         parts: &'a mut Parts,
     ) -> BoxFuture<'a, Option<Response>> {
         Box::pin(async move {
             let arrival = self.arrival(parts);
+            streams.internals().addressed(parts).ok()?;
             self.server.forward(name, parts, &arrival).await
         })
     }

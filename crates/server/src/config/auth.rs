@@ -120,6 +120,11 @@ impl AuthConfig {
         self.has_credentials() || self.anonymous.iter().any(concerns_streams)
     }
 
+    /// Whether any flag says who may use the admin listener.
+    pub(crate) fn decides_operators(&self) -> bool {
+        self.has_credentials() || self.anonymous_grants().cover(Permission::Admin, "")
+    }
+
     /// Whether the server must check requests, because not everyone may do everything.
     pub(crate) fn restricts_access(&self) -> bool {
         let grants = self.anonymous_grants();

@@ -37,6 +37,7 @@ pub struct ConnectionConfig {
     /// Take client addresses from the PROXY protocol, version 1 or 2.
     ///
     /// Every connection must then start with its header, so only the proxy may reach the server.
+    /// Needs --keys, --jwks or --anonymous.
     #[arg(long, value_parser = clap::builder::BoolishValueParser::new())]
     pub proxy_protocol: bool,
 

@@ -109,6 +109,7 @@ pub(crate) fn http_options(config: &ServerConfig, is_public: bool) -> HttpConfig
         .https(config.tls.is_on())
         .trust_forwarded(config.operation.trust_forwarded);
     options.public_url.clone_from(&config.operation.public_url);
+    options.refuses_proxies = !config.auth.is_on();
     config.live_appends.configure(options)
 }
 
@@ -124,7 +125,8 @@ mod tests {
         system.busy_streams = memory::max_busy_streams(&config);
         assert_eq!(system_config(&config), system);
         let http = http_options(&config, false);
-        let library = HttpConfig::default().allowed_hosts(AllowedHosts::default());
+        let mut library = HttpConfig::default().allowed_hosts(AllowedHosts::default());
+        library.refuses_proxies = true;
         assert_eq!(http, library.batch(true));
     }
 

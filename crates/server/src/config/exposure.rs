@@ -2,8 +2,6 @@
 
 use std::net::SocketAddr;
 
-use streamkeeper_auth::Permission;
-
 use super::{ContradictoryConfig, ServerConfig};
 
 /// The addresses on which a server is about to listen.
@@ -42,15 +40,15 @@ impl Exposure {
             (Some(_), ..) => format!("--listen '{}'", config.connections.listen),
             (None, Some(url), _) => format!("--public-url '{url}'"),
             (None, None, Some(host)) => format!("--allow-host '{host}'"),
-            (None, None, None) => return None,
+            _ if config.operation.trust_forwarded => "--trust-forwarded".to_owned(),
+            _ if config.connections.proxy_protocol => "--proxy-protocol".to_owned(),
+            _ => return None,
         };
         Some(ways_out(&flag, &format!(" {flag}"), STREAMS))
     }
 
     fn open_administration(&self, config: &ServerConfig) -> Option<String> {
-        let is_decided = config.auth.has_credentials()
-            || config.auth.anonymous_grants().cover(Permission::Admin, "");
-        if is_decided || !self.operators.iter().any(is_public) {
+        if config.auth.decides_operators() || !self.operators.iter().any(is_public) {
             return None;
         }
         let flag = format!("--admin-listen '{}'", config.connections.admin_listen.as_ref()?);

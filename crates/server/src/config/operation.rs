@@ -70,7 +70,9 @@ pub struct OperationConfig {
     pub drain_delay: Duration,
 
     /// Trust `Forwarded`, `X-Forwarded-Proto` and `X-Forwarded-Host`. Use only behind a proxy that
-    /// sets them
+    /// sets them.
+    ///
+    /// Needs --keys, --jwks or --anonymous. Has no effect with --public-url.
     #[arg(long, value_parser = BoolishValueParser::new())]
     pub trust_forwarded: bool,
 

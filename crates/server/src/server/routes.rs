@@ -17,7 +17,7 @@ use crate::config::ServerConfig;
 use crate::config::memory::MemoryGuard;
 use crate::config::routes::DEFAULT_BASE_PATHS;
 use crate::connection::app::{App, BasePath, SharedRoutes};
-use crate::operators::{StreamGate, method_not_allowed, not_found_for_clients};
+use crate::operators::{StreamGate, method_not_allowed, not_found_for_clients, without_proxies};
 use crate::retention::queries::RuleQuestion;
 use crate::telemetry::health::{self, Health};
 
@@ -119,8 +119,12 @@ impl ClientRoutes {
             let mut http = self.http;
             http.listing &= node.is_none();
             let mut pages = Pages::new(keeper, StreamGate::new(streams.clone(), &http)).router();
+            if http.refuses_proxies {
+                pages = without_proxies(pages, "*:*");
+            }
             if let Some(node) = node.clone() {
-                pages = pages.layer(middleware::from_fn_with_state(node, page_of_owner));
+                let state = (node, streams.clone());
+                pages = pages.layer(middleware::from_fn_with_state(state, page_of_owner));
             }
             routes.fallback_service(pages.fallback(not_found_for_clients))
         } else {

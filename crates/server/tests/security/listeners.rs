@@ -94,6 +94,7 @@ async fn clients_without_tls_are_sent_to_it() {
 async fn redirected(has_proxy: bool, header: &[u8]) -> String {
     let mut config = ServerConfig::default();
     config.connections.proxy_protocol = has_proxy;
+    config.auth.anonymous.push("*:*".parse().expect("a grant"));
     config.storage.storage = streamkeeper_server::config::StorageKind::Memory;
     config.connections.listen = "127.0.0.1:0".parse().expect("an address");
     config.connections.redirect_listen = Some("127.0.0.1:0".parse().expect("an address"));
