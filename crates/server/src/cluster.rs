@@ -78,7 +78,6 @@ pub(crate) trait SharedStorage: Send + Sync {
 /// A value that all servers with the same storage share. It may be secret.
 pub(crate) struct SharedValue {
     pub(crate) value: Vec<u8>,
-    #[allow(dead_code, reason = "a build without the cluster never reads it")]
     pub(crate) revision: u64,
 }
 

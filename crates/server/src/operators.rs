@@ -118,9 +118,10 @@ impl Operators {
         }
     }
 
-    /// Revokes the API keys that were revoked in the cluster while this node was stopped.
+    /// Reads the revocations of the cluster, so that the first request can use a key.
     pub(crate) async fn catch_up(&self) {
-        self.revoker.catch_up().await;
+        // If this fails, `serve` repeats it, and logs the reason.
+        _ = self.revoker.synchronize().await;
     }
 
     /// Serves until `ended` resolves. Health and metrics stay available during the whole shutdown.
@@ -158,12 +159,18 @@ impl Operators {
             routes.method_not_allowed_fallback(method_not_allowed).fallback(api::nothing_here);
         let ended = ended.shared();
         let announce = async {
-            let Some(node) = node else { return };
+            match &node {
+                Some(node) => revoker.keep_announced(&**node).await,
+                None => std::future::pending().await,
+            }
+        };
+        let upkeep = async {
             tokio::select! {
-                () = revoker.keep_announced(&*node) => {}
+                () = announce => {}
+                () = revoker.keep_synchronized(), if revoker.shared.is_some() => {}
                 () = ended.clone() => {}
             }
         };
-        tokio::join!(admin::serve(listeners, routes, names, limits, ended.clone()), announce);
+        tokio::join!(admin::serve(listeners, routes, names, limits, ended.clone()), upkeep);
     }
 }

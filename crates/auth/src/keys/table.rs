@@ -1,6 +1,6 @@
 //! The keys of a file, indexed to verify credentials.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use constant_time_eq::constant_time_eq_32;
@@ -11,7 +11,7 @@ use crate::signed_url::SignedUrl;
 use crate::{KeyEntry, KeyFile, KeyFileError, Principal, Rejected, SecretParts};
 
 /// Verifies API keys, signed URLs and certificates against a key file.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct KeyTable {
     by_id: HashMap<String, Key>,
     /// Key ids by certificate name.
@@ -19,7 +19,7 @@ pub struct KeyTable {
     has_tenants: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Key {
     principal: Arc<Principal>,
     hash: Option<[u8; 32]>,
@@ -63,6 +63,24 @@ impl KeyTable {
     /// Whether there is no key.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
+    }
+
+    /// Whether a key has this id, even a revoked one.
+    pub fn contains(&self, id: &str) -> bool {
+        self.by_id.contains_key(id)
+    }
+
+    /// The ids of the revoked keys.
+    pub fn revoked(&self) -> BTreeSet<String> {
+        self.by_id.iter().filter(|(_, key)| key.is_revoked).map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Revokes the keys with these ids, as if the file had marked them.
+    pub fn revoke(&mut self, ids: &BTreeSet<String>) {
+        for (id, key) in &mut self.by_id {
+            key.is_revoked |= ids.contains(id);
+        }
+        self.by_certificate.retain(|_, id| !ids.contains(id));
     }
 
     /// Whether a key is confined to a tenant.

@@ -26,7 +26,7 @@ use streamkeeper_storage::Storage;
 
 pub(crate) use self::credential::COOKIE_NAME;
 use self::credential::Credential;
-use self::keys::Keys;
+pub(crate) use self::keys::Keys;
 use self::quota::CurrentQuotas;
 use self::rate::RateLimit;
 pub(crate) use self::rate::network;
@@ -34,7 +34,7 @@ use self::sender::{Proof, Sender};
 use self::token_cache::TokenCache;
 use self::tokens::{NoPrincipal, Tokens};
 use crate::config::reload_report::ReloadReport;
-use crate::config::{LimitConfig, ServerConfig};
+use crate::config::{LimitConfig, ServerConfig, StorageKind};
 use crate::error::AuthError;
 use crate::peer::{ClientCertificate, Peer};
 
@@ -80,7 +80,8 @@ impl Gatekeeper {
         let quotas = Arc::<CurrentQuotas>::default();
         quotas.set(&limits.quota);
         let token_cache = Arc::new(TokenCache::new());
-        let keys = auth.keys.as_deref().map(|path| Keys::open(path, token_cache.clone()));
+        let is_shared = config.storage.storage == StorageKind::JetStream;
+        let keys = auth.keys.as_ref().map(|path| Keys::open(path, is_shared, token_cache.clone()));
         let keys = keys.transpose()?;
         let tokens = Tokens::open(&auth.jwt, token_cache.clone())?;
         let anonymous = Arc::new(Principal::anonymous(auth.anonymous_grants()));
@@ -116,6 +117,10 @@ impl Gatekeeper {
     /// Whether the server accepts tokens, but has no key to verify them.
     pub(crate) fn lacks_token_keys(&self) -> bool {
         self.inner.tokens.as_ref().is_some_and(|tokens| !tokens.has_keys())
+    }
+
+    pub(crate) fn keys(&self) -> Option<&Keys> {
+        self.inner.keys.as_ref()
     }
 
     pub(crate) fn quotas(&self) -> &Arc<CurrentQuotas> {
@@ -281,6 +286,9 @@ impl Inner {
             },
             Err(rejected) => return Arc::new(Sender::Rejected(rejected.into())),
         };
+        if self.keys.as_ref().is_some_and(Keys::lacks_revocations) {
+            return Arc::new(Sender::Unavailable);
+        }
         let keys_before = self.token_cache.keys();
         Arc::new(match self.verify(&proof) {
             Ok(Some(principal)) => Sender::known(principal, proof, keys_before),
@@ -297,6 +305,7 @@ impl Inner {
         let keys_before = self.token_cache.keys();
         // The prefix distinguishes API keys, even malformed ones, from tokens of an issuer.
         let verified = match (token.starts_with(KEY_MARK), &self.keys, &self.tokens) {
+            (true, Some(keys), _) if keys.lacks_revocations() => Err(NoPrincipal::Unavailable),
             (true, Some(keys), _) => keys.table().verify(token, now).map_err(Into::into),
             (true, None, _) => Err(Rejected::Unknown.into()),
             (false, _, Some(tokens)) => tokens.verify(token, now).await,

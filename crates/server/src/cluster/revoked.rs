@@ -1,5 +1,5 @@
 //! The ids of the API keys that operators have revoked in a cluster. They are stored beside the
-//! streams, so that a node learns of them at its start even if no other node runs.
+//! streams, so that a node learns of them even if no other node runs.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ const NAME: &str = "revoked-keys";
 
 const VERSION: u64 = 1;
 
-/// Maximum number of attempts to add an id while other nodes add theirs.
+/// Maximum number of attempts to add ids while other nodes add theirs.
 const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Serialize, Deserialize)]
@@ -25,15 +25,22 @@ pub(crate) async fn ids(storage: &dyn SharedStorage) -> Result<BTreeSet<String>,
     decode(&read(storage).await?.value)
 }
 
-pub(crate) async fn add(storage: &dyn SharedStorage, id: &str) -> Result<(), String> {
-    // A replacement that loses against another node's changes nothing, so the next read decides.
+pub(crate) async fn add(storage: &dyn SharedStorage, new: &BTreeSet<String>) -> Result<(), String> {
+    let mut current = read(storage).await?;
     for _ in 0..MAX_ATTEMPTS {
-        let current = read(storage).await?;
-        let mut ids = decode(&current.value)?;
-        if !ids.insert(id.to_owned()) {
+        let ids = decode(&current.value)?;
+        if new.is_subset(&ids) {
             return Ok(());
         }
-        storage.replace_value(NAME, encode(ids), &current).await?;
+        let Err(error) = storage.replace_value(NAME, encode(&ids | new), &current).await else {
+            return Ok(());
+        };
+        // Only a replacement that has lost against another node's is worth repeating.
+        let latest = read(storage).await?;
+        if latest.revision == current.revision {
+            return Err(error);
+        }
+        current = latest;
     }
     Err("other revocations have overtaken this one".to_owned())
 }

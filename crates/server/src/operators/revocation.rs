@@ -1,16 +1,19 @@
 //! Revokes API keys on this server, and on the other nodes of its cluster.
 //!
-//! Each node has its own key file, and checks the keys for the streams that it owns. So a key must
-//! be revoked in every file:
+//! A single server marks the key in its file. In a cluster, each node has its own file, which may be
+//! read-only, or be replaced by an older copy. So the ids of the revoked keys are stored in
+//! JetStream, and each node applies them to whatever file it loads:
 //!
-//! * The node that is asked stores the key's id in JetStream, and then sends the command to every
-//!   listed node.
-//! * A node that was stopped is not listed. When it starts, it first joins the list, and then reads
-//!   the stored ids. So one of the two steps always covers it.
+//! * The node that is asked stores the id, and then sends the command to every listed node, so that
+//!   the key is refused everywhere before the response is sent.
+//! * A node that was stopped is not listed. When it starts, it first joins the list, and refuses all
+//!   keys until it has read the stored ids. So one of the two steps always covers it.
+//! * Each node reads the ids again every second, and adds those that its own file has marked.
 //! * Heartbeats contain a digest of the keys, which shows any remaining difference.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -22,12 +25,11 @@ use tokio::time::sleep;
 
 use crate::access::auth::Gatekeeper;
 use crate::cluster::{ClusterNode, SharedStorage, revoked};
-use crate::config::file_changes::WatchedFiles;
 use crate::config::reload_report::ReloadReport;
 
 /// Maximum time that a revocation waits for another node.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between checks whether the key file has changed.
+/// Interval at which a node compares its keys with the cluster's revocations.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A request about keys, as it is sent between nodes.
@@ -48,8 +50,7 @@ pub(super) enum RevokeError {
     NotReloaded,
 }
 
-/// The outcome of a revocation in a cluster.
-#[derive(Default)]
+/// The outcome of a revocation.
 pub(super) struct Revocation {
     /// Whether any node has the key.
     pub(super) is_found: bool,
@@ -75,6 +76,25 @@ impl Revoker {
         id: &str,
         operator: Option<&str>,
     ) -> Result<bool, RevokeError> {
+        let Some(keys) = self.gatekeeper.keys() else { return Ok(false) };
+        let is_found = if self.shared.is_some() {
+            keys.revoke(&BTreeSet::from([id.to_owned()]));
+            // Backups lack the stored ids, so only the file keeps the key out of a restored cluster.
+            if let Err(error) = self.revoke_in_file(id).await {
+                tracing::info!(key = id, %error, "the revocation holds without a mark in the key file");
+            }
+            keys.table().contains(id)
+        } else {
+            self.revoke_in_file(id).await?
+        };
+        if is_found {
+            tracing::warn!(target: "streamkeeper::audit", act = "revoke_key", key = id, operator, "API key revoked");
+        }
+        Ok(is_found)
+    }
+
+    /// Marks a key in the file, and reloads it. Returns `false` if it has no such key.
+    async fn revoke_in_file(&self, id: &str) -> Result<bool, RevokeError> {
         let Some(path) = self.file.clone() else { return Ok(false) };
         let Some(key) = self.read().await?.into_iter().find(|key| key.id == id) else {
             return Ok(false);
@@ -83,7 +103,6 @@ impl Revoker {
         if key.revoked_at.is_none() {
             let now = self.keeper.machine_time();
             blocking(move || keys::revoke(&path, &key.id, now)).await?;
-            tracing::warn!(target: "streamkeeper::audit", act = "revoke_key", key = id, operator, "API key revoked");
         }
         let mut report = ReloadReport::default();
         self.gatekeeper.refresh(true, &mut report).await;
@@ -91,32 +110,33 @@ impl Revoker {
         if is_reloaded { Ok(true) } else { Err(RevokeError::NotReloaded) }
     }
 
-    /// Revokes a key on every node that can be reached.
+    /// Revokes a key in the shared storage, on this server, and on every other node that can be
+    /// reached.
     pub(super) async fn revoke_everywhere(
         &self,
-        node: &dyn ClusterNode,
+        node: Option<&dyn ClusterNode>,
         id: &str,
         operator: Option<&str>,
-    ) -> Revocation {
-        let here = self.revoke_here(id, operator).await.map_err(|error| error.to_string());
-        let mut revocation = Revocation::default();
+    ) -> Result<Revocation, RevokeError> {
+        let is_found = self.revoke_here(id, operator).await?;
+        let mut revocation = Revocation { is_found, missed: Vec::new() };
         if let Some(shared) = &self.shared
-            && let Err(reason) = revoked::add(&**shared, id).await
+            && let Err(reason) = revoked::add(&**shared, &BTreeSet::from([id.to_owned()])).await
         {
-            revocation.missed.push(format!("any stopped node ({reason})"));
+            revocation.missed.push(format!("any node that starts later ({reason})"));
         }
+        let Some(node) = node else { return Ok(revocation) };
         let command = KeyCommand::Revoke { id: id.to_owned(), operator: operator.map(Into::into) };
-        let answers = node.send_to_others(json!(command), REVOKE_TIMEOUT).await;
-        let unknown = |_| Err("it does not know the command".to_owned());
-        let decode = |answer| serde_json::from_value(answer).unwrap_or_else(unknown);
-        let others = answers.into_iter().map(|(name, answer)| (name, answer.and_then(decode)));
-        for (name, outcome) in std::iter::once((node.status().node, here)).chain(others) {
-            match outcome {
+        let decode = |answer| -> Result<bool, String> {
+            serde_json::from_value(answer).unwrap_or_else(|error| Err(error.to_string()))
+        };
+        for (name, answer) in node.send_to_others(json!(command), REVOKE_TIMEOUT).await {
+            match answer.and_then(decode) {
                 Ok(is_found) => revocation.is_found |= is_found,
                 Err(reason) => revocation.missed.push(format!("{name} ({reason})")),
             }
         }
-        revocation
+        Ok(revocation)
     }
 
     /// Runs the command of another node.
@@ -126,38 +146,50 @@ impl Revoker {
         json!(outcome.map_err(|error| error.to_string()))
     }
 
-    /// Revokes the keys that the other nodes have revoked while this one was stopped.
-    pub(super) async fn catch_up(&self) {
-        let Some(shared) = &self.shared else { return };
-        let mut valid = self.read().await.unwrap_or_default();
-        valid.retain(|key| key.revoked_at.is_none());
-        if valid.is_empty() {
-            return;
-        }
-        let revoked = match revoked::ids(&**shared).await {
-            Ok(revoked) => revoked,
-            Err(error) => {
-                return tracing::error!(error, "cannot read which keys other nodes have revoked");
-            }
+    /// Applies the revocations that the cluster has stored, and stores those that it lacks.
+    pub(super) async fn synchronize(&self) -> Result<(), String> {
+        let Some((shared, keys)) = self.shared.as_deref().zip(self.gatekeeper.keys()) else {
+            return Ok(());
         };
-        for KeyEntry { id, .. } in valid.iter().filter(|key| revoked.contains(&key.id)) {
-            if let Err(error) = self.revoke_here(id, None).await {
-                tracing::error!(key = id, %error, "cannot revoke a key that another node has revoked");
+        let unstored = keys.learn(&revoked::ids(shared).await?);
+        if unstored.is_empty() { Ok(()) } else { revoked::add(shared, &unstored).await }
+    }
+
+    /// Repeats [`synchronize`](Self::synchronize), and logs the first of consecutive failures. Never
+    /// returns.
+    pub(super) async fn keep_synchronized(&self) {
+        let mut was_failing = false;
+        loop {
+            let outcome = self.synchronize().await;
+            if let Err(error) = &outcome
+                && !was_failing
+            {
+                tracing::warn!(error, "cannot read or store the revoked API keys of the cluster");
             }
+            was_failing = outcome.is_err();
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
     /// Lets the other nodes compare their keys with those of this one. Never returns.
     pub(super) async fn keep_announced(&self, node: &dyn ClusterNode) {
-        let watched = WatchedFiles::new(self.file.as_deref());
+        let Some(keys) = self.gatekeeper.keys() else {
+            node.announce_keys(Vec::new());
+            return std::future::pending().await;
+        };
+        let mut announced = Weak::new();
         loop {
+            let table = keys.table();
             // While the file is invalid, its previous keys remain in effect.
-            if let Ok(keys) = self.read().await {
-                node.announce_keys(keys.into_iter().filter_map(access_of).collect());
+            if !announced.ptr_eq(&Arc::downgrade(&table))
+                && let Ok(entries) = self.read().await
+            {
+                let revoked = table.revoked();
+                let valid = entries.into_iter().filter(|key| !revoked.contains(&key.id));
+                node.announce_keys(valid.map(access_of).collect());
+                announced = Arc::downgrade(&table);
             }
-            while !watched.changed().await {
-                sleep(CHECK_INTERVAL).await;
-            }
+            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -167,10 +199,9 @@ impl Revoker {
     }
 }
 
-/// The access that a key gives, as a text to compare. `None` for a revoked key.
-fn access_of(key: KeyEntry) -> Option<String> {
-    let key = KeyEntry { name: None, created_at: String::new(), ..key };
-    key.revoked_at.is_none().then(|| json!(key).to_string())
+/// The access that a key gives, as a text to compare.
+fn access_of(key: KeyEntry) -> String {
+    json!(KeyEntry { name: None, created_at: String::new(), ..key }).to_string()
 }
 
 /// Accesses the key file on a blocking thread.

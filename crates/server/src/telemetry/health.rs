@@ -23,7 +23,7 @@ use streamkeeper_storage::StorageProblem;
 
 use super::disk::DiskSpace;
 use super::logging;
-use crate::access::auth::Gatekeeper;
+use crate::access::auth::{Gatekeeper, Keys};
 use crate::backend::Backend;
 use crate::cluster::ClusterReport;
 use crate::retention::clock;
@@ -128,6 +128,11 @@ impl Health {
         let archive = self.backend.archive.as_ref();
         reasons.extend(archive.and_then(|archive| archive.reason()).map(archive_behind));
         reasons.extend(self.cluster().as_ref().and_then(cluster_outage));
+        if self.gatekeeper.keys().is_some_and(Keys::lacks_revocations) {
+            let detail = "the server refuses all API keys until it has read from JetStream which \
+                          ones are revoked; the log shows why it cannot";
+            reasons.push(Reason { code: "revocations_unknown", detail: detail.to_owned() });
+        }
         // Problems of the stream system. Those of its storage are already in the list.
         if let Err(error) = self.backend.keeper.health()
             && !matches!(error, Unavailable::ShuttingDown | Unavailable::Storage(_))

@@ -22,7 +22,8 @@ pub(super) enum Sender {
     },
     /// The request has no credential.
     Anonymous,
-    /// The request has a token whose key is unknown, and its issuer cannot be asked now.
+    /// The credential cannot be verified now: the issuer of a token with an unknown key cannot be
+    /// asked, or the revocations of the cluster are unknown.
     Unavailable,
     /// The credential is invalid. It may be the token of a subscription worker, which is verified
     /// elsewhere.

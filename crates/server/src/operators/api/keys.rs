@@ -10,7 +10,7 @@ use ring::rand::SystemRandom;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json as value};
 use streamkeeper::server::ServerExt;
-use streamkeeper_auth::keys::{IssuedKey, NewKey};
+use streamkeeper_auth::keys::{IssuedKey, KeyState, NewKey};
 use streamkeeper_auth::{Grants, KeyEntry, KeyFile, KeyFileError};
 
 use super::refusal::Refusal;
@@ -41,10 +41,11 @@ pub(super) async fn list(State(api): Shared) -> ApiResult {
     let path = api.key_file()?;
     let file = blocking(move || KeyFile::read(&path)).await?;
     let now = api.keeper.machine_time();
+    let revoked = api.revoker.gatekeeper.keys().map_or_default(|keys| keys.table().revoked());
     let shown = |key: KeyEntry| {
-        let state = key.state(now).as_str();
+        let state = if revoked.contains(&key.id) { KeyState::Revoked } else { key.state(now) };
         let mut shown = serde_json::to_value(key.without_secrets()).unwrap_or_default();
-        shown["state"] = Value::from(state);
+        shown["state"] = Value::from(state.as_str());
         shown
     };
     let keys: Vec<Value> = file.keys.into_iter().map(shown).collect();

@@ -17,17 +17,11 @@ pub(super) async fn key(
     if api.revoker.file.is_none() {
         return Err(Refusal::NoKeyFile);
     }
-    let is_found = match &api.node {
-        None => api.revoker.revoke_here(&id, operator.name()).await?,
-        Some(node) => {
-            let Revocation { is_found, missed } =
-                api.revoker.revoke_everywhere(&**node, &id, operator.name()).await;
-            if !missed.is_empty() {
-                return Err(Refusal::NodesMissed(missed));
-            }
-            is_found
-        }
-    };
+    let Revocation { is_found, missed } =
+        api.revoker.revoke_everywhere(api.node.as_deref(), &id, operator.name()).await?;
+    if !missed.is_empty() {
+        return Err(Refusal::NodesMissed(missed));
+    }
     if is_found {
         Ok(StatusCode::NO_CONTENT.into_response())
     } else {
