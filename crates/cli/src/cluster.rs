@@ -90,8 +90,8 @@ impl NatsFlags {
     /// The settings for an argument; `None` unless it has URLs of NATS.
     pub(crate) fn of(&self, argument: &Path) -> Option<NatsConfig> {
         let is_nats = |urls: &&str| urls.starts_with("nats://") || urls.starts_with("tls://");
-        let nats = argument.to_str().filter(is_nats)?.to_owned();
-        Some(NatsConfig { nats, ..self.config.clone() })
+        let urls = argument.to_str().filter(is_nats)?.to_owned();
+        Some(NatsConfig { nats: Some(urls), ..self.config.clone() })
     }
 }
 

@@ -50,7 +50,7 @@ fn without_effects(config: &ServerConfig) -> ServerConfig {
     }
     config.storage.storage = StorageKind::Memory;
     config.archive = ServerConfig::default().archive;
-    config.cluster.node_name = None;
+    config.cluster = ServerConfig::default().cluster;
     config.connections.listen =
         ListenAddress::from(std::net::SocketAddr::from(([127, 0, 0, 1], 0)));
     config.connections.listen_unix = None;

@@ -12,6 +12,7 @@ mod durations;
 pub(crate) mod exposure;
 pub mod file;
 pub(crate) mod file_changes;
+mod ineffective;
 pub mod limits;
 pub mod listen;
 pub mod live_appends;
@@ -134,7 +135,6 @@ impl ServerConfig {
     }
 
     fn contradiction(&self) -> Option<String> {
-        let is_clustered = self.storage.storage == StorageKind::JetStream;
         let found = [
             self.tls.contradiction(self.auth.keys.is_some()),
             (self.tls.has_acme() && self.storage.directory().is_none())
@@ -143,13 +143,16 @@ impl ServerConfig {
             (self.connections.redirect_listen.is_some() && !self.tls.is_on())
                 .then_some("--redirect-listen needs TLS, because it redirects clients to HTTPS: give --tls-cert and --tls-key"),
             self.archive.contradiction(&self.storage),
-            self.cluster.contradiction(is_clustered, &self.tls),
         ];
         found
             .into_iter()
             .flatten()
             .next()
             .map(str::to_owned)
+            .or_else(|| match self.storage.storage {
+                StorageKind::JetStream => self.cluster.contradiction(&self.tls).map(str::to_owned),
+                _ => self.cluster.without_jetstream(),
+            })
             .or_else(|| self.too_small_for_a_body())
             .or_else(|| retention_rule::contradiction(&self.operation.retention_rule))
     }

@@ -117,6 +117,20 @@ async fn moves_to_a_discovered_server(host: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_number_of_shards_or_replicas_that_the_cluster_ignores_causes_a_warning() {
+    let Some(nats) = nats("") else { return };
+    let first = start(&nats, "", &[]).unwrap();
+    eventually("the start is logged", async || first.log().contains("started")).await;
+    assert!(!first.log().contains("the cluster exists already"));
+    drop(first);
+    let flags = ["--storage=jetstream", "--nats", &nats.urls()[0], "--nats-skip-sync-check"];
+    let second = Server::start(&flags).unwrap();
+    for warning in ["--shards 12 has no effect", "--nats-replicas 3 has no effect"] {
+        eventually(warning, async || second.log().contains(warning)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tokens() {
     let Some(nats) = nats("authorization { token: hush }") else { return };
     is_let_in(&nats, "hush@", &[]).await;

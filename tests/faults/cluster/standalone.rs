@@ -12,7 +12,7 @@ async fn a_stopped_server_leaves_no_connection_to_nats() {
     let mut config = ServerConfig::default();
     config.storage.storage = StorageKind::JetStream;
     config.connections.listen = "127.0.0.1:0".parse().unwrap();
-    config.cluster.nats.nats = nats.urls().join(",");
+    config.cluster.nats.nats = Some(nats.urls().join(","));
     config.cluster.nats.nats_replicas = 1;
     config.cluster.nats_monitor = nats.monitors();
     let connections = || nats.monitor(0, "/connz").unwrap()["num_connections"].clone();

@@ -196,6 +196,59 @@ fn a_configuration_with_which_no_server_starts_is_not_valid() {
     assert!(!Path::new(&data).exists());
 }
 
+/// Whether `config check` accepts some flags, and what it says.
+fn check(flags: &str, variables: &[(&str, &str)]) -> (bool, String) {
+    let args: Vec<&str> = ["config", "check"].into_iter().chain(flags.split_whitespace()).collect();
+    let output = run(&args, variables);
+    (output.status.success(), String::from_utf8(output.stderr).unwrap())
+}
+
+#[test]
+fn a_setting_of_the_cluster_is_refused_with_another_storage() {
+    let (_dir, path) = file("nats = 'nats://127.0.0.1:4222'");
+    for (flags, variables) in [
+        ("--nats nats://127.0.0.1:4222", &[][..]),
+        (&format!("--config {path}"), &[]),
+        ("", &[("STREAMKEEPER_NATS", "nats://secret@localhost")]),
+        ("--nats-monitor http://localhost:8222 --storage memory", &[]),
+        ("--nats-credentials nats.creds", &[]),
+        ("--nats-skip-sync-check", &[]),
+        ("--advertise http://localhost:1", &[]),
+        ("--cluster-redirect", &[]),
+    ] {
+        let (is_valid, said) = check(flags, variables);
+        assert!(!is_valid && said.contains("needs --storage jetstream"), "{flags}: {said}");
+        assert!(!said.contains("secret"), "{said}");
+    }
+    let node = "--storage jetstream --nats localhost --nats-skip-sync-check --node-name n1";
+    assert_eq!(check(node, &[("STREAMKEEPER_DATA_DIR", "/data")]), (true, String::new()));
+}
+
+#[test]
+fn a_setting_that_others_leave_without_effect_causes_a_warning() {
+    let jetstream = "--storage jetstream --nats-skip-sync-check";
+    for (setting, useless, useful) in [
+        ("--data-dir here", "--storage memory", ""),
+        ("--max-journal 1GiB", jetstream, ""),
+        ("--read-cache 1MiB", "--storage memory", jetstream),
+        ("--memory-limit 1MiB", "", "--storage memory"),
+        ("--cluster-name other", "", jetstream),
+        ("--cluster-lease 5s", jetstream, &format!("{jetstream} --node-name n1")),
+        ("--archive-history 7d", "", "--archive file:///archive"),
+        ("--acme-contact ops@streams.example", "", "--acme-domain streams.example"),
+        ("--admin-actions", "", "--admin-listen 127.0.0.1:0"),
+        ("--trust-forwarded --anonymous *:*", "--public-url https://streams.example", ""),
+    ] {
+        let warning = format!("{} has no effect", setting.split(' ').next().unwrap());
+        let (is_valid, said) = check(&format!("{setting} {useless}"), &[]);
+        assert!(is_valid && said.contains(&warning), "{setting}: {said}");
+        let (is_valid, said) = check(&format!("{setting} {useful}"), &[]);
+        assert!(is_valid && !said.contains("no effect"), "{setting}: {said}");
+    }
+    let (_dir, defaults) = file(&shown(&[], &[]));
+    assert_eq!(check(&format!("--config {defaults}"), &[]), (true, String::new()));
+}
+
 #[test]
 fn an_unknown_variable_causes_a_warning() {
     let output =
@@ -272,9 +325,12 @@ fn a_server_on_the_shown_configuration_equals_the_original() {
         used.map(|(key, value)| format!("{key} = {value}\n")).collect::<Vec<_>>().concat()
     };
     let node = all_but(&["archive", "local-bytes", "acme-domain", "acme-contact"]);
+    let mut excluded = vec!["tls-cert", "tls-key", "tls-client-ca"];
+    excluded.extend(["node-name", "advertise", "cluster-ca"]);
+    excluded.extend(sample.iter().map(|(key, _)| *key).filter(|key| key.starts_with("nats")));
     for original in [
         "",
-        &all_but(&["tls-cert", "tls-key", "tls-client-ca", "node-name", "advertise", "cluster-ca"]),
+        &all_but(&excluded),
         &node.replace("\"log\"", "\"jetstream\"").replace("\"http://", "\"https://"),
         "memory = '128MiB'\nconceal = true\nbase-path = []\narchive = 'file:///home/ann@work/a'",
     ] {

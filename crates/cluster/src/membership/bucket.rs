@@ -243,9 +243,14 @@ impl ClusterBucket {
         Ok(self.shard_streams(count)?.lost().await.into_iter().collect())
     }
 
+    /// The number of replicas that the bucket had when it was opened.
+    pub fn replica_count(&self) -> usize {
+        self.store.stream.cached_info().config.num_replicas
+    }
+
     /// Creates a lost shard again, empty, with as many replicas as the bucket has.
     pub async fn recreate_shard(&self, shard: u32, count: u32) -> Result<(), BucketError> {
-        let replicas = self.store.stream.cached_info().config.num_replicas as u32;
+        let replicas = self.replica_count() as u32;
         let created = self.shard_streams(count)?.create(shard, replicas).await;
         created.map(drop).map_err(failed("creating a shard"))
     }

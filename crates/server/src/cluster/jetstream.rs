@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderMap, Request};
 use serde_json::Value;
-use streamkeeper::server::ServerExt;
+use streamkeeper::server::{SETTING_EVENT, ServerExt};
 use streamkeeper::supervisor::TaskScope;
 use streamkeeper::{Builder, DiskUsage, NoStorage, StreamName, Streamkeeper, Unavailable};
 pub use streamkeeper_cluster::BucketError;
@@ -82,6 +82,7 @@ pub(crate) async fn open(
     })?;
     let storage = Arc::new(storage);
     let bucket = ClusterBucket::of(&storage).await.map_err(|error| failed(&error))?;
+    warn_of_other_layout(&config.cluster.nats, &storage, &bucket);
     let storage = match config.cluster.node_name {
         Some(_) => OpenStorage::Node(ClusterStorage::new(storage)),
         None => {
@@ -95,6 +96,18 @@ pub(crate) async fn open(
         }
     };
     Ok(Arc::new(Connection { storage, bucket, tasks: TaskScope::new(|_| ()) }))
+}
+
+/// Warns about the flags that only the first node of a cluster applies, if they differ from its.
+fn warn_of_other_layout(config: &NatsConfig, storage: &JetStreamStorage, bucket: &ClusterBucket) {
+    for (flag, wanted, found) in [
+        ("--shards", config.shards, storage.shard_count() as usize),
+        ("--nats-replicas", config.nats_replicas, bucket.replica_count()),
+    ] {
+        if wanted != found {
+            tracing::warn!(name: SETTING_EVENT, "{flag} {wanted} has no effect, because the cluster exists already and has {found}");
+        }
+    }
 }
 
 /// Stops the streams of each shard that a standalone server loses. Otherwise they would answer from
@@ -138,9 +151,13 @@ fn check_files(config: &NatsConfig) -> Result<(), TlsError> {
 }
 
 fn options(config: &NatsConfig) -> JetStreamOptions {
+    let servers = match &config.nats {
+        Some(urls) => urls.split(',').map(|url| url.trim().to_owned()).collect(),
+        None => NatsOptions::default().servers,
+    };
     JetStreamOptions {
         nats: NatsOptions {
-            servers: config.nats.split(',').map(|url| url.trim().to_owned()).collect(),
+            servers,
             credentials: config.nats_credentials.clone(),
             ca: config.nats_ca.clone(),
             certificate: config.nats_cert.clone(),

@@ -20,17 +20,15 @@ const MIN_LEASE: Duration = Duration::from_secs(1);
 )]
 pub struct NatsConfig {
     /// URLs of NATS servers, separated by commas. They may contain a password
-    /// (`nats://user:password@host`) or a token (`nats://token@host`).
+    /// (`nats://user:password@host`) or a token (`nats://token@host`). Default:
+    /// `nats://127.0.0.1:4222`.
     ///
-    /// The servers need JetStream. One reachable server is sufficient.
-    #[arg(
-        long,
-        hide_env_values = true,
-        default_value = "nats://127.0.0.1:4222",
-        value_name = "URLS",
-        value_parser = value::text
-    )]
-    pub nats: String,
+    /// The servers need JetStream. One reachable server is sufficient. With TLS and a host name, the
+    /// certificates of the unlisted servers must contain that name too.
+    ///
+    /// Example: `nats://a:4222,nats://b:4222,nats://c:4222`
+    #[arg(long, hide_env_values = true, value_name = "URLS", value_parser = value::text)]
+    pub nats: Option<String>,
 
     /// NATS credentials file or NKey seed file. Read again for each connection.
     ///
@@ -144,22 +142,36 @@ pub struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Returns the contradiction between these flags and the storage or TLS configuration, if there
-    /// is one.
-    pub(crate) fn contradiction(
-        &self,
-        is_jetstream: bool,
-        tls: &TlsConfig,
-    ) -> Option<&'static str> {
+    /// Refuses a flag that only JetStream uses. Its operator expects the streams to be stored there.
+    pub(crate) fn without_jetstream(&self) -> Option<String> {
+        let Self { nats, .. } = self;
+        let flags = [
+            // The tests name the program `nats-server` in the variable of this flag.
+            ("--nats", nats.nats.as_ref().is_some_and(|urls| !urls.starts_with('/'))),
+            ("--nats-credentials", nats.nats_credentials.is_some()),
+            ("--nats-ca", nats.nats_ca.is_some()),
+            ("--nats-cert", nats.nats_cert.is_some()),
+            ("--nats-key", nats.nats_key.is_some()),
+            ("--nats-monitor", !self.nats_monitor.is_empty()),
+            ("--nats-skip-sync-check", self.nats_skip_sync_check),
+            ("--node-name", self.node_name.is_some()),
+            ("--advertise", self.advertise.is_some()),
+            ("--cluster-ca", self.cluster_ca.is_some()),
+            ("--cluster-redirect", self.cluster_redirect),
+        ];
+        let (flag, _) = flags.into_iter().find(|(_, is_given)| *is_given)?;
+        Some(format!(
+            "{flag} needs --storage jetstream, or the streams would remain on this machine: add \
+             that flag, or remove {flag} from the flags, the variables and the configuration file"
+        ))
+    }
+
+    /// Returns the contradiction among the flags of a server on JetStream, if there is one.
+    pub(crate) fn contradiction(&self, tls: &TlsConfig) -> Option<&'static str> {
         let Self { nats, node_name, advertise, cluster_ca, cluster_redirect, .. } = self;
-        if !cfg!(feature = "cluster") && (is_jetstream || node_name.is_some()) {
+        if !cfg!(feature = "cluster") {
             return Some(
-                "this build has no cluster support; --storage jetstream and --node-name need a build with the feature `cluster`",
-            );
-        }
-        if !is_jetstream {
-            return node_name.is_some().then_some(
-                "--node-name is for a node of a cluster, so it needs --storage jetstream",
+                "this build has no cluster support; --storage jetstream needs a build with the feature `cluster`",
             );
         }
         if nats.nats_cert.is_some() != nats.nats_key.is_some() {

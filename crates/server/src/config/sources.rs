@@ -10,7 +10,7 @@ use streamkeeper::protocol::stream::RetentionRules;
 use super::file::{ConfigFile, Source, flags, is_switch};
 use super::path::bare;
 use super::retention_rule::{self, RetentionRuleList};
-use super::{ServerConfig, value};
+use super::{ServerConfig, ineffective, value};
 
 const RULES: &str = "retention-rule";
 const DATA_DIR: &str = "data-dir";
@@ -51,6 +51,9 @@ impl Sources {
             } else if source == Source::Variable {
                 sources.warnings.extend(hidden_by_variable(flag, matches, file));
             }
+            if let Some(name) = flag.get_long().filter(|_| differs_from_default(flag, matches)) {
+                sources.warnings.extend(ineffective::warning(name, source, config));
+            }
             sources.warnings.extend(hidden.into_iter().map(|hidden| hidden.warning));
         }
         sources
@@ -70,6 +73,16 @@ fn overriding(flag: &Arg, source: Source) -> Option<String> {
         Source::Variable => Some(flag.get_env()?.to_string_lossy().into_owned()),
         Source::File | Source::Default => None,
     }
+}
+
+/// Whether a flag has another value than its default. A file from `config show` repeats all defaults.
+fn differs_from_default(flag: &Arg, matches: &ArgMatches) -> bool {
+    let id = flag.get_id().as_str();
+    if is_switch(flag) {
+        return matches.get_flag(id);
+    }
+    let defaults = flag.get_default_values().iter().map(|value| value.as_os_str());
+    matches.get_raw(id).is_some_and(|values| values.ne(defaults))
 }
 
 fn is_list(flag: &Arg) -> bool {

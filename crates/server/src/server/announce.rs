@@ -23,7 +23,9 @@ impl Server {
             tracing::info!(%address, "listening for operators (--admin-listen)");
         }
         if self.admin_addresses().is_empty() {
-            log_missing_admin_listener(config);
+            tracing::info!(
+                "to watch the supervision tree in the observer, start with --admin-listen 127.0.0.1:4438"
+            );
         }
         if self.listeners.sockets.has_public_operators() && config.auth.has_credentials() {
             tracing::warn!(
@@ -47,17 +49,5 @@ impl Server {
                 tracing::warn!(%error, "cannot write the address to standard output");
             }
         }
-    }
-}
-
-fn log_missing_admin_listener(config: &ServerConfig) {
-    if config.connections.admin_actions {
-        tracing::warn!(
-            "--admin-actions has no effect without a listener for operators: add --admin-listen 127.0.0.1:4438"
-        );
-    } else {
-        tracing::info!(
-            "to watch the supervision tree in the observer, start with --admin-listen 127.0.0.1:4438"
-        );
     }
 }
