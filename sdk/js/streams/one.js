@@ -27,7 +27,7 @@ const EXACT_EVENTS = "text/event-stream; encoding=base64"
 
 const UNFILTERED =
   "the response is not filtered by `where`, or lacks the header Stream-Filtered. " +
-  `Upgrade the server before this package. ${QUERY_ADVICE}, and returns that header`
+  `${QUERY_ADVICE}, and returns that header`
 
 /** An empty text would hide the data from a program that expects it there. */
 function refuseText() {

@@ -10,9 +10,6 @@ The functions use the server of `STREAM_URL` and the key of `STREAM_AUTH`. `Answ
 methods, with options.
 """
 
-import typing as _typing
-
-from ._answers import renamed as _renamed
 from ._answers.answers import Answers, Status
 from ._answers.asgi.middleware import ResumableMiddleware
 from ._answers.database import HistoryStore
@@ -90,10 +87,3 @@ __all__ = [
     "sync_writer",
     "writer",
 ]
-
-if not _typing.TYPE_CHECKING:
-
-    def __getattr__(name: str) -> _typing.NoReturn:
-        # `from streamkeeper import ...` would drop the message of an `AttributeError`.
-        _renamed.refuse_renamed(name, ImportError)
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

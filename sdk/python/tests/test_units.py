@@ -158,16 +158,3 @@ def test_a_server_for_tests_ends_with_a_process_that_is_killed(tmp_path):
             return not any(tmp_path.iterdir())
 
     until(is_gone, "end of the server")
-
-
-@pytest.mark.parametrize("prefix", ["", "sync_"])
-def test_a_renamed_function_names_its_successor(prefix):
-    advice = f"use `{prefix}resume_body`"
-    with pytest.raises(ImportError, match=advice):
-        exec(f"from streamkeeper import {prefix}follow")
-    answers = streamkeeper.Answers("http://127.0.0.1:1/v1/stream")
-    with pytest.raises(AttributeError, match=advice):
-        getattr(answers, f"{prefix}follow")
-    for owner in (streamkeeper, answers):
-        assert hasattr(owner, f"{prefix}resume_body")
-        assert not hasattr(owner, "other")

@@ -46,8 +46,8 @@ async function readPage(folder, after) {
   if (isList && (after === undefined || page.next !== after)) return page
   throw new AnswerError(
     "refused",
-    `GET ${folder.url}: the response is not the list of this folder. Upgrade the server before ` +
-      "this package, and check that each proxy forwards the query unchanged",
+    `GET ${folder.url}: the response is not the list of this folder. ` +
+      "Check that each proxy forwards the query unchanged",
   )
 }
 

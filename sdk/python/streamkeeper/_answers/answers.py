@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import ssl
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, AsyncIterator, Callable, Iterator, Literal, Mapping, NoReturn
+from typing import Any, AsyncIterator, Callable, Iterator, Literal, Mapping
 
 from .._client.environment import choose_server
 from .._client.errors import AnswerError
@@ -23,7 +23,6 @@ from .keep import Question
 from .marker import find_marker, stop_marked, until_unmarked
 from .names import Name, locate, locate_answer, refuse_derived
 from .reader import Reader
-from .renamed import refuse_renamed
 from .responses import (
     AsgiRequest,
     WsgiRequest,
@@ -370,12 +369,6 @@ class Answers:
     def url(self, name: Name) -> str:
         """Returns the URL of an answer's stream, for example for `sign`."""
         return locate(self._options, name)
-
-    if not TYPE_CHECKING:
-
-        def __getattr__(self, name: str) -> NoReturn:
-            refuse_renamed(name, AttributeError)
-            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
 
     def _stream(
         self,

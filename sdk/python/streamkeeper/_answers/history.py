@@ -122,7 +122,7 @@ def apply(messages: list[Any], page: bytes) -> bool:
 
 
 def as_stored(messages: Sequence[object]) -> list[Any]:
-    """A copy as JSON values. Older servers refuse halves of surrogate pairs, which a browser sends
+    """A copy as JSON values. UTF-8 cannot encode halves of surrogate pairs, which a browser sends
     for a cut emoji.
     """
     if isinstance(messages, (str, bytes)) or not isinstance(messages, Sequence):

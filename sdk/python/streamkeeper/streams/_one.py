@@ -33,7 +33,7 @@ _EXACT_EVENTS = "text/event-stream; encoding=base64"
 
 _UNFILTERED = (
     "the response is not filtered by `where`, or lacks the header Stream-Filtered. "
-    f"Upgrade the server before this package. {QUERY_ADVICE}, and returns that header"
+    f"{QUERY_ADVICE}, and returns that header"
 )
 
 

@@ -35,7 +35,7 @@ async def _read_page(folder: Stream, after: str | None) -> tuple[list[str], str 
     if is_list and (after is None or following != after):
         return [stream["name"] for stream in reply.member("streams")], following
     message = (
-        f"GET {folder.url}: the response is not the list of this folder. Upgrade the server before "
-        "this package, and check that each proxy forwards the query unchanged"
+        f"GET {folder.url}: the response is not the list of this folder. "
+        "Check that each proxy forwards the query unchanged"
     )
     raise AnswerError("refused", message)
