@@ -122,8 +122,6 @@ impl TokenCache {
 
 #[cfg(test)]
 mod tests {
-    use std::assert_matches;
-
     use streamkeeper::Timestamp;
     use streamkeeper_auth::Grants;
 
@@ -178,7 +176,7 @@ mod tests {
         for length in [0, 15, MAX_TOKEN_BYTES + 1] {
             let token = vec![b'x'; length];
             let sender = cache.insert(&token, principal(None), cache.keys());
-            assert_matches!(*sender, Sender::Known { .. });
+            assert!(matches!(*sender, Sender::Known { .. }));
             assert!(cache.get(&token, &now).is_none(), "{length}");
         }
     }
