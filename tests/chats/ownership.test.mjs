@@ -143,6 +143,17 @@ test("`erase` destroys the answers of `keep` at any name below the owner, and no
   assert.equal(spawnSync("grep", ["-raq", secret, app.server.data]).status, 1)
 })
 
+test("`remove` erases the earlier answers of `keep` in a chat whose id ends with a star", async () => {
+  const chat = app.chat("stargazer", "a*")
+  const secret = "text-of-the-stargazer"
+  await put(chat.stream, `${ANSWER}data: ${secret}\n\n`, EVENTS)
+  await fetch(chat.stream, { method: "DELETE" })
+  await chat.call("add", [question("q", secret), question("q2", "two")])
+  assert.equal(await chat.call("remove", "q"), true)
+  assert.equal(spawnSync("grep", ["-raq", secret, app.server.data]).status, 1)
+  assert.equal((await chat.load()).length, 1)
+})
+
 test("`erase` ends a running answer of `keep`", async () => {
   const client = await running(app.chat("talker"))
   assert.deepEqual(await app.call("erase", [["users", "talker"]]), { chats: 0, notErased: [] })

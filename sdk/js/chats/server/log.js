@@ -90,7 +90,12 @@ async function eraseFolder(parent) {
  * Erases the deleted streams of a name. JetStream cannot, and answers 501.
  * @param {Stream} stream
  */
-const eraseDeleted = (stream) => request(stream, { ...erasure("deleted"), accept: [501] })
+function eraseDeleted(stream) {
+  if (!stream.url.endsWith("*")) return request(stream, { ...erasure("deleted"), accept: [501] })
+  // The server refuses a name that looks like a pattern. Its folder includes it.
+  const folder = { ...stream, url: stream.url.replace(/[^/]+$/, "") }
+  return request(folder, { ...erasure("deleted-below"), accept: [501] })
+}
 
 /**
  * All pages after an offset, unless the stream or that offset is gone.

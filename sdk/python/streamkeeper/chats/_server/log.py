@@ -183,7 +183,12 @@ async def erase_folder(parent: Stream) -> int:
 
 async def erase_deleted(stream: Stream) -> None:
     """Erases the deleted streams of a name. JetStream cannot, and answers 501."""
-    await _erase(stream, "deleted", accept=(501,))
+    if stream.url.endswith(("*", "%2A")):
+        # The server refuses a name that looks like a pattern. Its folder includes it.
+        folder = Stream(stream.options, stream.url.rpartition("/")[0]).below("")
+        await _erase(folder, "deleted-below", accept=(501,))
+    else:
+        await _erase(stream, "deleted", accept=(501,))
 
 
 async def until_decided(stream: Stream, step: Callable[[], Awaitable[T | None]]) -> T:
