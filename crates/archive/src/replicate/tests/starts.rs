@@ -106,7 +106,7 @@ async fn an_archive_without_its_oldest_object_is_not_empty() {
     let (_, contents) = stopped(&store, 5).await;
     store.replace("a/log", None);
     let other = Kit::start(store.bucket("a"), quick()).await;
-    assert_matches!(other, Err(ArchiverError::Refused { .. }));
+    assert_matches!(other.err(), Some(ArchiverError::Refused { .. }));
     assert_eq!(successor(&store).await.contents().await, contents);
     assert!(store.object("a/log").is_some());
 }

@@ -242,7 +242,10 @@ async fn an_old_copy_is_refused_if_the_deletion_of_its_history_may_be_on_its_way
     let before = store.names();
     let taking_over = ArchiveOptions { takes_over: true, ..tiered() };
     let refused = Kit::start_in(copy, store.bucket("a"), taking_over).await;
-    assert_matches!(refused, Err(ArchiverError::Refused { reason: ArchiveRefusal::Expired, .. }));
+    assert_matches!(
+        refused.err(),
+        Some(ArchiverError::Refused { reason: ArchiveRefusal::Expired, .. })
+    );
     assert_eq!(store.names(), before);
 }
 

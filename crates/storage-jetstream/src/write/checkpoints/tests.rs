@@ -1,7 +1,5 @@
 //! A race between a checkpoint and the sweeper, which the tests with NATS rarely meet.
 
-use std::assert_matches;
-
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use uuid::Uuid;
@@ -40,7 +38,7 @@ fn garbage_after_takeover(meanwhile: impl Fn(&Incarnation)) -> Vec<u64> {
     let Step::Fold(runs) = next_step(&mut checkpoints) else { panic!("no index page") };
     meanwhile(&stream);
     checkpoints.page_written(&stream, &runs[0].1, PAGE);
-    assert_matches!(next_step(&mut checkpoints), Step::Fold(runs) if runs.is_empty());
+    assert!(matches!(next_step(&mut checkpoints), Step::Fold(runs) if runs.is_empty()));
     let Step::Write { body, .. } = next_step(&mut checkpoints) else { panic!("no body") };
     Listing::of(0, vec![PAGE + 1], &body).unwrap().summary.garbage
 }
