@@ -1,5 +1,5 @@
 // An account on a cluster, from import to erasure.
-// STREAMKEEPER_NATS names the program `nats-server`.
+// STREAMKEEPER_NATS_SERVER names the program `nats-server`.
 
 import { after, test } from "node:test"
 import { Program } from "../../sdk/js/test/kit/index.mjs"

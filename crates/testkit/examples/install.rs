@@ -15,7 +15,7 @@ fn main() -> io::Result<()> {
     python::install_official_client()?;
     let nats = nats::install()?;
     // The tests of the packages find the server by this variable.
-    if let Some(link) = env::var_os("STREAMKEEPER_NATS") {
+    if let Some(link) = env::var_os("STREAMKEEPER_NATS_SERVER") {
         if fs::read_link(&link).is_ok() {
             fs::remove_file(&link)?;
         }

@@ -87,7 +87,7 @@ export class Cluster {
   async #startNats() {
     const port = await freePort()
     const flags = ["-js", "-a", "127.0.0.1", "-p", port, "-sd", this.#path("nats")]
-    const program = process.env.STREAMKEEPER_NATS ?? "nats-server"
+    const program = process.env.STREAMKEEPER_NATS_SERVER ?? "nats-server"
     const isReady = (log) => log.includes("Server is ready")
     this.#nats = await new Program([program, ...flags], { port, isReady }).start()
     this.#url = `nats://127.0.0.1:${port}`

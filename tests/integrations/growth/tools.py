@@ -4,7 +4,7 @@
 
 Each command is killed once and repeated. It must leave nothing behind, keep the bounds on files
 and memory, and preserve all data. Processor times are printed, but decide nothing.
-STREAMKEEPER_NATS names a NATS server's binary; `.ci/env` sets it.
+STREAMKEEPER_NATS_SERVER names a NATS server's binary; `.ci/env` sets it.
 """
 
 import contextlib
@@ -155,7 +155,7 @@ def back_up_a_cluster():
     """Moves the large stream into a cluster, and backs that up."""
     measure("log export data --prefix large* -o large.jsonl")
     options = ["-js", "-sd=nats", "-a=127.0.0.1", "-p=-1", "-l=nats.log", "--ports_file_dir=."]
-    with subprocess.Popen([os.environ["STREAMKEEPER_NATS"], *options]) as nats:
+    with subprocess.Popen([os.environ["STREAMKEEPER_NATS_SERVER"], *options]) as nats:
         try:
             wait_until(lambda: any(file.stat().st_size for file in Path().glob("*.ports")))
             url = json.loads(next(Path().glob("*.ports")).read_text())["nats"][0]

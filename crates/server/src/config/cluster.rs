@@ -146,8 +146,7 @@ impl ClusterConfig {
     pub(crate) fn without_jetstream(&self) -> Option<String> {
         let Self { nats, .. } = self;
         let flags = [
-            // The tests name the program `nats-server` in the variable of this flag.
-            ("--nats", nats.nats.as_ref().is_some_and(|urls| !urls.starts_with('/'))),
+            ("--nats", nats.nats.is_some()),
             ("--nats-credentials", nats.nats_credentials.is_some()),
             ("--nats-ca", nats.nats_ca.is_some()),
             ("--nats-cert", nats.nats_cert.is_some()),
