@@ -26,7 +26,7 @@ impl Run {
     async fn raw(&self, resumes: Option<(u64, &Response)>) -> Response {
         let mut request = self.stream.get("offset=-1&live=raw");
         if let Some((bytes, earlier)) = resumes {
-            request = request.header("Range", &format!("bytes={bytes}-"));
+            request = request.header("Range", format!("bytes={bytes}-"));
             request = request.header("If-Range", earlier.header("etag").unwrap());
         }
         let mut connection = Connection::open(self.stream.address).await;

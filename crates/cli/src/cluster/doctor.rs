@@ -93,7 +93,7 @@ pub(super) async fn doctor(bucket: &ClusterBucket, nats: &NatsConfig) -> Result<
         find_corrupt_streams(nats, &mut findings).await;
     }
     report_replicas(bucket, shards.len() as u32, &mut findings).await.map_err(Failure::general)?;
-    findings.is_fine().ok_or_else(|| Failure::quiet())
+    findings.is_fine().ok_or_else(Failure::quiet)
 }
 
 /// Counts the current replicas of the shards that have a leader, as the gauge of degraded shards

@@ -87,7 +87,7 @@ async fn readers_get_nothing_after_their_key_has_lost_its_grant() {
         |entry| entry.expires_at = Some(past().to_rfc3339()),
         |entry| entry.tenant = "other/".to_owned(),
     ];
-    for (name, edit) in ["a", "b", "c", "d"].into_iter().zip(edits) {
+    for (name, edit) in ["a/", "b/", "c/", "d/"].into_iter().zip(edits) {
         let key = server.keys.valid("read,list:*");
         server.reread().await;
         server.create(&root, name).await;
