@@ -248,6 +248,10 @@ exposures() {
 newer_package() {
     local before
     before=$(exposures)
+    # The manual passes through the package of 0.2.0, which takes these steps for a service of 0.1.8.
+    SYSTEMD_NSS_DYNAMIC_BYPASS=1 groupadd --system --force streamkeeper
+    SYSTEMD_NSS_DYNAMIC_BYPASS=1 useradd --system --gid streamkeeper --home-dir /var/lib/streamkeeper streamkeeper
+    systemctl --no-reload enable streamkeeper.socket
     change_version_under_clients new
     [ -n "$before" ]
     [ "$(exposures)" = "$before" ]
