@@ -167,7 +167,7 @@ async fn an_epoch_that_was_used_is_an_error_that_says_what_to_do() {
         let arguments = [&arguments[..4], &[epoch]].concat();
         let said = ended(&bench.append(ALL, "second\n", &arguments).await, 4);
         assert!(said.contains("acknowledged: 0 of 1 lines"), "{said}");
-        assert!(said.contains("Omit --epoch"), "{said}");
+        assert!(said.contains("With --epoch, pass a higher one"), "{said}");
     }
     assert_eq!(bench.text("s").await, "first\n");
 }

@@ -78,7 +78,8 @@ impl Export {
         let prefix = self.prefix.as_deref().map(bounded_prefix).transpose();
         let prefix =
             prefix.map_err(|failure| failure.then("To export all streams, omit --prefix"))?;
-        let prefix = prefix.as_deref().unwrap_or_default();
+        // As in the path of a URL, a slash in front is not a part of the name.
+        let prefix = prefix.as_deref().unwrap_or_default().trim_start_matches('/');
         // Never replaced, not even with `--force`: a file of this name may have the API keys.
         if let Some(keys) =
             self.webhook_keys.as_ref().filter(|it| it.exists() || **it == self.output)

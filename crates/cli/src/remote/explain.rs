@@ -304,7 +304,8 @@ impl From<AppendError> for Failure {
             }
             AppendError::StaleEpoch { context, current } => {
                 let why = format!("another run of this producer has used epoch {current}");
-                let next = "Omit --epoch to use the next epoch, or pass a higher one";
+                let next = "Give each job its own name. To continue a job, run it again. With \
+                            --epoch, pass a higher one";
                 (Code::Conflict, context, format!("not written, because {why}"), next)
             }
             AppendError::TooLarge { context, detail } => {
@@ -379,7 +380,7 @@ impl From<WriterError> for Failure {
 /// The input cannot continue the job of --producer.
 fn other_job(why: &str) -> Failure {
     Failure::new(Code::Conflict, format!("--producer: {why}"))
-        .with_outcome(Some(Outcome::Unchanged))
+        .then("Nothing was written, but a job that was running under this name has to start again")
         .then("To append new input, choose a new name, or omit --producer")
 }
 

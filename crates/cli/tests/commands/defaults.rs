@@ -60,9 +60,11 @@ fn the_prefix_of_an_export_ends_at_a_boundary() {
             assert_eq!((refused.status.code(), &*refused.stdout), (Some(2), &b""[..]), "{prefix}");
             assert!(text(&refused.stderr).contains(cause), "{prefix}: {refused:?}");
         }
-        for (prefix, expected) in
-            [("users/ada/", [true, false, false]), ("users/ada*", [true, true, false])]
-        {
+        for (prefix, expected) in [
+            ("users/ada/", [true, false, false]),
+            ("/users/ada/", [true, false, false]),
+            ("users/ada*", [true, true, false]),
+        ] {
             let lines = succeeded(&mut export(prefix));
             assert_eq!(["/ada/", "/adam/", "/bob/"].map(|user| lines.contains(user)), expected);
         }
