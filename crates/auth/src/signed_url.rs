@@ -45,7 +45,7 @@ const UNSIGNED: [&str; 12] = [
     "closed",
     "keep-alive",
     "page-size",
-    "page-end",
+    "epochs",
     "message-offsets",
     "view",
 ];

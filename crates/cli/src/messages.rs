@@ -1,6 +1,7 @@
 //! The messages that commands read and write: positions, selection, splitting and printing.
 
 pub(crate) mod conditions;
+pub(crate) mod epochs;
 pub(crate) mod incoming;
 pub(crate) mod input;
 pub(crate) mod items;

@@ -15,7 +15,7 @@ use crate::key::lifetime;
 ///
 /// The URL allows one operation with the permissions of the key, until it expires or the key is
 /// revoked. Clients can add the parameters offset, live, cursor, timeout, missing, closed,
-/// keep-alive, page-size, page-end, message-offsets and view. To follow many streams, sign the URL
+/// keep-alive, page-size, epochs, message-offsets and view. To follow many streams, sign the URL
 /// with live=sse, and with their names or a prefix that ends with `/`.
 ///
 /// If the operation needs a header, add it to the URL as ds-header-NAME=VALUE. For example, add

@@ -1,6 +1,7 @@
 //! Reads: GET and HEAD of a stream, live reads, and the list of streams.
 
 mod cache;
+mod epochs;
 pub(crate) mod head;
 pub(crate) mod listing;
 pub(crate) mod live;
@@ -28,6 +29,9 @@ pub(crate) async fn handle(
     name: &StreamName,
     mut query: Query,
 ) -> Result<Response, Problem> {
+    if query.lists_epochs {
+        return Box::pin(epochs::handle(api, name)).await;
+    }
     // An `EventSource` continues after its last event, wherever its URL begins.
     if target.operation == Operation::Sse
         && let Some(id) = live::last_event_id(target.headers())

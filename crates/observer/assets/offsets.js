@@ -6,30 +6,36 @@ export const position = (offset) => BigInt(offset.split("_")[1])
 /** @param {string} offset */
 const epoch = (offset) => offset.split("_")[0]
 
-/** The offsets of a stream, as far as a page has read it. Each batch must have only one epoch. */
+/** The offsets of a stream, as far as a page has read it. */
 export class Offsets {
-  /** The last offset of each epoch, oldest first. */
-  #ends
+  /** The last offset of each earlier epoch, oldest first. */
+  #earlier = []
 
-  /** @param {string} start */
-  constructor(start) {
-    this.#ends = [start]
+  /** @param {string} end The end of what has arrived. */
+  constructor(end) {
+    this.end = end
   }
 
-  /** The end of what has arrived. */
-  get end() {
-    return this.#ends.at(-1)
+  /** Moves the end. The epoch changes after a restart, and only the server knows where. @param {string} end @param {string} stream */
+  async advance(end, stream) {
+    if (epoch(end) !== epoch(this.end)) {
+      const address = new URL(stream, location.href)
+      address.searchParams.set("offset", "now")
+      address.searchParams.set("epochs", "true")
+      try {
+        const response = await fetch(address, { signal: AbortSignal.timeout(5000) })
+        if (response.ok) this.#earlier = await response.json()
+      } catch {
+        // The server also accepts a later epoch for a position, and the reader reports an outage.
+      }
+    }
+    this.end = end
   }
 
-  set end(offset) {
-    if (epoch(offset) === epoch(this.end)) this.#ends.pop()
-    this.#ends.push(offset)
-  }
-
-  /** Returns the offset of a position. @param {bigint} bytes */
+  /** Returns the offset of an earlier position. @param {bigint} bytes */
   at(bytes) {
-    const before = this.#ends.findLastIndex((end) => position(end) < bytes)
-    return `${epoch(this.#ends[before + 1] ?? this.end)}_${String(bytes).padStart(16, "0")}`
+    const later = this.#earlier.find((end) => end < this.end && position(end) >= bytes) ?? this.end
+    return `${epoch(later)}_${String(bytes).padStart(16, "0")}`
   }
 }
 

@@ -356,7 +356,7 @@ async function showBatch(batch) {
   const isWhole = isRecent || mode === "json" || mode === "chat"
   const first = isWhole ? start : asked
   if (first <= BigInt(page.dataset.earliest)) by("older")?.remove()
-  offsets.end = batch.offset
+  await offsets.advance(batch.offset, target)
   await showBytes(bytes.subarray(Number(first - start)), first)
   by("offset").textContent = offsets.end
   measure(target)
@@ -429,7 +429,6 @@ async function read() {
   const address = new URL(target, location.href)
   // Positions are counted from the lengths of the messages, so the server must not add to them.
   if (isArray) address.searchParams.set("message-offsets", "false")
-  if (!hasGaps) address.searchParams.set("page-end", "epoch")
   const onStatus = ({ error }) => update({ failure: error })
   try {
     for await (const batch of follow(address, { offset: offsets.end, onStatus, raw: true })) await showBatch(batch)

@@ -106,7 +106,7 @@ pub struct Streamkeeper {
     bound: Option<StreamId>,
     /// The memory for the large pages that this handle returns; see [`Self::charged_to`].
     account: Option<Arc<ReadAccount>>,
-    /// Whether pages end where the epoch of their offsets changes; see [`Self::within_epochs`].
+    /// Whether the pages of live reads end with their epoch; see [`Self::within_epochs`].
     is_within_epochs: bool,
 }
 

@@ -36,36 +36,21 @@ impl Run {
 }
 
 #[tokio::test]
-async fn pages_end_with_their_epoch_only_on_request() {
+async fn a_stream_lists_the_ends_of_its_earlier_epochs() {
     let dir = tempfile::tempdir().unwrap();
     let mut run = Run::start(dir.path());
     run.stream.send(&run.stream.put()).await.expect(201);
-    // The second run is too large for one piece of a page.
-    let runs = ["a".to_owned(), "b".repeat(200_000), "c".to_owned()];
-    let mut ends = Vec::new();
-    for text in &runs {
-        run.stream.append(text.as_str()).await;
-        ends.push(run.stream.append(text.as_str()).await.to_string());
+    let mut ends: Vec<String> = Vec::new();
+    for text in ["a", "b", "c"] {
+        let end = run.stream.append(text).await.to_string();
+        // A run that appends nothing has no epoch.
+        run = run.restart(dir.path());
+        let listed = run.stream.read("epochs=true").await.expect(200);
+        assert_eq!(listed.text(), serde_json::to_string(&ends).unwrap());
+        ends.push(end);
         run = run.restart(dir.path());
     }
-    let stream = &run.stream;
-    let whole = stream.read("offset=-1&page-size=1000000").await.expect(200);
-    assert_eq!(whole.body.len(), 400_004);
-
-    for mode in ["", "&page-size=all", "&live=long-poll"] {
-        let mut from = "-1";
-        for (text, end) in runs.iter().zip(&ends) {
-            let page = stream.read(&format!("offset={from}&page-end=epoch{mode}")).await;
-            assert!(page.text() == text.repeat(2), "{mode} from {from}");
-            assert_eq!(page.header("stream-next-offset"), Some(end.as_str()), "{mode}");
-            assert_eq!(page.header("stream-up-to-date").is_some(), text == "c", "{mode}");
-            from = end;
-        }
-    }
-    let newest = stream.read("offset=now-5&page-end=epoch").await.expect(200);
-    assert_eq!(newest.text(), "cc");
-    let older = stream.read(&format!("offset={}-1&page-end=epoch", ends[0])).await.expect(200);
-    assert_eq!(older.text(), "a");
+    assert_eq!(run.stream.read("offset=-1&page-size=100").await.expect(200).text(), "abc");
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use streamkeeper_client::StreamOffset;
 use streamkeeper_protocol::ContentType;
 
 use super::conditions::Conditions;
+use super::epochs::EpochEnds;
 use super::offsets::End;
 use crate::terminal::exit::Failure;
 
@@ -51,6 +52,8 @@ pub(crate) struct Items {
     pub(crate) counts_bytes: bool,
     /// Whether the server may have added offsets to the messages, which makes them longer.
     pub(crate) has_offsets: bool,
+    /// The epochs that the next batch may span.
+    pub(crate) epochs: EpochEnds,
     /// Conditions for the values of a JSON stream.
     conditions: Option<Conditions>,
     /// The last line while it has no line end, and the end of the last batch.
@@ -60,7 +63,15 @@ pub(crate) struct Items {
 
 impl Items {
     pub(crate) fn new(split: Split, counts_bytes: bool, conditions: Option<Conditions>) -> Self {
-        Self { split, counts_bytes, has_offsets: true, conditions, partial: Vec::new(), end: None }
+        Self {
+            split,
+            counts_bytes,
+            has_offsets: true,
+            epochs: EpochEnds::default(),
+            conditions,
+            partial: Vec::new(),
+            end: None,
+        }
     }
 
     /// Returns the items that a batch completes. `end` is the position behind the batch.
@@ -87,7 +98,11 @@ impl Items {
     /// An item that is some bytes before the end of its batch, if they can be computed.
     fn item(&self, data: Bytes, behind: Option<usize>) -> Item {
         let behind = behind.filter(|behind| *behind == 0 || self.counts_bytes);
-        let end = self.end.clone().zip(behind).map(|(end, behind)| End::from(end).earlier(behind));
+        let end = self
+            .end
+            .clone()
+            .zip(behind)
+            .map(|(end, behind)| End::of_batch(end, self.epochs.ends.clone()).earlier(behind));
         Item { data, is_json: self.split == Split::Values, end }
     }
 

@@ -1,7 +1,11 @@
 //! Arithmetic with the offsets of Streamkeeper, which count bytes. Pure.
 
-use streamkeeper_client::{Stream, StreamOffset};
+use std::sync::Arc;
+
+use streamkeeper_client::StreamOffset;
 use streamkeeper_protocol::Offset;
+
+use super::epochs::in_own_epoch;
 
 /// The end of an item, as its distance from a later offset. Most items are printed without their
 /// offset, so it is computed only on demand.
@@ -9,15 +13,22 @@ use streamkeeper_protocol::Offset;
 pub(crate) struct End {
     later: StreamOffset,
     bytes_before: usize,
+    /// The ends of the epochs that the distance may span.
+    epochs: Arc<[Offset]>,
 }
 
 impl From<StreamOffset> for End {
     fn from(offset: StreamOffset) -> Self {
-        Self { later: offset, bytes_before: 0 }
+        Self { later: offset, bytes_before: 0, epochs: Arc::default() }
     }
 }
 
 impl End {
+    /// The end of a batch that may span these epochs.
+    pub(crate) fn of_batch(later: StreamOffset, epochs: Arc<[Offset]>) -> Self {
+        Self { later, bytes_before: 0, epochs }
+    }
+
     pub(crate) fn earlier(self, bytes: usize) -> Self {
         Self { bytes_before: self.bytes_before + bytes, ..self }
     }
@@ -26,15 +37,12 @@ impl End {
     pub(crate) fn offset(&self) -> Option<StreamOffset> {
         match self.bytes_before {
             0 => Some(self.later.clone()),
-            bytes => earlier(&self.later, bytes),
+            bytes => {
+                let counted = self.later.as_str().parse::<Offset>().ok()?.earlier(bytes as u64)?;
+                Some(in_own_epoch(counted, &self.epochs).to_string().into())
+            }
         }
     }
-}
-
-/// Requests pages in which all offsets have the epoch of the page's end. Otherwise the offset that
-/// is computed for a message would change whenever a restart begins another epoch.
-pub(crate) fn countable(stream: Stream) -> Stream {
-    stream.with_parameter("page-end", "epoch")
 }
 
 /// Whether a position has the form of an offset of Streamkeeper.

@@ -53,7 +53,7 @@ pub(crate) async fn resolve(
 ) -> Result<StreamOffset, Failure> {
     let is_time = text.starts_with('@');
     let is_numbered = text.starts_with("message:");
-    let is_counted = is_counted(text);
+    let is_counted = text.contains('-') && !is_time && text != "-1";
     if text == "now" {
         return Ok(found.next_offset.clone());
     }
@@ -104,11 +104,6 @@ pub(crate) async fn resolve(
         Err(ReadError::Gone { .. }) => Ok(text.into()),
         Err(error) => Err(invalid(error)),
     }
-}
-
-/// Whether a position is a number of messages before another one.
-pub(crate) fn is_counted(text: &str) -> bool {
-    text.contains('-') && !text.starts_with('@') && text != "-1"
 }
 
 /// The number in `now-5`.

@@ -8,6 +8,7 @@ use futures::StreamExt;
 use streamkeeper_client::{Client, DataBatch, Live, Metadata, Stream, StreamOffset};
 
 use super::conditions::Conditions;
+use super::epochs::EpochEnds;
 use super::incoming::Incoming;
 use super::items::{Item, Items, Split, has_lines, is_json};
 use super::offsets::{self, End};
@@ -114,16 +115,14 @@ impl StreamReader {
         mut from: StreamOffset,
         plan: ReadPlan<'_>,
     ) -> Result<(), Failure> {
-        let stream = self.client(client)?.stream(path);
-        let (items, whole, pages) = self.pages(stream.clone(), found, &plan);
+        let client = self.client(client)?;
+        let (mut items, whole, pages) = self.pages(client.stream(path), found, &plan);
+        items.epochs = EpochEnds::known_until(found.earliest_offset.clone());
+        let counts_offsets = items.counts_bytes && (plan.form != Form::Plain || plan.is_limited());
         // Selected messages have offsets only in whole pages.
-        let needs_whole = items.counts_bytes
-            && self.conditions.is_some()
-            && (plan.form != Form::Plain || plan.is_limited());
-        // A page that is counted back has only the newest of its messages.
-        let is_counted = items.counts_bytes && position::is_counted(from.as_str());
-        if (needs_whole || is_counted) && !offsets::is_offset(from.as_str()) {
-            from = position::resolve(&stream, found, "--from", from.as_str()).await?;
+        let needs_whole = counts_offsets && self.conditions.is_some();
+        if needs_whole && !offsets::is_offset(from.as_str()) {
+            from = position::resolve(&whole, found, "--from", from.as_str()).await?;
         }
         let live = match self.live {
             _ if !self.follow => Live::CatchUp,
@@ -160,6 +159,9 @@ impl StreamReader {
             transferred += batch.data.len() as u64;
             bar.iter().for_each(|bar| progress::show(bar, transferred, transferred));
             let begin = std::mem::replace(&mut from, batch.next_offset.clone());
+            if counts_offsets {
+                run.items.epochs.update(&client, path, &batch).await;
+            }
             let Some(end) = run.plan.until.clone().filter(|end| from >= *end) else {
                 run.batch(&batch)?;
                 continue;
@@ -203,9 +205,6 @@ impl StreamReader {
             // Without the offsets that the server would add to messages of the State Protocol.
             items.has_offsets = false;
             whole = whole.with_parameter(MESSAGE_OFFSETS, "false");
-        }
-        if counts_bytes && (!is_plain || plan.is_limited()) {
-            whole = offsets::countable(whole);
         }
         let mut pages = self.conditions.as_ref().map_or(whole.clone(), |only| only.select(&whole));
         if split == Split::Batches && !is_plain {

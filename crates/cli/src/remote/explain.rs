@@ -65,7 +65,9 @@ fn grant(context: &RequestContext) -> &'static str {
 fn forbidden(context: &RequestContext, code: Option<&str>, detail: &str) -> String {
     // The response to HEAD has no explanation.
     if context.method == Method::HEAD {
-        return "forbidden (403): the token may not read the stream".to_owned();
+        return "forbidden (403): the token may not read the stream. Or the server is behind a \
+                proxy, and was started without --keys or --anonymous"
+            .to_owned();
     }
     // Other servers and proxies have no grants.
     if code != Some("insufficient_scope") {
@@ -136,13 +138,13 @@ impl From<RequestError> for Failure {
             }
             RequestError::Forbidden { context, code, detail } => {
                 let what = forbidden(&context, code.as_deref(), &detail);
-                let is_confined = code.as_deref() == Some("confined_to_path");
-                (
-                    Code::Unauthorized,
-                    context,
-                    what,
-                    if is_confined { CONFINED_HINT } else { FORBIDDEN_HINT },
-                )
+                let next = match code.as_deref() {
+                    Some("confined_to_path") => CONFINED_HINT,
+                    // No token helps, and the server's reason says what does.
+                    Some("pattern_not_allowed" | "proxy_not_allowed") => "",
+                    _ => FORBIDDEN_HINT,
+                };
+                (Code::Unauthorized, context, what, next)
             }
             RequestError::Network { context, source, .. } => {
                 (Code::Unavailable, context, cause(&source), network_hint(&source))

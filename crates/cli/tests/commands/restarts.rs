@@ -22,7 +22,7 @@ fn each_message_keeps_the_offset_that_it_had_as_the_last_one() {
                 server.takes(&["append", "s/log"], format!("{message}\n").as_bytes());
                 let head = server.does(&["head", "s/log", "--output", "json"]);
                 let head: serde_json::Value = head.parse().expect("JSON");
-                offsets.push(head["next_offset"].as_str().expect("an offset").to_owned());
+                offsets.push(head["nextOffset"].as_str().expect("an offset").to_owned());
             }
             let all = offsets.len();
             for (command, count) in [

@@ -48,8 +48,8 @@ pub(crate) fn try_now(
     query: &Query,
 ) -> Result<Result<Response, Problem>, Box<Target>> {
     let renderer = Renderer::new(api, query.projection.clone());
-    let is_plain = !renderer.selects() && !query.projection.is_within_epochs;
-    if target.operation != Operation::Read || !is_plain || query.message.is_some() {
+    let is_plain = !renderer.selects() && query.message.is_none() && !query.lists_epochs;
+    if target.operation != Operation::Read || !is_plain {
         return Err(target);
     }
     let most = query.page_bytes.unwrap_or(u64::MAX).min(api.options.page_bytes);

@@ -54,8 +54,7 @@ impl Renderer {
 
     /// The handle with which this reader reads the messages that it sends.
     pub(super) fn reader(&self, form: Form) -> Streamkeeper {
-        let keeper = self.api.budget.reader(&self.api.keeper, form, self.projection.offsets);
-        if self.projection.is_within_epochs { keeper.within_epochs() } else { keeper }
+        self.api.budget.reader(&self.api.keeper, form, self.projection.offsets)
     }
 
     /// Whether the reader asks for only some of the messages.
@@ -74,8 +73,7 @@ impl Renderer {
 
     /// The key of bytes that are derived from `start` on; `None` if other readers get other bytes.
     pub(super) fn key(&self, page: &Page, start: u64, kind: Kind) -> Option<Key> {
-        let Self { projection: Projection { ref filter, folds, offsets, .. }, revision, .. } =
-            *self;
+        let Self { projection: Projection { ref filter, folds, offsets }, revision, .. } = *self;
         let is_shared = filter.is_none() && folds == (kind == Kind::Table);
         is_shared.then_some(Key { revision, stream: page.id, start, offsets, kind })
     }

@@ -36,7 +36,7 @@ const PARAMETERS: &[(&str, u16, u16)] = &[
     ("cursor", PAGES | RAW, 0),
     ("timeout", PAGES | RAW, 0),
     ("page-size", PAGES | RAW, 0),
-    ("page-end", PAGES, 0),
+    ("epochs", PAGES, 0),
     ("message-offsets", PAGES | RAW, 0),
     ("where", PAGES | HEAD | ERASE, RAW | LIST | FOLLOW | FORK | DELETE),
     ("fold", PAGES | RAW, LIST | FOLLOW | FORK),
@@ -61,8 +61,6 @@ pub(crate) struct Projection {
     /// Whether messages of the State Protocol contain their offsets. Its official clients rely on
     /// them.
     pub(crate) offsets: bool,
-    /// Whether a page ends where the epoch of its offsets changes.
-    pub(crate) is_within_epochs: bool,
 }
 
 /// The parameters that an operation takes. The others have their defaults.
@@ -80,6 +78,8 @@ pub(crate) struct Query {
     /// Whether the server's limit for message bytes per page is lifted: `page-size=all`.
     pub(crate) is_unpaged: bool,
     pub(crate) projection: Projection,
+    /// Whether a read returns the ends of the stream's epochs instead of its messages.
+    pub(crate) lists_epochs: bool,
     /// Whether a raw read of a missing stream gets 204 instead of 404.
     pub(crate) missing_is_empty: bool,
     /// Whether a raw read of a closed stream gets 204 instead of its data.
@@ -188,8 +188,8 @@ impl Query {
                 let form = "is a number of bytes, such as 65536, or all";
                 self.page_bytes = Some(size.filter(|size| *size > 0).ok_or_else(|| invalid(form))?);
             }
-            ("page-end", "epoch") => self.projection.is_within_epochs = true,
-            ("page-end", _) => Err(invalid("has only one value: page-end=epoch"))?,
+            ("epochs", "true") if operation == Operation::Read => self.lists_epochs = true,
+            ("epochs", _) => Err(invalid("is true, and does not apply to live reads"))?,
             ("message-offsets", "true" | "false") => self.projection.offsets &= value == "true",
             ("message-offsets", _) => Err(invalid("is true or false"))?,
             ("where", _) => {
@@ -250,7 +250,7 @@ fn code(name: &str) -> &'static str {
     match name {
         "live" => "invalid_live",
         "timeout" => "invalid_timeout",
-        "page-size" | "page-end" => "invalid_page_size",
+        "page-size" => "invalid_page_size",
         "message-offsets" => "invalid_message_offsets",
         "limit" => "invalid_limit",
         "where" => "invalid_where",
@@ -401,8 +401,9 @@ mod tests {
             ("message-offsets=true", "ok"),
             ("message-offsets=false", "ok"),
             ("message-offsets", "invalid_message_offsets"),
-            ("page-end=epoch", "ok"),
-            ("page-end=run", "invalid_page_size"),
+            ("epochs=true", "ok"),
+            ("epochs=1", "unknown_parameter"),
+            ("epochs=true&offset=-1&live=sse", "unknown_parameter"),
             ("page-size=1", "ok"),
             ("page-size=all", "ok"),
             ("page-size=99999999999999999999999", "ok"),

@@ -23,7 +23,7 @@ const ANSWER_BYTES: u64 = 16 << 20;
 /// Parameters of the page itself; all others are credentials of the visitor and are passed on to
 /// the stream.
 const OWN: &[&str] =
-    &["offset", "view", "live", "cursor", "page-size", "page-end", "message-offsets"];
+    &["offset", "view", "live", "cursor", "page-size", "epochs", "message-offsets"];
 
 pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Response {
     let (mut request, _) = request.into_parts();

@@ -4,7 +4,6 @@
 //! A stream begins with the epoch of its id. A fork begins with those of its source. Each
 //! [run](super::Run) that appends to a stream adds one.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -107,12 +106,16 @@ impl Epochs {
         position_of(id).is_some()
     }
 
-    /// The positions of all bytes that have the same epoch as the byte at this position.
+    /// The last position in the epoch of the data that follows a position.
     #[doc(hidden)]
-    pub fn extent(&self, position: u64) -> Range<u64> {
-        let index = self.index_of(position.saturating_add(1));
-        let start = index.checked_sub(1).map_or(0, |before| self.span(before).until);
-        start..self.span(index).until
+    pub fn end_after(&self, position: u64) -> u64 {
+        self.span(self.index_of(position.saturating_add(1))).until
+    }
+
+    /// The last offset of each epoch before the current one, oldest first.
+    #[doc(hidden)]
+    pub fn ends(&self) -> impl Iterator<Item = Offset> {
+        self.earlier().iter().map(|span| Offset::in_epoch(span.epoch, span.until))
     }
 
     /// The position at which each run has begun to append, oldest first.

@@ -140,7 +140,7 @@ async fn a_reader_may_change_the_parameters_that_shape_the_response() {
     let url = signed(&root, "GET", "/v1/stream/none?keep-alive=15&live=sse", future());
     let url = url.replacen("keep-alive=15&live=sse", "keep-alive=5&live=raw&offset=-1", 1);
     let shaped =
-        format!("{url}&missing=204&closed=204&page-size=9&page-end=epoch&message-offsets=false");
+        format!("{url}&missing=204&closed=204&page-size=9&epochs=true&message-offsets=false");
     assert_eq!(status(&server, "GET", &shaped, &[]).await, 204);
     assert_eq!(status(&server, "GET", &format!("{url}&fold=key"), &[]).await, 401);
 }

@@ -71,7 +71,8 @@ async fn a_finished_stream_is_reported_again_only_if_its_end_was_lost() {
     keeper.append("jobs/late", AppendRequest::text("lost").and_close()).await.unwrap();
     clock.advance(MINUTE);
     let mut id = String::new();
-    assert_eq!(catch_up(address, &mut id).await.len(), 321);
+    // The messages of each run are an update of their own.
+    assert_eq!(catch_up(address, &mut id).await.len(), 322);
     assert!(id.len() < 30, "a stream that was written across a restart is finished too: {id}");
     keeper.shutdown(MINUTE).await;
 

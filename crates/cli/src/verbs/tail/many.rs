@@ -7,9 +7,9 @@ use streamkeeper_client::{
 };
 
 use super::Tail;
+use crate::messages::epochs::EpochEnds;
 use crate::messages::incoming::Incoming;
 use crate::messages::items::{Item, Items, Split};
-use crate::messages::offsets;
 use crate::messages::position::{self, Unit};
 use crate::messages::printer::{Form, Printer};
 use crate::remote::explain::is_outage;
@@ -55,7 +55,7 @@ impl Tail {
                 } else if let Some(update) =
                     if counts { self.hold(&mut held, update) } else { Some(update) }
                 {
-                    print(&mut printer, &update, &self.items(&update, &[])?)?;
+                    print(&mut printer, &update, &self.items(&update)?)?;
                 }
             }
             if batch.up_to_date && std::mem::take(&mut counts) {
@@ -128,15 +128,16 @@ impl Tail {
         client: &Client,
         update: &StreamUpdate,
     ) -> Result<Vec<Item>, Failure> {
-        let mut items = self.items(update, &[])?;
+        let mut items = self.items(update)?;
         let Some(end) = update.offset.clone().filter(|_| self.is_counted(update)) else {
             return Ok(items);
         };
         // The first line of an update may be a part of one.
         if items.len() <= self.messages {
-            let stream = offsets::countable(client.stream(&update.stream));
+            let stream = client.stream(&update.stream);
             let conditions = self.reader.conditions.as_ref();
             let unit = if update.is_json { Unit::Values(conditions) } else { Unit::Lines };
+            let counts_offsets = self.reader.form()? != Form::Plain;
             let mut pages = Vec::new();
             let mut bytes = 0;
             let searched = position::search(&stream, end, self.messages, unit, |page| {
@@ -145,7 +146,13 @@ impl Tail {
                 update.is_json || bytes <= self.messages.saturating_mul(MAX_LINE_BYTES)
             });
             match searched.await {
-                Ok(_) if bytes > 0 => items = self.items(update, &pages)?,
+                Ok(_) if bytes > 0 => {
+                    let mut epochs = EpochEnds::known_until(pages[0].start_offset.clone());
+                    for page in pages.iter().filter(|_| counts_offsets) {
+                        epochs.update(client, &update.stream, page).await;
+                    }
+                    items = self.items_of_pages(update, &pages, epochs)?;
+                }
                 Err(ReadError::Request(error)) if is_outage(&error) => return Err(error.into()),
                 // The stream may have been deleted meanwhile. Then the update is all that is left.
                 _ => {}
@@ -154,22 +161,39 @@ impl Tail {
         Ok(items.split_off(items.len().saturating_sub(self.messages)))
     }
 
-    /// The items of an update, or of the pages that were read in its place.
-    fn items(&self, update: &StreamUpdate, pages: &[DataBatch]) -> Result<Vec<Item>, Failure> {
-        let split = if update.is_json { Split::Values } else { Split::Lines };
-        // The server converts the text of an update to UTF-8, which may change its length.
-        let counts_bytes = update.is_json || !pages.is_empty() || update.data.is_ascii();
-        let mut splitter = Items::new(split, counts_bytes, self.reader.conditions.clone());
-        let mut items = Vec::new();
+    /// The items of an update. The server puts only messages of one epoch into it.
+    fn items(&self, update: &StreamUpdate) -> Result<Vec<Item>, Failure> {
         // Only messages of JSON streams have members.
-        if pages.is_empty() && (update.is_json || self.reader.conditions.is_none()) {
-            items = splitter.push(&update.data, update.offset.as_ref())?;
+        if !update.is_json && self.reader.conditions.is_some() {
+            return Ok(Vec::new());
         }
+        // The server converts the text of an update to UTF-8, which may change its length.
+        let mut splitter = self.splitter(update, update.is_json || update.data.is_ascii());
+        let mut items = splitter.push(&update.data, update.offset.as_ref())?;
+        items.extend(splitter.rest());
+        Ok(items)
+    }
+
+    /// The items of the pages that were read in place of an update.
+    fn items_of_pages(
+        &self,
+        update: &StreamUpdate,
+        pages: &[DataBatch],
+        epochs: EpochEnds,
+    ) -> Result<Vec<Item>, Failure> {
+        let mut splitter = self.splitter(update, true);
+        splitter.epochs = epochs;
+        let mut items = Vec::new();
         for page in pages {
             items.extend(splitter.push(&page.data, Some(&page.next_offset))?);
         }
         items.extend(splitter.rest());
         Ok(items)
+    }
+
+    fn splitter(&self, update: &StreamUpdate, counts_bytes: bool) -> Items {
+        let split = if update.is_json { Split::Values } else { Split::Lines };
+        Items::new(split, counts_bytes, self.reader.conditions.clone())
     }
 
     /// Reports each stream that was not read, and ends as `tail` of the first one alone does.

@@ -40,10 +40,7 @@ impl PageReader {
         max_bytes: u64,
     ) -> Result<Self, ReadError> {
         let (_lease, live) = keeper.find_to_read(name).await?;
-        let mut request = keeper.resolve(name, from, &live, max_bytes).await?;
-        if keeper.is_within_epochs {
-            request = request.within_epoch(&live);
-        }
+        let request = keeper.resolve(name, from, &live, max_bytes).await?;
         let start = live.start(request.from)?;
         let system = keeper.clone();
         Ok(Self {

@@ -33,17 +33,6 @@ impl PageRequest {
     pub(super) fn left_after(&self, page: &Page) -> Option<u64> {
         self.end?.checked_sub(page.next_offset.position()).filter(|left| *left > 0)
     }
-
-    /// Shortens the page to the messages of one epoch: its last one if it was counted back, and
-    /// otherwise its first one.
-    pub(super) fn within_epoch(self, live: &Live) -> Self {
-        let Ok(start) = live.start(self.from) else { return self };
-        let begin = self.end.map_or(0, |end| live.epochs.extent(end.saturating_sub(1)).start);
-        let from = if begin > start { ReadFrom::At(live.offset(begin)) } else { self.from };
-        let end = self.end.unwrap_or_else(|| live.epochs.extent(start).end);
-        let max_bytes = self.max_bytes.map(|bytes| bytes.min(end - start.max(begin)));
-        Self { from, max_bytes, ..self }
-    }
 }
 
 impl Streamkeeper {

@@ -57,7 +57,7 @@ impl Streamkeeper {
     ) -> Result<Page, ReadError> {
         if self.is_within_epochs {
             let start = live.start(from)?;
-            max_bytes = max_bytes.min(live.epochs.extent(start).end - start);
+            max_bytes = max_bytes.min(live.epochs.end_after(start) - start);
         }
         loop {
             let erasures = self.erasures(live);

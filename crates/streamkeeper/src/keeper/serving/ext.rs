@@ -261,9 +261,8 @@ pub trait ServerExt: sealed::Sealed {
     /// or drop it before the next read.
     fn charged_to(&self, account: Arc<ReadAccount>) -> Self;
 
-    /// Returns a handle whose [opened pages](Self::open_page) and live reads contain messages of
-    /// only one epoch. A reader can then compute the offset of each message from the end of its
-    /// page.
+    /// Returns a handle whose live reads return pages of only one epoch. A reader can then compute
+    /// the offset of each message from the end of its page.
     #[must_use]
     fn within_epochs(self) -> Self;
 
