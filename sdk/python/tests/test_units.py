@@ -6,7 +6,7 @@ import os
 import random
 import subprocess
 import sys
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -131,6 +131,13 @@ def test_signing_refuses_what_cannot_work():
     ]:
         with pytest.raises(AnswerError):
             streamkeeper.sign(*arguments)
+
+
+@pytest.mark.parametrize("shaping", ["page-size=9", "page-end=epoch"])
+def test_a_parameter_that_only_shapes_the_response_is_not_signed(shaping):
+    expires = datetime(2100, 1, 1, tzinfo=UTC)
+    signature = streamkeeper.sign(URL, KEY, expires).partition("ds-signature=")[2]
+    assert streamkeeper.sign(f"{URL}?{shaping}", KEY, expires).endswith(signature)
 
 
 def test_a_server_that_cannot_start_shows_why():
