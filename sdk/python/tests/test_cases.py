@@ -3,7 +3,7 @@
 import json
 import re
 from contextlib import contextmanager
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from itertools import combinations_with_replacement
 from urllib.parse import unquote
 
@@ -137,7 +137,7 @@ def test_signing(case):
         signed = sign(
             case["url"],
             case["key"],
-            datetime.fromtimestamp(case["expiresAt"], timezone.utc),
+            datetime.fromtimestamp(case["expiresAt"], UTC),
             case["method"],
         )
         assert signed.startswith(case["url"])

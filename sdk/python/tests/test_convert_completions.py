@@ -9,7 +9,7 @@ import functools
 import json
 import random
 from dataclasses import dataclass
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 
 import httpx2
@@ -389,7 +389,7 @@ class Invoice:
 
 
 def test_the_dates_decimals_and_dataclasses_of_a_tool_become_json():
-    result = [Invoice(Decimal("0.10"), date(2027, 1, 4)), datetime(2027, 1, 4, tzinfo=timezone.utc)]
+    result = [Invoice(Decimal("0.10"), date(2027, 1, 4)), datetime(2027, 1, 4, tzinfo=UTC)]
     chat = Chat([call("find"), event("tool_calls")])
     stored = chat.ask(chat.openai(tools={"find": lambda: result}))
     expected = [{"total": "0.10", "due": "2027-01-04"}, "2027-01-04T00:00:00+00:00"]

@@ -5,7 +5,8 @@ The npm package's accept.js has the same rules. No I/O.
 
 from __future__ import annotations
 
-from typing import Collection, NamedTuple, Sequence
+from collections.abc import Collection, Sequence
+from typing import NamedTuple
 
 from .._client.errors import AnswerError
 from .._client.options import require

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import inspect
 import ssl
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import Any, AsyncIterator, Callable, Iterator, Literal, Mapping
+from typing import Any, Literal
 
 from .._client.environment import choose_server
 from .._client.errors import AnswerError

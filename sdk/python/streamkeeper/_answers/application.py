@@ -18,8 +18,9 @@ import contextvars
 import inspect
 import sys
 import threading
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, AsyncGenerator, Awaitable, Callable, Iterator, TypeVar
+from typing import Any, TypeVar
 
 from .._client.tasks import logger, run_in_pool
 

@@ -14,8 +14,9 @@ from __future__ import annotations
 import asyncio
 import itertools
 import math
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from typing import Awaitable, Callable, NamedTuple, cast
+from typing import NamedTuple, cast
 
 from .._client.errors import AnswerError
 from .._client.stream import Incarnation, Stream

@@ -27,7 +27,7 @@ that any interleaving reaches.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Literal, NamedTuple, Union, get_args
+from typing import Literal, NamedTuple, get_args
 
 Request = Literal[
     "create_answer",
@@ -72,7 +72,7 @@ class Seen:
     """Whether it contains the event of the request's `Last-Event-ID`."""
 
 
-Fact = Union[Seen, Literal["unknown", "unread", "none", "refused"]]
+Fact = Seen | Literal["unknown", "unread", "none", "refused"]
 """`unknown` may be created without a read, and `unread` must be read first. `refused` means that a
 grant or a quota does not allow a marker.
 """

@@ -7,12 +7,13 @@ unless the format is given, an event counts only in the exact shape that the pro
 from __future__ import annotations
 
 import re
-from typing import Any, Callable, Dict
+from collections.abc import Callable
+from typing import Any
 
 from .events import Format, Splitter, detect, members
 from .framing import Kind, unwrap
 
-Data = Dict[str, Any]
+Data = dict[str, Any]
 
 _MAY_FAIL = re.compile(rb'"(?:error|abort|RUN_ERROR|response\.failed)"')
 """Most events need no parsing."""

@@ -6,7 +6,7 @@ package's fingerprint.js has the same rule.
 from __future__ import annotations
 
 import zlib
-from typing import Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 HISTORY_HEADER = "streamkeeper-history"
 

@@ -5,9 +5,11 @@
 from __future__ import annotations
 
 import codecs
+import itertools
 import json
 import re
-from typing import Callable, Literal
+from collections.abc import Callable
+from typing import Literal
 
 from .events import (
     CONTENT_TYPE,
@@ -100,7 +102,7 @@ class ExactSplitter:
         searched = max(len(self.rest) - 3, 0)
         self.rest += data
         ends = [0, *(found.end() for found in self._boundary.finditer(self.rest, searched))]
-        pieces = [bytes(self.rest[start:end]) for start, end in zip(ends, ends[1:])]
+        pieces = [bytes(self.rest[start:end]) for start, end in itertools.pairwise(ends)]
         del self.rest[: ends[-1]]
         check_size(len(self.rest))
         return self._wrap(pieces)

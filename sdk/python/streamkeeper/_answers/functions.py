@@ -4,7 +4,8 @@
 
 from __future__ import annotations
 
-from typing import Any, AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator
+from typing import Any
 
 from .answers import Answers, Status
 from .events import CONTENT_TYPE

@@ -7,7 +7,8 @@ stored once.
 from __future__ import annotations
 
 import json
-from typing import Any, Awaitable, Callable, List, Optional, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
 
 from .._client.errors import AnswerError
 from .._client.options import require
@@ -18,7 +19,7 @@ from .values import encode, jsonable, well_formed
 _JSON = {"content-type": "application/json"}
 _MAX_ROUNDS = 20
 
-Change = Callable[[List[Any]], Optional[Sequence[object]]]
+Change = Callable[[list[Any]], Sequence[object] | None]
 
 
 async def load(answer: Stream) -> list[Any]:

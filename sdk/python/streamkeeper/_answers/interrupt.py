@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from types import TracebackType
 
 
@@ -20,7 +19,7 @@ class Interrupt:
     def __enter__(self) -> None:
         self._task = asyncio.current_task()
         self._has_fired = False
-        if sys.version_info >= (3, 11) and self._task:
+        if self._task:
             self._cancelling = self._task.cancelling()
 
     def fire(self) -> None:
@@ -36,6 +35,6 @@ class Interrupt:
         self._task = None
         if not task or not self._has_fired:
             return False
-        if sys.version_info >= (3, 11) and task.uncancel() > self._cancelling:
+        if task.uncancel() > self._cancelling:
             return False
         return isinstance(error, asyncio.CancelledError)

@@ -7,8 +7,9 @@ same rules. No I/O.
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping, Sequence
 from itertools import dropwhile
-from typing import Any, Collection, Mapping, Sequence
+from typing import Any
 
 from .._client.options import require
 from .accept import Context, accepted

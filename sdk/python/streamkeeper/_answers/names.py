@@ -14,7 +14,8 @@ This module lists all derived names. A caller's name is refused only if it reall
 from __future__ import annotations
 
 import re
-from typing import Any, Sequence, Union
+from collections.abc import Sequence
+from typing import Any
 from urllib.parse import quote
 from uuid import UUID
 
@@ -23,7 +24,7 @@ from .._client.options import Options
 from .._client.stream import MISSING, Stream
 from .framing import kind_of
 
-Name = Union[str, int, UUID, Sequence[Union[str, int, UUID]]]
+Name = str | int | UUID | Sequence[str | int | UUID]
 """A path, or a list of its parts. A part cannot contain `/`, so it may come from a user."""
 
 _MARKER = ".next"

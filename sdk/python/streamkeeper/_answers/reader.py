@@ -6,9 +6,9 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import AsyncGenerator, Awaitable, Callable
 
 from .._client.errors import AnswerError, IncompleteAnswer
 from .._client.follow import Follower

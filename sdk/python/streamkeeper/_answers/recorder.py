@@ -6,8 +6,9 @@ import asyncio
 import contextvars
 import secrets
 import time
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Callable
+from typing import Any
 
 from .._client.appender import APPEND_BYTES
 from .._client.errors import AnswerError

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import itertools
 import time
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Callable, Coroutine, NamedTuple
+from typing import Any, NamedTuple
 
 from .._client.errors import AnswerError
 from .._client.stream import Incarnation, Page, Stream

@@ -6,8 +6,9 @@ import asyncio
 import json
 import re
 import time
+from collections.abc import AsyncIterator
 from contextlib import suppress
-from typing import Any, AsyncIterator
+from typing import Any
 
 from .._client.errors import AnswerError
 from .._client.stream import START, Incarnation, Page, Stream

@@ -5,11 +5,12 @@ The npm package's unsaved.js has the same rules. No I/O.
 
 from __future__ import annotations
 
-from typing import Any, Dict, Sequence
+from collections.abc import Sequence
+from typing import Any
 
 from .untrusted import Members, any_parts, members_of
 
-Message = Dict[str, Any]
+Message = dict[str, Any]
 
 _PENDING = ("input-streaming", "input-available", "approval-requested", "approval-responded")
 """The states of a tool call of the AI SDK, until it has a result."""

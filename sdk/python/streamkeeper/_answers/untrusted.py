@@ -7,12 +7,13 @@ server. The npm package's untrusted.js has the same rules.
 from __future__ import annotations
 
 import re
-from typing import Any, Collection, Dict, Sequence
+from collections.abc import Collection, Sequence
+from typing import Any
 from urllib.parse import urlsplit
 
 from .._client.options import require
 
-Members = Dict[str, Any]
+Members = dict[str, Any]
 
 PART_RULE = (
     "each part of a question must be text, data, or a file with a data:, http: or https: URL"

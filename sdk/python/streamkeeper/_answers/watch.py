@@ -7,7 +7,8 @@ often, each of its readers would begin that time again, and none would reach its
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Callable, Coroutine, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 from .._client.stream import Incarnation

@@ -12,7 +12,8 @@ import re
 import ssl
 import time
 import urllib.request
-from typing import Any, Mapping
+from collections.abc import Mapping
+from typing import Any
 from weakref import WeakValueDictionary
 
 import httpcore
@@ -86,15 +87,13 @@ class Connection:
 
     async def _send(self, request: httpcore.Request) -> Any:
         self._response = await self._http.handle_async_request(request)
-        self._pieces = self._response.stream.__aiter__()
+        self._pieces = aiter(self._response.stream)
         return self._response
 
     async def _next_piece(self) -> bytes | None:
-        try:
-            piece: bytes = await self._pieces.__anext__()
-        except StopAsyncIteration:
+        piece: bytes | None = await anext(self._pieces, None)
+        if piece is None:
             await self._response.aclose()
-            return None
         return piece
 
 
@@ -240,7 +239,7 @@ def _proxy_for(scheme: str, host: str) -> httpx.Proxy | None:
     return httpx.Proxy(url if "://" in url else f"http://{url}")
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _default_tls() -> ssl.SSLContext:
     # Loading the certificates takes tens of milliseconds. `SSL_CERT_FILE` names other ones.
     return httpx.create_ssl_context()

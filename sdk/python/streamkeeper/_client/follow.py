@@ -7,8 +7,9 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Awaitable, Callable, Literal
+from typing import Literal
 from urllib.parse import urlencode
 
 from .events import EventParser

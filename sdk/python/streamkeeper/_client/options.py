@@ -7,8 +7,9 @@ import inspect
 import math
 import re
 import ssl
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Callable, Literal, Mapping, get_args
+from typing import Any, Literal, get_args
 from urllib.parse import urlsplit
 
 from .errors import AnswerError

@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Callable, Literal
+from collections.abc import Callable
+from typing import Literal
 
 from .appender import APPEND_BYTES, Append, Appender
 from .batch import Result, batcher

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import http.client
 import time
+from collections.abc import Callable
 from contextlib import AsyncExitStack
-from typing import Callable
 
 from .connections import pool
 from .errors import AnswerError, ErrorCode
@@ -14,7 +14,6 @@ from .exchange import NETWORK_ERRORS, Exchange, NotFromServer, StaleConnection
 from .options import Access, Options
 from .responses import MISSING, Reply
 from .responses import Request as Request
-from .tasks import within
 
 _FIRST_PAUSE_SECONDS = 0.05
 _LONGEST_PAUSE_SECONDS = 1.0
@@ -53,7 +52,8 @@ async def attempt(access: Access, wanted: Request) -> Reply | AnswerError:
     """Sends a request once. Returns a success, a status of `accept`, or the error."""
     if wanted.renew:
         try:
-            url, headers = await within(wanted.limit, wanted.renew())
+            async with asyncio.timeout(wanted.limit):
+                url, headers = await wanted.renew()
         except Exception as cause:
             return _outage(wanted, f"the function `url` or `headers` has failed: {cause!r}", cause)
         access = Access(headers, access.tls, access.trust_env)

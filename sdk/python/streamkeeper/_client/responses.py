@@ -8,9 +8,10 @@ from __future__ import annotations
 import json
 import re
 import time
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
-from typing import Any, Awaitable, Callable, Collection, Mapping, NamedTuple
+from typing import Any, NamedTuple
 
 from .events import has_events
 

@@ -36,18 +36,11 @@ class Sockets(httpcore.AsyncNetworkBackend):
         socket_options: Any = None,
     ) -> Socket:
         """Connects to the first address of the host that answers."""
-        connecting = spawn(self._connect(host, port), None)
         try:
-            # Before Python 3.12, `wait_for` drops a cancellation that comes together with the
-            # result.
-            await asyncio.wait([connecting], timeout=timeout)
-            if not connecting.done():
-                raise TimeoutError
-            return connecting.result()
+            async with asyncio.timeout(timeout):
+                return await self._connect(host, port)
         except OSError as error:
             raise httpcore.ConnectError(str(error) or "timed out") from error
-        finally:
-            connecting.cancel()
 
     async def _connect(self, host: str, port: int) -> Socket:
         addresses = await _look_up(host, port)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Collection, Mapping
 from dataclasses import dataclass, replace
-from typing import AsyncIterator, Collection, Mapping, NamedTuple
+from typing import NamedTuple
 from urllib.parse import unquote, urlencode
 
 from .errors import AnswerError

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
+from collections.abc import Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Awaitable, Callable, Coroutine, TypeVar
+from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
 T = TypeVar("T")
@@ -41,22 +42,6 @@ def spawn(
     _tasks.add(task)
     task.add_done_callback(collect)
     return task
-
-
-async def within(seconds: float, work: Awaitable[T]) -> T:
-    """Like `wait_for`, which before Python 3.12 drops a cancellation that comes with the result."""
-    task = asyncio.ensure_future(work)
-    try:
-        await asyncio.wait([task], timeout=seconds)
-        if not task.done():
-            raise TimeoutError(f"nothing has arrived for {seconds} s")
-        return task.result()
-    finally:
-        if task.cancel():
-            await asyncio.wait([task])
-        if not task.cancelled():
-            # Otherwise asyncio logs a failure that has coincided with a cancellation.
-            task.exception()
 
 
 def run_in_pool(purpose: str, work: Callable[[], T]) -> asyncio.Future[T]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import builtins
 import math
 import re
+from collections.abc import Callable, Collection
 from dataclasses import replace
-from typing import Any, Callable, Collection
+from typing import Any
 
 from .._answers.answers import Answers
 from .._answers.application import outlive_request

@@ -6,14 +6,15 @@ beside the unchanged message, so the answers of several devices add up.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Callable, List, Tuple
+from typing import Any
 
 from ._errors import ChatError
 from ._json import Members
 from ._types import ChatFormat, Message
 
-Collector = Callable[[Message, List[Members], List[Any]], Tuple[List[Members], Message]]
+Collector = Callable[[Message, list[Members], list[Any]], tuple[list[Members], Message]]
 """Adds answers to the pending ones. Returns all answers, and the message that shows them."""
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import math
-from typing import Any, Dict
+from typing import Any
 
 from .._answers.values import as_bytes
 
-Members = Dict[str, Any]
+Members = dict[str, Any]
 
 
 def _refuse(constant: str) -> None:

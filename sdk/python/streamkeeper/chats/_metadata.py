@@ -5,7 +5,8 @@ A message merges the metadata of all its runs, so it cannot show which run has u
 
 from __future__ import annotations
 
-from typing import Any, Iterable
+from collections.abc import Iterable
+from typing import Any
 
 from ._json import member, merge
 

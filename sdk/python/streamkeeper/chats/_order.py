@@ -6,7 +6,7 @@ sdk/js/chats/FORMAT.md describes the rows.
 from __future__ import annotations
 
 import re
-from typing import Iterable
+from collections.abc import Iterable
 
 from ._json import Members, serialize
 from ._types import ChatPage, ChatRow

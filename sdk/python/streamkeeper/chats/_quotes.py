@@ -6,7 +6,7 @@ tool. The npm package's quotes.js has the same rules.
 
 from __future__ import annotations
 
-from typing import Sequence
+from collections.abc import Sequence
 
 from .._answers.untrusted import is_unverified
 from ._formats.calls import parts_of
@@ -42,7 +42,7 @@ def _with_label(part: Members) -> Members:
 def without_label(reason: str) -> str:
     """The reason of a denial as the chat stores it."""
     label = f"{DECLINED} "
-    return reason[len(label) :] if reason.startswith(label) else reason
+    return reason.removeprefix(label)
 
 
 def _has_bare_reason(part: Members) -> bool:

@@ -4,13 +4,16 @@ them.
 
 from __future__ import annotations
 
-from typing import AbstractSet, Any, Dict, NamedTuple, Sequence
+import itertools
+from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
+from typing import Any, NamedTuple
 
 from ._entries import Entry
 from ._json import Members, are_texts, member, pick
 from ._types import ChatFormat, Draft, Message
 
-Record = Dict[str, Any]
+Record = dict[str, Any]
 
 EMPTY: Record = {"from": 0, "messages": []}
 """The last record of a chat without records."""
@@ -130,7 +133,7 @@ def mark_unexplained(prompt: list[Message], chat: State) -> list[Message]:
     if not chat.unexplained:
         return prompt
     marked = list(prompt)
-    for index, (message, following) in enumerate(zip(prompt, prompt[1:])):
+    for index, (message, following) in enumerate(itertools.pairwise(prompt)):
         has_failed = str(member(message, "id")) in chat.unexplained
         metadata = member(message, "metadata", {})
         if has_failed and member(following, "role") == "user" and isinstance(metadata, dict):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import Any, Collection, Sequence
+from collections.abc import Collection, Sequence
+from typing import Any
 
 from .._answers.untrusted import is_unverified
 from ._errors import ChatError, busy, invalid, stale

@@ -1,21 +1,10 @@
-"""The public types. Frameworks evaluate their annotations, so these are valid in Python 3.8."""
+"""The public types."""
 
+from collections.abc import AsyncIterable, Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import (
-    Any,
-    AsyncIterable,
-    Awaitable,
-    Callable,
-    Dict,
-    List,
-    Literal,
-    Optional,
-    Protocol,
-    TypedDict,
-    Union,
-)
+from typing import Any, Literal, NotRequired, Protocol, TypedDict
 
-Message = Dict[str, Any]
+Message = dict[str, Any]
 """A JSON object with `id` and `role`. The format defines its other members."""
 
 Ending = Literal["done", "stopped", "failed", "interrupted", "lost"]
@@ -27,17 +16,17 @@ class Turn:
     """A request for an answer."""
 
     kind: Literal["ask", "edit", "regenerate", "continue"]
-    messages: List[Message]
+    messages: list[Message]
     """A copy of the stored history. It ends with the question, or with the message to continue."""
-    body: Dict[str, Any]
+    body: dict[str, Any]
     """The `body` that the page has sent. It is neither checked nor stored."""
-    name: List[str] = field(default_factory=list)
+    name: list[str] = field(default_factory=list)
     """The name of the chat."""
     run: str = ""
     """The id of this call of the model."""
     reply: str = ""
     """The id of the answer's message. Its continuations share it."""
-    browser_tools: List[str] = field(default_factory=list)
+    browser_tools: list[str] = field(default_factory=list)
     """The names of the tools that the route lets the browser run."""
 
 
@@ -45,23 +34,23 @@ class Turn:
 class ErrorContext:
     """The chat of an error, and its run if there is one."""
 
-    name: List[str]
-    run: Optional[str] = None
-    reply: Optional[str] = None
+    name: list[str]
+    run: str | None = None
+    reply: str | None = None
 
 
 @dataclass(frozen=True)
 class ChatEnd:
     """The end of a run."""
 
-    name: List[str]
+    name: list[str]
     """The name of the chat."""
     run: str
     """The id of this call of the model."""
     reply: str
     """The id of the answer's message. Its continuations share it."""
     ending: Ending
-    message: Optional[Message]
+    message: Message | None
     """The stored answer, with its earlier continuations. `None` if the run has added none."""
     metadata: Any = None
     """The merged `messageMetadata` of this run's events, such as its usage.
@@ -76,14 +65,14 @@ class Erasure:
 
     chats: int
     """The number of chats that this call has deleted."""
-    not_erased: List[str]
+    not_erased: list[str]
     """Empty if no file of the server contains the owner's text.
 
     `deleted_earlier`: the server cannot erase what was deleted or trimmed before this call.
     `kept_for_forks`: a fork still reads some of it.
     `unrecognized`: the history of a listed chat is among the `doubtful` streams.
     """
-    doubtful: List[str] = field(default_factory=list)
+    doubtful: list[str] = field(default_factory=list)
     """The names of streams that were left.
 
     They have the name and the content type of a chat's stream, or the type and a TTL like an answer
@@ -97,26 +86,23 @@ class StreamedResponse(Protocol):
     status_code: int
 
 
-Events = Union[AsyncIterable[object], StreamedResponse]
+Events = AsyncIterable[object] | StreamedResponse
 
-Answer = Callable[[Turn], Union[Events, Awaitable[Events]]]
+Answer = Callable[[Turn], Events | Awaitable[Events]]
 """Calls the model, at most once for each turn. A stop, a deletion or a shutdown cancels it.
 
 It returns the answer's events, or a streaming response of Starlette or Django.
 """
 
 
-class _OptionalJobMembers(TypedDict, total=False):
-    browserTools: List[str]
-    """The `browser_tools` of the route, if it lists any."""
-
-
-class Job(_OptionalJobMembers):
+class Job(TypedDict):
     """A run that waits for `Chats.write`. It can be sent as JSON."""
 
-    name: List[str]
+    name: list[str]
     run: str
-    body: Dict[str, Any]
+    body: dict[str, Any]
+    browserTools: NotRequired[list[str]]
+    """The `browser_tools` of the route, if it lists any."""
 
 
 @dataclass(frozen=True)
@@ -132,21 +118,21 @@ class ChatRow:
 class ChatPage:
     """A part of a list. `next` is the `after` of the following page, if there is one."""
 
-    chats: List[ChatRow]
-    next: Optional[str]
+    chats: list[ChatRow]
+    next: str | None
 
 
 class Draft(Protocol):
     """An answer that is built from its events."""
 
     @property
-    def error(self) -> Optional[str]:
+    def error(self) -> str | None:
         """The text of the first event that has reported a failure."""
 
     def push(self, event: Any) -> bool:
         """Adds an event, which may be any JSON value. Returns whether it is known and fits."""
 
-    def messages(self) -> List[Message]:
+    def messages(self) -> list[Message]:
         """The answer so far; empty if it has no content."""
 
 
@@ -156,10 +142,10 @@ class ChatFormat(Protocol):
     def question(self, message: Message) -> Message:
         """The stored form of a browser's message. Only its `id` and `role` are checked already."""
 
-    def draft(self, id: str, base: Optional[Message]) -> Draft:
+    def draft(self, id: str, base: Message | None) -> Draft:
         """Begins an answer, or continues `base`."""
 
-    def answer(self, message: Message, answers: List[Any]) -> Message:
+    def answer(self, message: Message, answers: list[Any]) -> Message:
         """Applies a browser's approvals and tool results."""
 
     def repair(self, message: Message) -> Message:

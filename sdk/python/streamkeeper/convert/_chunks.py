@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import secrets
-from contextlib import asynccontextmanager
-from typing import Any, AsyncGenerator, AsyncIterator, Dict, Iterable, TypeVar
+from collections.abc import Iterable
+from typing import Any
 
 from .._client.tasks import logger
 from ..chats._quotes import without_label
 
-T = TypeVar("T")
-
-Chunk = Dict[str, Any]
-Part = Dict[str, Any]
+Chunk = dict[str, Any]
+Part = dict[str, Any]
 
 
 def unique_ids(ids: Iterable[str | None]) -> list[str]:
@@ -65,12 +63,3 @@ def warn_of_omitted(kinds: set[str]) -> None:
     """Logs the kinds of the model's content that have no chunk, but not the content itself."""
     if kinds:
         logger.warning("the answer omits content of an unknown kind: %s", ", ".join(sorted(kinds)))
-
-
-@asynccontextmanager
-async def aclosing(generator: AsyncGenerator[T, None]) -> AsyncIterator[AsyncGenerator[T, None]]:
-    """`contextlib.aclosing` of Python 3.10. After a stop, it closes the model's connection."""
-    try:
-        yield generator
-    finally:
-        await generator.aclose()

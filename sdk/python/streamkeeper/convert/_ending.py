@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import AsyncGenerator
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 
 from ..chats import Message, Turn
 from ..chats._formats.marks import CUT, VAGUE
 from ..chats._json import member, merge
-from ._chunks import Chunk, aclosing
+from ._chunks import Chunk
 from ._errors import has_other_cause, is_refusal
 from ._reasoning import is_shown_reasoning
 

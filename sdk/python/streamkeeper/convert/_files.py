@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import re
-from typing import Collection
+from collections.abc import Collection
 
 from ._chunks import Part
 

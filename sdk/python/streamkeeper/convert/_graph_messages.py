@@ -6,7 +6,8 @@ import copy
 import importlib
 import re
 import typing
-from typing import Any, Dict, Iterator, Optional, Sequence, Tuple
+from collections.abc import Iterator, Sequence
+from typing import Any
 
 from ..chats._json import member
 from . import _chunks as chunks
@@ -14,7 +15,7 @@ from ._chunks import Chunk, Part
 from ._reasoning import reasoning_in
 from ._steps import Step
 
-Approvals = Dict[Tuple[Optional[str], str], Part]
+Approvals = dict[tuple[str | None, str], Part]
 """The user's decisions, by the ids of the model's message and of its call."""
 
 _PROMPT_ID = re.compile(r"chat-(\d+)(-user)?")

@@ -7,8 +7,9 @@ is only a preview, which the next state confirms or replaces. If a graph never a
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Any, Iterator, Sequence
+from typing import Any
 
 from .._client.options import require
 from .._client.tasks import logger

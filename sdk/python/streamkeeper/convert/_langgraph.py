@@ -11,14 +11,16 @@ import asyncio
 import functools
 import importlib
 import secrets
-from typing import Any, AsyncGenerator, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from contextlib import aclosing
+from typing import Any
 
 from .._answers.names import Name
 from .._client.errors import AnswerError
 from .._client.options import require
 from .._client.tasks import spawn
 from ..chats import Turn
-from ._chunks import Chunk, Part, aclosing
+from ._chunks import Chunk, Part
 from ._ending import continued_answer, finish_chunk, mark_ending
 from ._files import MEDIA_TYPES
 from ._graph_messages import graph_input
@@ -223,7 +225,7 @@ async def _events(
         await asyncio.wait([task])
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _callback_class(methods: type) -> type:
     """Adds LangChain's base class, which this package cannot import at its start."""
     base = importlib.import_module("langchain_core.callbacks").BaseCallbackHandler

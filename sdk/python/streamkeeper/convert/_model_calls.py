@@ -6,8 +6,9 @@ distinguish a retry from the attempt before it.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Callable, Mapping, Sequence
+from typing import Any
 from uuid import UUID
 
 from ._graph_messages import reasoning_of

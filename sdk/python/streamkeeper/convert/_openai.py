@@ -4,18 +4,10 @@ from __future__ import annotations
 
 import functools
 import inspect
-from contextlib import AsyncExitStack
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Collection, Mapping
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import dataclass
-from typing import (
-    Any,
-    AsyncGenerator,
-    AsyncIterable,
-    Awaitable,
-    Callable,
-    Collection,
-    Mapping,
-    Union,
-)
+from typing import Any
 
 from .._answers.application import in_thread
 from .._answers.untrusted import checked_tools, tool_name
@@ -24,7 +16,7 @@ from .._client.options import require
 from .._client.tasks import logger
 from ..chats import AiSdk, Turn
 from . import _chunks as chunks
-from ._chunks import Chunk, Part, aclosing
+from ._chunks import Chunk, Part
 from ._completion import Completion
 from ._ending import continued_answer, finish_chunk, mark_ending
 from ._errors import is_refusal
@@ -40,7 +32,7 @@ from ._reasoning import without_shown_reasoning
 from ._turns import Prompt
 from ._usage import Usage
 
-CallModel = Callable[[Any], Union[Awaitable[Any], AsyncIterable[Any]]]
+CallModel = Callable[[Any], Awaitable[Any] | AsyncIterable[Any]]
 Tools = Mapping[str, Callable[..., object]]
 
 _TOOL_FAILED = "The tool failed."

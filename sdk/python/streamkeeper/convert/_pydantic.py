@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import functools
 import importlib
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from dataclasses import replace
-from typing import Any, AsyncGenerator
+from typing import Any
 
 from .._answers.untrusted import tool_name
 from ..chats import Message, Turn
 from ..chats._formats.calls import parts_of
 from ..chats._json import member, omit, parse, serialize
-from ._chunks import Chunk, aclosing
+from ._chunks import Chunk
 from ._ending import mark_ending, unified_reason
 from ._prompt import calls_of
 from ._turns import Prompt, to_prompt
@@ -129,7 +131,7 @@ def _without_removals(part: Any, gone: set[str]) -> Any:
     )
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _quiet_removals_class() -> type:
     """Adds Pydantic AI's base class, which this package cannot import at its start."""
     base = importlib.import_module("pydantic_ai.capabilities").AbstractCapability

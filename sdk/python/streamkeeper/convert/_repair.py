@@ -10,7 +10,8 @@ The graph then continues with the messages that the chat stores.
 from __future__ import annotations
 
 import math
-from typing import Any, Iterator, Mapping
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from .._answers.values import well_formed
 from ._chunks import Part, unique_ids

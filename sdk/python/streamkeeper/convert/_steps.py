@@ -6,9 +6,9 @@ affected steps are removed and sent again.
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
-from typing import Iterator, Sequence
 
 from ._chunks import Chunk
 from ._reasoning import reasoning_chunk

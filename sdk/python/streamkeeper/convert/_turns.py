@@ -5,8 +5,8 @@ The npm package's prompt/turns.js has the same rules, and sdk/cases/prompts.json
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Callable, List, Sequence
 
 from .._client.errors import AnswerError
 from .._client.options import require
@@ -26,7 +26,7 @@ from ._messages import (
 
 Measure = Callable[[Message], float]
 
-Prompt = Callable[[List[Message]], List[Message]]
+Prompt = Callable[[list[Message]], list[Message]]
 """Takes a history, and returns the messages for the model, as `to_prompt` does."""
 
 _ROLES = ("system", "user", "assistant")

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Hashable, Iterator, NamedTuple
+from collections.abc import Hashable, Iterator
+from typing import NamedTuple
 
 from ._chunks import Chunk
 

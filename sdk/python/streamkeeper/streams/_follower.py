@@ -9,13 +9,13 @@ import asyncio
 import inspect
 import ssl
 import time
+from collections.abc import AsyncGenerator, Callable, Generator
 from dataclasses import dataclass, field
-from typing import Any, AsyncGenerator, Callable, Generator, Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from .._client.connections import BlockingConnection, Connection, OwnConnections
 from .._client.exchange import Exchange
 from .._client.options import Access
-from .._client.tasks import within
 from ._callbacks import guarded, warn_of_status
 from ._reader import Reader
 from ._session import FAILURES, Session, failed_function
@@ -55,7 +55,7 @@ class Follower(Generic[Item]):
             raise TypeError("an async `on_status` needs `async for`")
         items = self._read(_Blocking())
         try:
-            while (item := _run(_next(items))) is not None:
+            while (item := _run(anext(items, None))) is not None:
                 yield item
         finally:
             _run(items.aclose())
@@ -113,7 +113,8 @@ class _Suspending:
     async def renew(self, value: Any, seconds: float) -> Any:
         result = _call(value)
         try:
-            return await within(seconds, result) if inspect.isawaitable(result) else result
+            async with asyncio.timeout(seconds):
+                return await result if inspect.isawaitable(result) else result
         except Exception as cause:
             raise failed_function(cause) from cause
 
@@ -148,10 +149,3 @@ def _call(value: Any) -> Any:
         return value() if callable(value) else value
     except Exception as cause:
         raise failed_function(cause) from cause
-
-
-async def _next(items: AsyncGenerator[Item, None]) -> Item | None:
-    try:
-        return await items.__anext__()
-    except StopAsyncIteration:
-        return None

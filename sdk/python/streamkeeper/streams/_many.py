@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 from base64 import b64decode
-from typing import Any, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 from urllib.parse import parse_qsl, urlencode
 
 import httpx

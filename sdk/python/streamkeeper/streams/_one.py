@@ -7,7 +7,8 @@ from __future__ import annotations
 import json
 import time
 from base64 import b64decode
-from typing import Literal, Mapping, NamedTuple
+from collections.abc import Mapping
+from typing import Literal, NamedTuple
 
 import httpx
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import time
 import urllib.request
-from typing import Any, Callable, Generic, Iterator, TypeVar
+from collections.abc import Callable, Iterator
+from typing import Any, Generic, TypeVar
 
 import httpcore
 import httpx

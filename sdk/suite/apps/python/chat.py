@@ -6,7 +6,8 @@ import json
 import logging
 import os
 import re
-from typing import Any, AsyncIterator, Awaitable, Callable, Generator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+from typing import Any
 
 import httpx
 

@@ -3,7 +3,8 @@
 import asyncio
 import os
 import secrets
-from typing import Any, AsyncIterator
+from collections.abc import AsyncIterator
+from typing import Any
 
 from asgiref.sync import sync_to_async
 from chat import DRAIN_SECONDS, answers

@@ -2,7 +2,8 @@
 
 import asyncio
 import os
-from typing import Annotated, Any, AsyncIterator
+from collections.abc import AsyncIterator
+from typing import Annotated, Any
 
 from chat import DRAIN_SECONDS, answers
 from fastapi import Depends, FastAPI, Header, HTTPException, Request

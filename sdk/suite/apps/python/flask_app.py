@@ -1,6 +1,7 @@
 """Flask, with the synchronous verbs."""
 
-from typing import Any, Iterator
+from collections.abc import Iterator
+from typing import Any
 
 from chat import answers, name, refusal, sync_end_hook, sync_model
 from flask import Flask, request

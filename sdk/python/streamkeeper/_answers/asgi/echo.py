@@ -7,8 +7,8 @@ package's own response would bypass that middleware. So an empty one is sent thr
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import Mapping
 
 from .inbox import Message, Send
 

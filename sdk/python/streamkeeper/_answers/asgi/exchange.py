@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
-from typing import Any, Awaitable, Callable, Coroutine, Mapping
+from typing import Any
 
 from ..._client.errors import AnswerError
 from ..._client.tasks import spawn

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 import inspect
+from collections.abc import Iterator
 from types import FrameType
-from typing import Iterator
 
 from ..._client.tasks import logger
 
@@ -17,7 +17,7 @@ def calling_frames() -> Iterator[tuple[str, FrameType]]:
         yield str(frame.f_globals.get("__name__")), frame
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def warn_once(missing: str, consequence: str) -> None:
     """Reports a lookup that has found nothing where it should."""
     logger.warning(

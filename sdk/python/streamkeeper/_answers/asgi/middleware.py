@@ -9,8 +9,9 @@ import contextvars
 import signal
 import sys
 import threading
+from collections.abc import Awaitable, Callable
 from types import FrameType
-from typing import Any, Awaitable, Callable
+from typing import Any
 
 from ..._client.errors import IncompleteAnswer
 from ..._client.options import require_seconds

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+from collections.abc import Iterator, Mapping, Sequence
 from types import AsyncGeneratorType, GeneratorType
-from typing import Any, Iterator, Mapping, Sequence
+from typing import Any
 
 from ..application import in_thread
 from .frames import calling_frames, warn_once

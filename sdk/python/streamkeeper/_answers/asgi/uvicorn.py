@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import sys
 import weakref
-from typing import Any, Iterator
+from collections.abc import Iterator
+from typing import Any
 
 from ..._client.tasks import spawn
 from ..running import finish_requests

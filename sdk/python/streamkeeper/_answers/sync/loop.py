@@ -14,8 +14,9 @@ import os
 import socket
 import sys
 import threading
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Callable, Coroutine, Iterator, TypeVar
+from typing import Any, TypeVar
 
 from ..._client.errors import AnswerError
 from ..._client.tasks import spawn

@@ -5,7 +5,7 @@ source.
 from __future__ import annotations
 
 import threading
-from typing import AsyncGenerator, Callable, Iterable, Iterator, Union
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 
 from ..._client.errors import AnswerError
 from ..._client.tasks import spawn
@@ -16,8 +16,8 @@ from ..values import as_bytes
 from .loop import background, call
 from .writer import Aborted, SyncRun
 
-Pieces = Iterable[Union[str, bytes]]
-Source = Union[Pieces, Callable[[SyncRun], Pieces]]
+Pieces = Iterable[str | bytes]
+Source = Pieces | Callable[[SyncRun], Pieces]
 
 _RESPONSE_SECONDS = 2.0
 """Time after which a source is read even if its response is never sent."""
@@ -110,9 +110,7 @@ def iterate(reader: Reader) -> Iterator[bytes]:
 
 
 async def _next(body: AsyncGenerator[bytes, None]) -> bytes | None:
-    async for piece in body:
-        return piece
-    return None
+    return await anext(body, None)
 
 
 def _close(pieces: Pieces) -> None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Callable, Sequence
 
 from ..._answers.names import Name, chat_list_of, history_of, locate, run_stream_of
 from ..._client.options import Options

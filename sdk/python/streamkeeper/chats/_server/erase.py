@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import Awaitable, Callable, TypeVar
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 from urllib.parse import quote, unquote
 
 from ..._answers.marker import stop_marked, until_unmarked

@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from typing import Awaitable, Callable
+from collections.abc import Awaitable, Callable
 
 from ..._answers.asgi import uvicorn
 from ..._answers.events import CONTENT_TYPE, HEARTBEAT

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import functools
 import importlib
-from typing import Any, Awaitable, Callable
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 from ..._answers.application import released
 from ..._answers.asgi.inbox import Send
@@ -109,7 +110,7 @@ class Http:
         return self.json(problem["status"], problem)
 
 
-@functools.lru_cache(maxsize=None)
+@functools.cache
 def _direct_response() -> Any:
     """A `StreamingResponse` that sends each piece at once. An iterator costs a switch of tasks for
     each token.

@@ -6,9 +6,10 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Awaitable, Callable, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from ..._client.errors import AnswerError
 from ..._client.responses import Reply

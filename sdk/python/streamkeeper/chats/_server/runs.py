@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import time
+from collections.abc import Iterable
 from dataclasses import replace
-from datetime import datetime, timezone
-from typing import Any, Iterable, Literal
+from datetime import UTC, datetime
+from typing import Any, Literal
 
 from ..._answers.events import CONTENT_TYPE, OPENING, Splitter, ending_of, last_event
 from ..._client.errors import AnswerError
@@ -170,5 +171,5 @@ async def _is_abandoned(chat: Address, turn: Record) -> bool:
     since = time.time() - chat.options.dead_after - chat.options.retry_timeout
     if turn["at"] > 1000 * since:
         return False
-    offset = f"@{datetime.fromtimestamp(since, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+    offset = f"@{datetime.fromtimestamp(since, UTC):%Y-%m-%dT%H:%M:%SZ}"
     return not any(page.data for page in await read_all(chat.run(turn["run"]), offset))

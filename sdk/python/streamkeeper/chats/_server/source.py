@@ -5,7 +5,8 @@ from __future__ import annotations
 import codecs
 import inspect
 import re
-from typing import Any, AsyncIterable, Callable
+from collections.abc import AsyncIterable, Callable
+from typing import Any
 
 from ..._answers.events import Splitter
 from ..._answers.framing import is_cut, kind_of
@@ -131,7 +132,7 @@ async def _copy(output: Output, source: object, convert: Callable[[Any], bytes])
             f"not {type(source).__name__}"
         )
         raise AnswerError("not_event_stream", message)
-    pieces = source.__aiter__()
+    pieces = aiter(source)
     try:
         async for piece in pieces:
             await output.write(convert(piece))

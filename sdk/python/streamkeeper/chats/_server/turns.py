@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 import math
 import secrets
-from typing import Awaitable, Callable, Collection, List, NamedTuple, Optional
+from collections.abc import Awaitable, Callable, Collection
+from typing import NamedTuple
 
 from ..._client.errors import AnswerError
 from ..._client.stream import Incarnation
@@ -29,7 +30,7 @@ from .new_chats import announce
 from .runs import close_run, create_run, delete_run, now, open_run, read_run
 from .settle import Current, Settled, append_end, read_settled, report_end
 
-Admit = Callable[[Record, List[Message]], Awaitable[Optional[Message]]]
+Admit = Callable[[Record, list[Message]], Awaitable[Message | None]]
 """Asks the application whether it accepts a turn. It refuses by an exception, and may return a
 replacement for the question.
 """

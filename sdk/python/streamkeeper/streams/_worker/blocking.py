@@ -9,10 +9,11 @@ import asyncio
 import inspect
 import signal
 import threading
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Callable, Iterator, NoReturn
+from typing import NoReturn
 
 from ..._answers.sync.loop import call
 from .run import Run

@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from typing import Iterator
+from collections.abc import Iterator
 
 from .._errors import StreamError
 from .._one import OneStream

@@ -6,8 +6,9 @@ import asyncio
 import inspect
 import ssl
 import threading
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
-from typing import Any, Awaitable, Callable, Coroutine, Mapping, Union, overload
+from typing import Any, overload
 
 from ..._client.options import Access
 from ..._client.tasks import logger
@@ -19,9 +20,7 @@ from .run import Run
 from .subscription import SubscriptionClient
 from .values import Failed, Settings, Skipped, Subscription, WorkBatch
 
-Headers = Union[
-    Mapping[str, str], Callable[[], Union[Mapping[str, str], Awaitable[Mapping[str, str]]]], None
-]
+Headers = Mapping[str, str] | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]] | None
 
 
 @overload

@@ -10,7 +10,6 @@ from contextlib import suppress
 from itertools import islice
 from typing import Protocol
 
-from ..._client.tasks import within
 from .._errors import StreamError
 from .subscription import Claimed, SubscriptionClient, refusal_of
 
@@ -95,17 +94,20 @@ class Lease:
             self._has_news.clear()
             seconds = self._extended_at + self._period / 3 - time.monotonic()
             with suppress(TimeoutError):
-                await within(seconds, self._has_news.wait())
+                async with asyncio.timeout(seconds):
+                    await self._has_news.wait()
         if not self._finishing.is_set() and len(self._pending) < _MAX_ACKS:
             with suppress(TimeoutError):
-                await within(_GATHER_SECONDS, self._finishing.wait())
+                async with asyncio.timeout(_GATHER_SECONDS):
+                    await self._finishing.wait()
 
     async def _send(self, acks: dict[str, str], is_done: bool, listener: Listener) -> bool:
         sent_at = time.monotonic()
         # This leaves time for another attempt if the request hangs.
         seconds = min(self._period / 3, self.seconds_left)
         try:
-            has_more = await within(seconds, self._client.acknowledge(self._claimed, acks, is_done))
+            async with asyncio.timeout(seconds):
+                has_more = await self._client.acknowledge(self._claimed, acks, is_done)
         except TimeoutError as cause:
             raise StreamError("unavailable", "the server does not answer") from cause
         self._extended_at = sent_at

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from contextlib import suppress
+from contextlib import aclosing, suppress
 
-from ..._client.tasks import within
 from .._errors import StreamError
 from .._reader import Verdict
 from .._retries import Retries
@@ -56,7 +55,8 @@ class Run:
             loop.cancel()
             await asyncio.gather(loop, return_exceptions=True)
             with suppress(StreamError, TimeoutError):
-                await within(_STOP_SECONDS, self._release())
+                # Before Python 3.11.3, `asyncio.timeout` does not work in a cancelled task.
+                await asyncio.wait_for(self._release(), _STOP_SECONDS)
 
     async def _release(self) -> None:
         """Acknowledges finished work, and ends the lease. If that fails, the lease expires."""
@@ -84,8 +84,7 @@ class Run:
         self._to_create = None
         # The first batch is empty, so no wake after the first claim is missed. That claim finds the
         # work of earlier wakes.
-        wakes = self._client.wakes(self._report)
-        try:
+        async with aclosing(self._client.wakes(self._report)) as wakes:
             async for _ in wakes:
                 has_more = True
                 while has_more:
@@ -94,8 +93,6 @@ class Run:
                     has_more = await self._claim_and_work()
                     self._claiming = None
                 self._retries = Retries()
-        finally:
-            await wakes.aclose()
 
     async def _claim(self) -> Claim | None:
         claimed_at = time.monotonic()

@@ -7,7 +7,8 @@ from __future__ import annotations
 import inspect
 import json
 import re
-from typing import Any, AsyncGenerator, Callable, Mapping, NamedTuple
+from collections.abc import AsyncGenerator, Callable, Mapping
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import httpx

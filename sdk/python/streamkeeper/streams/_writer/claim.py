@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import re
 import secrets
-from typing import Collection, Literal, NamedTuple
+from collections.abc import Collection
+from typing import Literal, NamedTuple
 
 from ..._client.responses import Reply
 from ..._client.stream import creation_headers

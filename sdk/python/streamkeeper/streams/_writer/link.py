@@ -8,7 +8,8 @@ import inspect
 import math
 import ssl
 import time
-from typing import Any, Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import Any
 
 from ..._client.errors import AnswerError
 from ..._client.exchange import NotFromServer

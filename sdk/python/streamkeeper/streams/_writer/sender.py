@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from _thread import RLock
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 from ..._client.appender import APPEND_BYTES, Append, Appender, size_of
 from ..._client.batch import Result, batcher
 from ..._client.options import Access
 from ..._client.responses import Reply
 from ..._client.stream import route_of
-from ..._client.tasks import logger, spawn, within
+from ..._client.tasks import logger, spawn
 from .._errors import StreamError
 from .claim import Claim, Settings, epoch_of, guess_above
 from .format import format_of
@@ -166,7 +167,8 @@ class Sender(Appender):
     async def _renew_and_send(self) -> None:
         """A shared request has the credentials of its batcher, so they are renewed before it."""
         try:
-            await within(FRESH_SECONDS, self._link.renew())
+            async with asyncio.timeout(FRESH_SECONDS):
+                await self._link.renew()
         except Exception:
             # A single request calls the function again, and reports its failure.
             self._take_alone()

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import re
 import ssl
-from typing import Any, Awaitable, Callable, Coroutine, Generator, Mapping, TypeVar
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
+from typing import Any, TypeVar
 
 from ..._answers.sync.loop import background, call
 from .._types import Status
@@ -106,7 +107,7 @@ class Writer:
         self._link = link
         self._settings = settings
         self._opened: Sender | None = None
-        self._opening: asyncio.Lock | None = None
+        self._opening = asyncio.Lock()
         if not _has_running_loop():
             self._sender()
 
@@ -172,8 +173,6 @@ class Writer:
 
     async def _open(self) -> Sender:
         """Runs in the background loop, where the first calls of all threads and tasks meet."""
-        # Before Python 3.10, a lock belongs to the loop in which it is created.
-        self._opening = self._opening or asyncio.Lock()
         async with self._opening:
             if not self._opened:
                 claim = await Claimant(self._link, self._settings).claim()
