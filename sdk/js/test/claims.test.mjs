@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
-import { decideClaim, enter, isFinal, learn, start } from "../answers/decide.js"
+import { decideClaim, enter, isFinal, learn, start } from "../dist/answers/decide.js"
 import { SITUATIONS, explore } from "./interleavings.mjs"
 
 const scenarios = JSON.parse(readFileSync(new URL("../../cases/claims.json", import.meta.url)))

@@ -6,7 +6,7 @@ import { once } from "node:events"
 import { join } from "node:path"
 import { describe, test } from "node:test"
 
-const command = join(import.meta.dirname, "../bin/streamkeeper.js")
+const command = join(import.meta.dirname, "../dist/bin/streamkeeper.js")
 
 /**
  * Starts a server in a process group of its own. `closed` settles when no process has its output

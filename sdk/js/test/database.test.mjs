@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
-import { mergeAnswer } from "../answers/merge.js"
+import { mergeAnswer } from "../dist/answers/merge.js"
 import { ask, data, never, worker } from "./answers-kit.mjs"
 import { Program, proxy } from "./kit/index.mjs"
 

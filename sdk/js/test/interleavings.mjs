@@ -5,7 +5,15 @@
 
 import assert from "node:assert/strict"
 import { fileURLToPath } from "node:url"
-import { decideClaim, enter, isFinal, isOwn, learn, marksEarly, start } from "../answers/decide.js"
+import {
+  decideClaim,
+  enter,
+  isFinal,
+  isOwn,
+  learn,
+  marksEarly,
+  start,
+} from "../dist/answers/decide.js"
 import { IS_LONG } from "./kit/index.mjs"
 
 const old = (ending, key = null) => ({ incarnation: "old", writer: "old", key, ending, text: true })

@@ -7,7 +7,7 @@ import { after, test } from "node:test"
 import { createAnswers } from "streamkeeper/answers"
 import { createChats } from "streamkeeper/chats"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
-import { settle } from "../answers/options.js"
+import { settle } from "../dist/answers/options.js"
 import { Program, ROOT, newFolder, proxy } from "./kit/index.mjs"
 
 const keys = ["--keys", join(newFolder(), "keys.json")]

@@ -6,7 +6,7 @@ import { dirname, join, relative, sep } from "node:path"
 import { test } from "node:test"
 import { fileURLToPath } from "node:url"
 
-const root = fileURLToPath(new URL("..", import.meta.url))
+const root = fileURLToPath(new URL("../src", import.meta.url))
 const ALLOWED = {
   client: ["client"],
   answers: ["client", "answers"],
@@ -19,13 +19,13 @@ const ALLOWED = {
 const sources = (folder) =>
   readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
     const path = join(folder, entry.name)
-    return entry.isDirectory() ? sources(path) : path.endsWith(".js") ? [path] : []
+    return entry.isDirectory() ? sources(path) : path.endsWith(".ts") ? [path] : []
   })
 
 for (const [layer, allowed] of Object.entries(ALLOWED)) {
   test(`${layer} imports only ${allowed.join(", ")}`, () => {
     const imports = sources(join(root, layer)).flatMap((file) =>
-      [...readFileSync(file, "utf8").matchAll(/require\("(\.[^"]*)"\)/g)].map(([, path]) => ({
+      [...readFileSync(file, "utf8").matchAll(/from "(\.[^"]*)"/g)].map(([, path]) => ({
         file: relative(root, file),
         layer: relative(root, join(dirname(file), path)).split(sep)[0],
       })),

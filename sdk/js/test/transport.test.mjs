@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { setImmediate as turn } from "node:timers/promises"
 import { mergeQuestion } from "streamkeeper/answers"
-import { fingerprint } from "../answers/fingerprint.js"
+import { fingerprint } from "../dist/answers/fingerprint.js"
 
 const document = Object.assign(new EventTarget(), { defaultView: new EventTarget() })
 globalThis.document = document

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { describe, test } from "node:test"
-import { ChatError, aiSdk, plainText } from "../../chats/client.js"
-import { forTab, withOverlap } from "../../chats/deltas.js"
-import { pageOf, sortedRows, startOf } from "../../chats/order.js"
-import { promptOf, replay } from "../../chats/records.js"
-import { parseRequest } from "../../chats/requests.js"
+import { ChatError, aiSdk, plainText } from "../../dist/chats/client.js"
+import { forTab, withOverlap } from "../../dist/chats/deltas.js"
+import { pageOf, sortedRows, startOf } from "../../dist/chats/order.js"
+import { promptOf, replay } from "../../dist/chats/records.js"
+import { parseRequest } from "../../dist/chats/requests.js"
 import {
   checkpointOf,
   decideAnswers,
@@ -17,7 +17,7 @@ import {
   decideStop,
   decideTurn,
   titleOf,
-} from "../../chats/rules.js"
+} from "../../dist/chats/rules.js"
 
 const FORMATS = { "ai-sdk": aiSdk, text: plainText }
 

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict"
 import { join } from "node:path"
 import { after, test } from "node:test"
-import { connectChat } from "../../chats/client.js"
-import { aiSdk, createChats, plainText, shutdown } from "../../chats/index.js"
-import { Cache } from "../../chats/server/cache.js"
+import { connectChat } from "../../dist/chats/client.js"
+import { aiSdk, createChats, plainText, shutdown } from "../../dist/chats/index.js"
+import { Cache } from "../../dist/chats/server/cache.js"
 import { Program, eventually, newFolder } from "../kit/index.mjs"
 
 const server = await Program.server("--max-body", "1MiB").start()

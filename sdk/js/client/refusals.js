@@ -1,7 +1,0 @@
-// @ts-check
-"use strict"
-
-/** The statuses with which a route or a provider refuses the content or the size of a request. */
-const REFUSALS = [400, 413, 415, 422]
-
-module.exports = { REFUSALS }

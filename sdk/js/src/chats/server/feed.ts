@@ -1,0 +1,245 @@
+// The response to a GET. The log does not change during a run, so the response follows either the
+// log or the run, never both.
+
+import { isMissing } from "../../answers/stored.ts"
+import { AnswerError } from "../../client/error.ts"
+import { follow } from "../../client/follow.ts"
+import { find } from "../../client/lives.ts"
+import { Outlet } from "../../client/outlet.ts"
+import { afterDrain } from "../../client/running.ts"
+import { clip, forTab } from "../deltas.ts"
+import { omit } from "../json.ts"
+import { EMPTY, isTurn, type LogRecord, type Turn } from "../records.ts"
+import type { Position } from "../requests.ts"
+import { readHistory } from "./history.ts"
+import { problemOf } from "./http.ts"
+import { readLog, type Tail, type Wait } from "./log.ts"
+import { untilNextPoll } from "./new-chats.ts"
+import type { Address } from "./options.ts"
+import { closeRun, inspectRun, isOverdue, readRun, type Run } from "./runs.ts"
+import { appendEnd } from "./settle.ts"
+
+/** Time of one long-poll for the next turn. */
+const IDLE_MS = 25_000
+
+/**
+ * Time for the writer of a closed run to append its end, before each follower tries. Less would add
+ * load to a busy worker.
+ */
+const SETTLE_MS = 1000
+
+/** Heartbeats without data in a run, after which the server may be away. */
+const SILENT_HEARTBEATS = 1.2
+
+/** Time for which the check of the server is repeated. */
+const CHECK_MS = 1000
+
+const HEADERS = {
+  "Content-Type": "text/event-stream; charset=utf-8",
+  "Cache-Control": "no-store, no-transform",
+  "X-Accel-Buffering": "no",
+}
+
+/** A record without the members that only workers need. */
+const shown = (record: LogRecord) =>
+  omit(record, "claims", "dropped", "metadata", "unexplained", "unknown", "same")
+
+export class Feed {
+  #chat
+  #position
+  /** Undefined while the chat has no log. */
+  #tail: Tail | undefined
+  #last = EMPTY
+  /** Events of the run in progress that the tab has. */
+  #sent = 0
+  /** The run whose events this response has sent up to the end. */
+  #followed: string | undefined
+  /** The time of the newest data of the run in progress, or of the last check of the server. */
+  #heardAt = 0
+  #isEnded = false
+  /** Ends the current wait. */
+  #wait = new AbortController()
+
+  constructor(chat: Address, position: Position) {
+    this.#chat = chat
+    this.#position = position
+  }
+
+  /** Reads the first frame before it responds, so that a failure has a status. */
+  async respond() {
+    const { heartbeatMs, onError } = this.#chat.answers
+    const first = { ...(await this.#start()), heartbeat: heartbeatMs }
+    const outlet = new Outlet({ keepAlive: ": heartbeat\n\n", keepAliveMs: heartbeatMs })
+    const end = () => {
+      this.#isEnded = true
+      this.#wait.abort()
+    }
+    const timer = setTimeout(end, this.#chat.followMs)
+    const checks = setInterval(() => this.#checkServer().catch(end), heartbeatMs)
+    outlet.signal.addEventListener("abort", end)
+    // After a clean end the tab would use its connection again, and a server that waits for that
+    // would never exit.
+    const leave = afterDrain(() => {
+      void outlet.fail(new DOMException("The worker shuts down.", "AbortError"))
+      end()
+    })
+    this.#serve(first, (frame) => outlet.write(`data: ${JSON.stringify(frame)}\n\n`))
+      // The tab connects again, and that request reports a server that is still unreachable.
+      .catch(
+        (error) => (error instanceof AnswerError && error.code === "unavailable") || onError(error),
+      )
+      .finally(() => {
+        clearTimeout(timer)
+        clearInterval(checks)
+        leave()
+        outlet.close()
+      })
+    return new Response(outlet.body, { headers: HEADERS })
+  }
+
+  /**
+   * Rejects if a run is silent because the server is away. The response then ends, and the tab's next
+   * request reports the cause. Otherwise it would look live for as long as the writer retries.
+   */
+  async #checkServer() {
+    const silentMs = performance.now() - this.#heardAt
+    if (!isTurn(this.#last) || silentMs < SILENT_HEARTBEATS * this.#chat.answers.heartbeatMs) return
+    this.#heardAt = performance.now()
+    await find({ ...this.#chat.log, retryMs: CHECK_MS })
+  }
+
+  async #start() {
+    const { offset, events } = this.#position
+    if (offset === undefined) return this.#snapshot()
+    const frame = await this.#readAfter(offset)
+    if (frame.records.length || events === undefined || offset === "-1") return frame
+    const turn = (await readLog(this.#chat.log, `${offset}-1`))?.records[0]
+    if (!turn || !isTurn(turn)) return this.#snapshot()
+    this.#last = turn
+    this.#sent = events
+    return frame
+  }
+
+  async #serve(first: object, send: (frame: object) => any) {
+    await send(first)
+    // A request for earlier messages follows nothing.
+    while (!this.#isEnded && this.#position.before === undefined) {
+      const tail = this.#tail
+      const last = this.#last
+      let frame
+      if (tail && isTurn(last)) frame = await this.#followRun(tail, last, send)
+      else if (!this.#position.isLive) return
+      else if (tail) frame = await this.#followLog(tail, IDLE_MS)
+      else
+        frame = await untilNextPoll(this.#chat.log, this.#newWait()).then(() =>
+          this.#readAfter("-1"),
+        )
+      if (!frame) return
+      if (frame.records.length) await send(frame)
+    }
+  }
+
+  async #snapshot() {
+    const history = await readHistory(this.#chat)
+    const { newest, before } = this.#position
+    const messages = history?.messages.slice(0, before) ?? []
+    const record = clip({ ...history?.last, from: 0, messages }, newest)
+    this.#advance(history, history?.last ?? EMPTY)
+    return { records: [shown(record)], offset: history?.offset ?? "-1" }
+  }
+
+  async #readAfter(offset: string, wait?: Wait) {
+    const isStart = offset === "-1"
+    const log = await readLog(this.#chat.log, offset, wait)
+    if (!log) return isStart ? { records: [], offset } : this.#snapshot()
+    // The tab cannot add up a log whose start is trimmed, or from which records are erased.
+    const stored = log.records.filter((record) => record !== null)
+    if (stored.length < log.records.length || (isStart && stored[0]?.from)) return this.#snapshot()
+
+    const tab = { ...this.#position, takesDeltas: this.#position.takesDeltas && !isStart }
+    const records = stored.map((record) => shown(forTab(record, tab)))
+    this.#advance(log, stored.at(-1))
+    const last = records.at(-1)
+    if (last?.end && last.tab === this.#position.tab && last.end !== this.#followed) {
+      last.events = (await readRun(this.#chat, last.end))?.events
+      this.#followed = last.end
+    }
+    return { records, offset: log.offset }
+  }
+
+  /**
+   * Moves to a new end of the log.
+   * @param last none if there are no new records
+   */
+  #advance(tail: Tail | undefined, last?: LogRecord) {
+    this.#tail = tail && { incarnation: tail.incarnation, offset: tail.offset }
+    if (!last) return
+    this.#last = isTurn(last) ? last : EMPTY
+    this.#sent = 0
+  }
+
+  /** The frame of the records that come in this time, unless the response ends first. */
+  async #followLog({ offset }: Tail, waitMs: number) {
+    const { signal } = this.#newWait()
+    try {
+      return await this.#readAfter(offset, { waitMs, signal })
+    } catch (error) {
+      if (signal.aborted) return undefined
+      throw error
+    }
+  }
+
+  /** Sends the events of a run. Returns the frame of its end, if that comes in time. */
+  async #followRun(tail: Tail, turn: Turn, send: (frame: object) => any) {
+    let run = await inspectRun(this.#chat, turn)
+    while (run && !(await this.#sendEvents(run, turn, send))) {
+      // After a restore the offset is gone, but the run may still contain text.
+      run = await inspectRun(this.#chat, turn)
+    }
+    if (run && !run.hasEnded) return undefined
+    if (run) this.#followed = turn.run
+
+    const frame = await this.#followLog(tail, SETTLE_MS)
+    if (frame?.records.length) return frame
+    const { record, refusal } = await appendEnd(this.#chat, { ...tail, last: turn }, run)
+    if (!refusal) return this.#readAfter(tail.offset)
+    await send({ unsaved: { ...shown(record), how: "failed", problem: problemOf(refusal) } })
+    return this.#position.isLive ? this.#followLog(tail, IDLE_MS) : undefined
+  }
+
+  /** Sends events until the run or the response ends. Returns false if the run's offset is gone. */
+  async #sendEvents(run: Run, turn: Turn, send: (frame: object) => any) {
+    const onText = (text: string) => {
+      this.#heardAt = performance.now()
+      run.push(text)
+      const events = run.events.slice(this.#sent)
+      this.#sent += events.length
+      return events.length ? send({ events }) : undefined
+    }
+    await onText("")
+    if (run.hasEnded || !this.#position.isLive) return true
+
+    const wait = this.#newWait()
+    const onSilence = async (ms: number, offset: string) => {
+      const isDead = run.isEmpty ? isOverdue(turn) : ms >= this.#chat.answers.deadAfterMs
+      if (!isDead || !(await closeRun(run.incarnation, "interrupted", offset))) return
+      run.giveUp("interrupted")
+      wait.abort()
+    }
+    const start = { text: "", offset: run.offset, isClosed: false, isUpToDate: true }
+    const waitMs = this.#chat.answers.heartbeatMs
+    try {
+      await follow(run.incarnation, start, { signal: wait.signal, waitMs, onText, onSilence })
+    } catch (error) {
+      if (isMissing(error)) return false
+      throw error
+    }
+    if (!wait.signal.aborted) run.isClosed = run.hasEnded = true
+    return true
+  }
+
+  #newWait() {
+    if (!this.#isEnded) this.#wait = new AbortController()
+    return this.#wait
+  }
+}

@@ -1,0 +1,26 @@
+// Tabs whose chat has no log yet. A GET creates nothing, so they poll. A claim in this process wakes
+// them.
+
+import type { Stream } from "../../client/request.ts"
+import { sleep } from "../../client/time.ts"
+import { canShare } from "../../client/transport.ts"
+
+const POLL_MS = 1000
+
+/** The limit for all tabs together. */
+const POLLS_PER_SECOND = 100
+
+/** The URL of the log for each wait. */
+const waiting: Map<AbortController, string> = new Map()
+
+/** Resolves when the log is worth another read, or when the wait is aborted. */
+export async function untilNextPoll(log: Stream, wait: AbortController) {
+  if (canShare) waiting.set(wait, log.url)
+  await sleep(Math.max(POLL_MS, (1000 * waiting.size) / POLLS_PER_SECOND), wait.signal)
+  waiting.delete(wait)
+}
+
+/** Reports the first turn of a log. */
+export function announce(log: Stream) {
+  for (const [wait, url] of waiting) if (url === log.url) wait.abort()
+}

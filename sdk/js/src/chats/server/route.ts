@@ -1,0 +1,134 @@
+// The one route of a chat: GET follows it, and POST takes a turn or stops one.
+
+import { checkedTools } from "../../answers/untrusted.ts"
+import { track } from "../../client/running.ts"
+import { toJson } from "../../client/text.ts"
+import { ChatError } from "../error.ts"
+import { copyOf, isObject } from "../json.ts"
+import { parsePosition, parseRequest, type TurnRequest } from "../requests.ts"
+import type { ChatMessage } from "../types.ts"
+import { Feed } from "./feed.ts"
+import { readHistory } from "./history.ts"
+import { json, problem, readJson } from "./http.ts"
+import { writeRow } from "./list.ts"
+import { addressOf, idsOf, invalidOption, type Address, type Settings } from "./options.ts"
+import { Claim, stop, storeAnswers, type Admit } from "./turns.ts"
+import type { ChatAnswer, ChatHandlers, ChatName, ChatRequest } from "./types.ts"
+import { abandon, write } from "./write.ts"
+
+type Handlers = ChatHandlers<any> & { browserTools: string[] }
+
+/** Ends a request with the response of `admit`. */
+class Refusal extends Error {
+  response
+
+  constructor(response: Response) {
+    super("`admit` has refused the turn")
+    this.response = response
+  }
+}
+
+/** Makes `shutdown` wait for the log, too. The recording of a run ends it at the deadline. */
+export const tracked = <T>(work: Promise<T>) => work.finally(track())
+
+export async function handle(
+  settings: Settings,
+  name: ChatName,
+  request: ChatRequest,
+  given: ChatAnswer<any> | ChatHandlers<any>,
+) {
+  const { browserTools, ...functions } =
+    typeof given === "function" ? { answer: given } : { ...given }
+  const handlers = { ...functions, browserTools: checkedTools(browserTools) }
+  const names = Object.entries(functions).flatMap(([key, value]) =>
+    value === undefined ? [] : [typeof value === "function" ? key : "?"],
+  )
+  if (!/^(admit,)?(answer|enqueue)$/.test(names.sort().join())) {
+    throw invalidOption(
+      "`handle` takes a function, or an object with one of the functions `answer` and `enqueue`, and optionally `admit` and `browserTools`",
+    )
+  }
+  if (!request?.headers || !request.method)
+    throw invalidOption("`handle` takes a Request, or the request of Node.js, Express or Fastify")
+  let chat
+  try {
+    const answers = { ...settings.answers, isRoute: true }
+    chat = addressOf({ ...settings, answers }, name)
+    return await respond(chat, request, handlers)
+  } catch (error) {
+    if (error instanceof Refusal) return error.response
+    return problem(error, (chat ?? settings).answers.onError)
+  }
+}
+
+async function respond(chat: Address, request: ChatRequest, handlers: Handlers) {
+  if (request.method === "GET") {
+    const { searchParams } = new URL(request.url ?? "", "http://localhost")
+    return new Feed(chat, parsePosition(searchParams)).respond()
+  }
+  if (request.method !== "POST")
+    throw new ChatError("method_not_allowed", "The route of a chat takes GET and POST.")
+  const asked = await parseBody(chat, await readJson(request, chat.maxBody))
+  if (asked.kind === "stop") return json(200, { stopped: await stop(chat, asked.id) })
+  if (asked.kind !== "answer") return json(202, await tracked(takeTurn(chat, asked, handlers)))
+  const admit = admission(chat, asked, handlers)
+  return json(200, { stored: await storeAnswers(chat, asked, handlers.browserTools, admit) })
+}
+
+/** An edit may keep a link that `admit` or `add` has stored, although no browser could send it. */
+async function parseBody(chat: Address, body: unknown) {
+  try {
+    return parseRequest(chat.format, body)
+  } catch (error) {
+    if (!(error instanceof ChatError && isObject(body) && body.kind === "edit")) throw error
+    return parseRequest(chat.format, body, (await readHistory(chat))?.messages)
+  }
+}
+
+const admission =
+  (
+    chat: Address,
+    { body, message: question }: { body: Record<string, unknown>; message?: ChatMessage },
+    { admit }: Handlers,
+  ): Admit =>
+  async (turn, prompt) => {
+    if (!admit) return undefined
+    const messages = copyOf(prompt)
+    const result: any = await admit({ kind: turn.kind, messages, body, ...idsOf(chat, turn) })
+    if (result === undefined || result === null) return undefined
+    // Frameworks replace the class `Response`, so `instanceof` would refuse some responses.
+    if (typeof result.status === "number" && result.headers) throw new Refusal(result)
+    if (!isObject(result.message))
+      throw invalidOption("`admit` must return nothing, a Response, or `{ message }`")
+    return question && JSON.parse(toJson({ ...result.message, id: question.id, role: "user" }))
+  }
+
+async function takeTurn(chat: Address, request: TurnRequest, handlers: Handlers) {
+  const { admit, answer, enqueue, browserTools } = handlers
+  const { body } = request
+  const wait = enqueue ? chat.queueMs : Math.ceil(chat.answers.deadAfterMs)
+  const claim = new Claim(
+    chat,
+    request,
+    wait,
+    !enqueue,
+    browserTools,
+    admit && admission(chat, request, handlers),
+  )
+  const { run, reply, history, incarnation } = await claim.take()
+  const fail = (error: unknown) => abandon(chat, history, error)
+  if (incarnation && answer) {
+    const written = tracked(
+      write(chat, history, incarnation, body, answer, claim.opened).catch(fail),
+    )
+    chat.answers.waitUntil?.(written)
+  }
+  const job = { name: [...chat.name], run, body, ...(browserTools.length > 0 && { browserTools }) }
+  const queued = incarnation && enqueue && Promise.resolve(job).then(enqueue).catch(fail)
+  // A repeated request also writes the row, because the first worker may have died before it did.
+  const at = history.last.at ?? Date.now()
+  const listed =
+    request.kind !== "continue" && writeRow(chat, history.messages, at).catch(chat.answers.onError)
+  await Promise.all([queued, listed])
+  return { run, reply }
+}

@@ -1,0 +1,301 @@
+// Sends the appends of all writers that have the same server and the same credentials in shared
+// requests.
+
+import type { Failure } from "./error.ts"
+import type { Incarnation } from "./lives.ts"
+import { ForeignResponse, attempt, describe, type Init } from "./request.ts"
+import { canShare, soon } from "./transport.ts"
+
+/** An append, or with `head` a look at the stream, as the batch route takes it. */
+export interface Entry {
+  stream?: string
+  incarnation?: string
+  contentType?: string
+  text?: string
+  /** In place of `text`. The batch route takes them as `base64`. */
+  bytes?: Uint8Array
+  producer?: { id: string; epoch: number; seq: number }
+  note?: string
+  ifMatch?: string
+  seq?: string
+  close?: boolean
+  head?: boolean
+}
+
+export type Result = { status: number; offset?: string; closed?: boolean }
+export type Outcome = Result | Failure
+
+export interface Job {
+  incarnation: Incarnation
+  /** Is called when the request leaves, so the entry has all that waits by then. */
+  take: (now: number) => Entry | undefined
+  settle: (outcome: Outcome) => void
+  /** Further settings of a single request. */
+  init?: Partial<Init>
+  /** Is called if the entry is repeated, although it may be stored. */
+  doubt?: () => void
+}
+
+/** Longest wait of a token for others. A request costs a worker as much as ten tokens. */
+const PACE_MS = 20
+
+/** Period of the appends that no client waits for. */
+export const LAZY_MS = 100
+
+/** Entries that wait for no more. The request is a small part of their cost. */
+const ENOUGH = 128
+
+/**
+ * Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones
+ * may double it.
+ */
+const IN_FLIGHT = 4
+
+/** Characters of a request. Even at three bytes each, they pass the 1 MB that nginx allows. */
+const REQUEST_LENGTH = 1 << 18
+
+/**
+ * Characters of an entry besides its name and text. This also keeps a request below the server's
+ * 1,000 entries.
+ */
+const ENTRY_LENGTH = 270
+
+/** Time with single appends after the batch route was refused, as by a gateway. */
+const SINGLE_MS = 5000
+
+/** Time for which credentials remain proven after their last writer has ended. */
+const PROOF_MS = 60_000
+
+/** Credentials whose proof is remembered. Each user may have their own. */
+const MAX_PROOFS = 1000
+
+/** The times at which proven channels have ended. */
+const proofs: Map<string, number> = new Map()
+
+const channels: Map<string, Channel> = new Map()
+
+export class Channel {
+  #key
+  #route
+  #writers = 0
+  #waiting: Job[] = []
+  #isUrgent = false
+  #isDue = false
+  #timer: ReturnType<typeof setTimeout> | undefined
+  #lazySends: Set<() => void> = new Set()
+  #lazyTimer: ReturnType<typeof setTimeout> | undefined
+  #inFlight = 0
+  #sentAt = -Infinity
+  #wasShared = false
+  #singleUntil
+  #longest = REQUEST_LENGTH
+  /**
+   * Whether a writer has appended and read with these credentials, and no append has failed since.
+   */
+  isProven = false
+  #remembersProof = false
+
+  constructor(key: string, { batch, stream }: Incarnation) {
+    this.#key = key
+    // The channel belongs to no writer, so it keeps the credentials of its key.
+    this.#route = { ...stream, url: batch?.url ?? "", renew: undefined }
+    this.#singleUntil = batch ? -Infinity : Infinity
+  }
+
+  /** The channel for one more writer, which calls `leave` at its end. */
+  static join(incarnation: Incarnation) {
+    const { batch, stream } = incarnation
+    const { headers, credentials, limitMs } = stream
+    const key = canShare && batch ? JSON.stringify([batch.url, headers, credentials, limitMs]) : ""
+    const channel = channels.get(key) ?? new Channel(key, incarnation)
+    if (key) channels.set(key, channel)
+    channel.#writers++
+    return channel
+  }
+
+  /** Accepts the proof of a channel that has ended, and keeps this one's for the next. */
+  rememberProof() {
+    this.#remembersProof = true
+    this.isProven ||= performance.now() - (proofs.get(this.#key) ?? -Infinity) < PROOF_MS
+    proofs.delete(this.#key)
+  }
+
+  leave() {
+    if (--this.#writers > 0) return
+    clearTimeout(this.#lazyTimer)
+    channels.delete(this.#key)
+    if (proofs.size >= MAX_PROOFS) proofs.clear()
+    if (this.#key && this.#remembersProof && this.isProven) proofs.set(this.#key, performance.now())
+  }
+
+  /** @param isUrgent whether it must not wait for others */
+  send(job: Job, isUrgent?: boolean) {
+    if (isUrgent) this.#waiting.unshift(job)
+    else this.#waiting.push(job)
+    this.#isUrgent ||= Boolean(isUrgent)
+    if (isUrgent || !this.#timer || this.#hasEnough) this.#schedule()
+  }
+
+  /** Lets the entries that wait for others leave now. */
+  hurry() {
+    this.#isUrgent ||= this.#waiting.length > 0
+    this.#schedule()
+  }
+
+  /**
+   * Calls a function at the end of the period that all lazy writers share, so that their appends
+   * share a request. Returns the function that cancels the call.
+   */
+  afterLazyPeriod(send: () => void) {
+    this.#lazySends.add(send)
+    this.#lazyTimer ??= setTimeout(this.#endLazyPeriod, LAZY_MS)
+    return () => void this.#lazySends.delete(send)
+  }
+
+  #endLazyPeriod = () => {
+    const sends = this.#lazySends
+    this.#lazySends = new Set()
+    this.#lazyTimer = undefined
+    for (const send of sends) send()
+  }
+
+  /** A model server makes its tokens in step, so often all writers wait. */
+  get #hasEnough() {
+    return this.#waiting.length >= Math.min(this.#writers, ENOUGH)
+  }
+
+  #schedule() {
+    if (
+      this.#isDue ||
+      !this.#waiting.length ||
+      this.#inFlight >= (this.#isUrgent ? 2 : 1) * IN_FLIGHT
+    )
+      return
+    const pause = this.#pause()
+    this.#isDue = pause <= 0
+    if (this.#isDue) soon(this.#flush)
+    else this.#timer ??= setTimeout(this.#flush, Math.ceil(pause))
+  }
+
+  /** A token waits only where the last request shows that others will join it. */
+  #pause() {
+    if (this.#isUrgent || this.#hasEnough) return 0
+    const idleMs = performance.now() - this.#sentAt
+    return this.#wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
+  }
+
+  #flush = () => {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+    this.#isDue = false
+    this.#sentAt = performance.now()
+    const isSingle = this.#sentAt < this.#singleUntil || this.#writers < 2
+    const jobs = []
+    const entries = []
+    let taken = 0
+    let length = 0
+    while (taken < this.#waiting.length && length < this.#longest) {
+      const job = this.#waiting[taken++]
+      const entry = job.take(this.#sentAt)
+      if (!entry) continue
+      const body = entry.text?.length ?? 2 * (entry.bytes?.length ?? 0)
+      const own = ENTRY_LENGTH + (entry.stream?.length ?? 0) + body
+      if (isSingle || own > this.#longest / 8) {
+        sendAlone(job)
+      } else {
+        length += own
+        jobs.push(job)
+        entries.push(entry.bytes ? withBase64(entry, entry.bytes) : entry)
+      }
+    }
+    this.#waiting.splice(0, taken)
+    this.#wasShared = jobs.length > 1
+    this.#isUrgent = this.#waiting.length > 0
+    if (jobs.length) this.#post(jobs, JSON.stringify({ entries }))
+    this.#schedule()
+  }
+
+  /** Never rejects. */
+  async #post(jobs: Job[], body: string) {
+    this.#inFlight++
+    const headers = { "Content-Type": "application/json" }
+    const init = { method: "POST", headers, body, result: "results", isFrequent: true }
+    const reply = await attempt(this.#route, init)
+    this.#inFlight--
+    const results = reply instanceof Error ? undefined : reply.json()?.results
+    if (
+      Array.isArray(results) &&
+      results.length === jobs.length &&
+      results.every((result) => result?.status >= 200)
+    ) {
+      jobs.forEach(({ incarnation, settle }, at) =>
+        settle(
+          results[at].status < 300
+            ? results[at]
+            : describe(incarnation.stream, "POST", results[at]),
+        ),
+      )
+    } else if (isOutage(reply)) {
+      for (const job of jobs) job.settle(reply)
+    } else {
+      if (reply.status === 413) this.#longest = Math.min(this.#longest, body.length / 2)
+      else this.#singleUntil = performance.now() + SINGLE_MS
+      for (const job of jobs) {
+        if (reply.status !== 413) job.doubt?.()
+        sendAlone(job)
+      }
+    }
+    this.#schedule()
+  }
+}
+
+/** @param bytes few enough to be the arguments of a call */
+function withBase64(entry: Entry, bytes: Uint8Array) {
+  const base64 = btoa(Reflect.apply(String.fromCharCode, undefined, bytes))
+  return { ...entry, bytes: undefined, base64 }
+}
+
+/** A gateway may lack only the batch route, so a foreign response is no outage here. */
+const isOutage = (reply: unknown): reply is Failure & { code: "unavailable" } =>
+  Object(reply).code === "unavailable" && !(reply instanceof ForeignResponse)
+
+/** Sends an entry as the request that every server of the protocol knows. Never rejects. */
+export async function sendAlone({ incarnation, take, settle, init: own }: Job) {
+  const entry = take(performance.now())
+  if (!entry) return
+  const init = {
+    method: entry.head ? "HEAD" : "POST",
+    headers: headersOf(entry),
+    body: entry.text ?? entry.bytes,
+    isFrequent: true,
+    ...own,
+  }
+  const reply = await attempt(incarnation.stream, incarnation.bound(init))
+  if (reply instanceof Error) return settle(reply)
+  const { status, headers } = reply
+  settle({
+    status,
+    offset: headers.get("stream-next-offset") ?? undefined,
+    closed: headers.get("stream-closed") === "true",
+  })
+}
+
+export const headersOf = ({
+  contentType,
+  producer,
+  note,
+  ifMatch,
+  seq,
+  close,
+}: Entry): Record<string, string> => ({
+  ...(contentType && { "Content-Type": contentType }),
+  ...(producer && {
+    "Producer-Id": producer.id,
+    "Producer-Epoch": `${producer.epoch}`,
+    "Producer-Seq": `${producer.seq}`,
+  }),
+  ...(note && { "Producer-Note": note }),
+  ...(ifMatch && { "If-Match": ifMatch }),
+  ...(seq && { "Stream-Seq": seq }),
+  ...(close && { "Stream-Closed": "true" }),
+})

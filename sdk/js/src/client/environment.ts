@@ -1,0 +1,61 @@
+// The address of the server and its key, as all entry points read them from the environment.
+
+import { AnswerError } from "./error.ts"
+import type { Stream } from "./request.ts"
+
+const NOT_SENT =
+  "STREAM_AUTH was not sent, because it belongs to the server of STREAM_URL, which is another " +
+  "one. Pass this server's key in the options"
+
+const variable = (name: "STREAM_URL" | "STREAM_AUTH") =>
+  globalThis.process?.env?.[name] || undefined
+
+export const defaultUrl = () => variable("STREAM_URL")
+
+/**
+ * The headers of each request to a server. If STREAM_URL is set, only its scheme, host and port
+ * receive STREAM_AUTH. sdk/cases/keys.json has the cases.
+ */
+export function accessTo(
+  url: string,
+  { auth, headers: given }: { auth?: string; headers?: Record<string, string> },
+): Pick<Stream, "headers" | "whyNoKey"> {
+  const key = variable("STREAM_AUTH")
+  const isOwn = URL.parse(defaultUrl() ?? url)?.origin === URL.parse(url)?.origin
+  const headers = allHeaders(auth ?? (isOwn ? key : undefined), given)
+  const isWithheld = key && !isOwn && !headers.authorization
+  return { headers, whyNoKey: isWithheld ? NOT_SENT : undefined }
+}
+
+function allHeaders(auth: string | undefined, given?: Record<string, string>) {
+  try {
+    const headers = fixedHeaders(given)
+    if (auth && !headers.has("authorization"))
+      headers.set("authorization", `Bearer ${auth.trim().replace(/^Bearer /, "")}`)
+    return Object.fromEntries(headers)
+  } catch {
+    // The cause would quote the key.
+    throw new AnswerError(
+      "invalid_option",
+      "`auth`, STREAM_AUTH or `headers` contains characters that are invalid in a header",
+    )
+  }
+}
+
+let hasWarned = false
+
+/**
+ * The option `headers`. Browser clients accept a function there, so users try one here too.
+ * `Headers` would ignore it, or send its source as a value.
+ */
+function fixedHeaders(given?: Record<string, string>) {
+  const values = [given, ...Object.values(given ?? {})]
+  if (!hasWarned && values.some((value) => typeof value === "function")) {
+    hasWarned = true
+    console.warn(
+      "streamkeeper: the option `headers` contains a function, which is never called. " +
+        "Pass an object whose values are strings",
+    )
+  }
+  return new Headers(given)
+}

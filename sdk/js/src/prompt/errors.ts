@@ -1,0 +1,48 @@
+// Finds the cause in a provider's error. Python's convert/_errors.py has the same rules, and
+// sdk/cases/provider-errors.json contains their cases.
+
+import { REFUSALS } from "../client/refusals.ts"
+
+/** The error of the AI SDK for content that a provider cannot read, such as a type of file. */
+const UNSUPPORTED = "AI_UnsupportedFunctionalityError"
+
+/** The status for each name that OpenAI or Anthropic give to an error inside a stream. */
+const STATUSES = new Map([
+  ["context_length_exceeded", 400],
+  ["invalid_prompt", 400],
+  ["insufficient_quota", 429],
+  ["rate_limit_error", 429],
+  ["rate_limit_exceeded", 429],
+  ["api_error", 500],
+  ["server_error", 500],
+  ["overloaded_error", 529],
+])
+
+/**
+ * The AI SDK's package for OpenAI invents the status 500 for each error event that it does not know.
+ * Returns that event, so that only the provider's own words count.
+ */
+function eventBehind({ statusCode, responseHeaders, data }: Record<string, any>) {
+  const isStream = responseHeaders?.["content-type"]?.startsWith("text/event-stream")
+  return statusCode === 500 && isStream ? (data?.response?.error ?? data?.error ?? data) : undefined
+}
+
+/** The HTTP status that an error has or stands for, if any. */
+export function statusOf(error: unknown) {
+  // The AI SDK wraps the error of a call that it has repeated.
+  const last = Object(Object(error).lastError ?? error)
+  const { name, statusCode, status, code, type } = eventBehind(last) ?? last
+  if (name === UNSUPPORTED) return 415
+  return [statusCode, status, code, type]
+    .map((value) => STATUSES.get(value) ?? Number(value))
+    .find((value) => value >= 400 && value < 600)
+}
+
+/**
+ * Whether a provider has refused a prompt for its content or size: the error has the `statusCode`,
+ * `status` or `code` 400, 413, 415 or 422, has OpenAI's code `context_length_exceeded` or
+ * `invalid_prompt`, or is the AI SDK's `UnsupportedFunctionalityError`.
+ */
+export function isRefusal(error: unknown): boolean {
+  return REFUSALS.includes(statusOf(error) ?? 0)
+}

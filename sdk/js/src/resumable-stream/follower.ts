@@ -1,0 +1,65 @@
+// Reads a stream that `producer.ts` writes.
+
+import { AnswerError } from "../client/error.ts"
+import { follow as followStream } from "../client/follow.ts"
+import type { Incarnation } from "../client/lives.ts"
+import { Outlet } from "../client/outlet.ts"
+import { readPage, type Page } from "../client/pages.ts"
+
+/** A producer is taken for dead after this number of missing heartbeats. */
+const MISSED_HEARTBEATS = 3
+
+/** The parameter of a content type that names an incarnation, if the server keeps it. */
+const incarnationOf = (contentType: string | null) =>
+  /incarnation="?(\w+)/.exec(contentType ?? "")?.[1]
+
+/**
+ * The text of a stream from its start, without the first `skip` UTF-16 units. It fails if its
+ * source has failed, its producer has died or it was replaced, after all text that there is.
+ */
+export function follow(
+  incarnation: Incarnation,
+  skip: number,
+  heartbeatMs: number,
+): ReadableStream<string> {
+  const { url } = incarnation.stream
+  const outlet: Outlet<string> = new Outlet({ hasStrings: true })
+  const { signal } = outlet
+
+  function checkPage({ text, headers }: Page) {
+    const named = text && incarnationOf(headers.get("content-type"))
+    if (named && named !== incarnationOf(incarnation.contentType))
+      throw new AnswerError("replaced", `${url} was replaced`)
+  }
+
+  function onText(page: string) {
+    let drained
+    for (const message of JSON.parse(page) as (string | { error: string })[]) {
+      if (typeof message !== "string") throw new Error(message.error)
+      const text = message.slice(skip)
+      skip -= message.length - text.length
+      drained = outlet.write(text) ?? drained
+    }
+    return drained
+  }
+
+  function onSilence(ms: number) {
+    if (ms >= MISSED_HEARTBEATS * heartbeatMs)
+      throw new Error(`${url} is incomplete: its producer has ended without closing it`)
+  }
+
+  async function run() {
+    const first = await readPage(incarnation.stream, "-1", { signal })
+    checkPage(first)
+    await followStream(incarnation, first, {
+      signal,
+      waitMs: heartbeatMs,
+      checkPage,
+      onText,
+      onSilence,
+    })
+    outlet.close()
+  }
+  run().catch((error) => outlet.fail(error))
+  return outlet.body
+}

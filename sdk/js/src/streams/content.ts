@@ -1,0 +1,117 @@
+// Turns the data of a stream into messages, text or bytes.
+
+import { newDecoder } from "../client/text.ts"
+import type { Content as PublicContent } from "./types.ts"
+
+export type Data = PublicContent<any> & { json?: string }
+
+export const NO_BYTES = new Uint8Array()
+const utf8 = new TextDecoder()
+
+/** The server accepts UTF-8 in a stream of ASCII. */
+export const UTF_8 = /^(utf-?8|(us-)?ascii)$/i
+
+/**
+ * Charsets with one byte for each character. In all others, an offset may lie inside a character
+ * without showing it, and decoders disagree.
+ */
+const SINGLE_BYTE = /^(iso[-_]?8859|latin|windows-125|cp125|koi8)/i
+
+export const dataOf = ({
+  messages = [],
+  text = "",
+  bytes = NO_BYTES,
+}: Partial<Data> = {}): Data => ({ messages, text, bytes })
+
+export const isEmpty = ({ messages, text, bytes }: Data) =>
+  !messages.length && !text && !bytes.length
+
+/** Returns a decoder that keeps a byte order mark, or nothing if the text is delivered as bytes. */
+function textDecoder(charset: string = "utf-8") {
+  if (UTF_8.test(charset)) return newDecoder()
+  if (!SINGLE_BYTE.test(charset)) return undefined
+  try {
+    return new TextDecoder(charset, { ignoreBOM: true })
+  } catch {
+    return undefined
+  }
+}
+
+export function fromBase64(text: string) {
+  const binary = atob(text)
+  const bytes = new Uint8Array(binary.length)
+  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at)
+  return bytes
+}
+
+/** The length of UTF-8 without an incomplete last character. */
+export function wholeLength(bytes: Uint8Array) {
+  for (let count = 1; count <= 3; count++) {
+    const byte = bytes[bytes.length - count]
+    // The leading ones of a first byte are the length of its character.
+    const length = Math.clz32(~byte << 24)
+    if (length !== 1) return length > count ? bytes.length - count : bytes.length
+  }
+  return bytes.length
+}
+
+const mayBeBlank = (message: unknown) => message === null || message === 0
+
+/**
+ * Changes the value of each blank in a JSON text. A blank is `null` or `0` followed by spaces, and
+ * stored JSON has no other spaces outside of strings. Strings change too, but remain valid.
+ */
+export const markBlanks = (json: string) => json.replaceAll("null ", "true ").replaceAll("0 ", "1 ")
+
+/**
+ * Omits erased messages.
+ * @param parseMarked returns the same messages from the text of `markBlanks`
+ */
+export function withoutBlanks(messages: unknown[], parseMarked: () => unknown[]) {
+  if (!messages.some(mayBeBlank)) return messages
+  const marked = parseMarked()
+  return messages.filter((message, at) => !mayBeBlank(message) || message === marked[at])
+}
+
+/** @param json an array */
+const parseMessages = (json: string) =>
+  withoutBlanks(JSON.parse(json), () => JSON.parse(markBlanks(json)))
+
+/** Decodes the data of one stream, in order. */
+export class Content {
+  isJson
+  isUndecodedText
+  #decoder: TextDecoder | undefined
+  #isRaw
+
+  /** @param isRaw whether all data is delivered as bytes */
+  constructor(type: string, isRaw?: boolean) {
+    this.#isRaw = isRaw
+    this.isJson = /^application\/json\s*(;|$)/i.test(type)
+    const isText = !isRaw && /^text\//i.test(type)
+    if (isText) this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
+    this.isUndecodedText = isText && !this.#decoder
+  }
+
+  beginsInsideCharacter(bytes: Uint8Array) {
+    return this.#decoder?.encoding === "utf-8" && bytes[0] >> 6 === 0b10
+  }
+
+  /** An incomplete character waits for the next call, unless this is the last one. */
+  decode(bytes: Uint8Array, isLast: boolean) {
+    if (this.#decoder) {
+      const text = this.#decoder.decode(bytes, { stream: true })
+      return dataOf({ text: isLast ? text + this.#decoder.decode() : text })
+    }
+    return this.isJson ? this.fromArrays([utf8.decode(bytes)]) : dataOf({ bytes })
+  }
+
+  /** @param arrays the data of a JSON stream, from one page or several events */
+  fromArrays(arrays: string[]) {
+    const filled = arrays.map((array) => array.trim()).filter((array) => !/^(\[\s*])?$/.test(array))
+    if (!filled.length) return dataOf()
+    const json = filled.reduce((all, next) => `${all.slice(0, -1)},${next.slice(1)}`)
+    if (this.#isRaw) return dataOf({ bytes: new TextEncoder().encode(json) })
+    return { ...dataOf({ messages: parseMessages(json) }), json }
+  }
+}

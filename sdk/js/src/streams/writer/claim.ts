@@ -1,0 +1,138 @@
+// Finds or creates the stream of a writer, and starts the epoch of its producer.
+
+import type { Reply } from "../../client/exchange.ts"
+import { ASK_FOR_BATCH, Incarnation, creation } from "../../client/lives.ts"
+import type { Link } from "./link.ts"
+
+type Settings = { name?: string; replay?: boolean; contentType: string; ttl?: number }
+
+export interface Claim {
+  incarnation: Incarnation
+  /** Of the producer. */
+  id: string
+  epoch: number
+  /** Of the first append. */
+  seq: number
+  count: number | null
+  isClosed: boolean
+  /** Of the epoch. It is guessed on a server without claims. */
+  kind: "claimed" | "temporary" | "guessed"
+}
+
+/** The status with which a server without claims refuses the empty append. */
+const NO_CLAIMS = 400
+
+/** @param bits at most 32 */
+const randomBits = (bits: number) => Math.floor(Math.random() * 2 ** bits)
+
+const randomHex = () => randomBits(32).toString(16).padStart(8, "0")
+
+/**
+ * An epoch above another one, which no rival is likely to choose too. The server would take one's
+ * appends for repetitions of the other's.
+ */
+export const guessAbove = (epoch: number) => epoch + 1 + randomBits(20)
+
+export const epochOf = ({ headers }: Reply) => Number(headers.get("producer-epoch"))
+
+const isClosed = ({ headers }: Reply) => headers.get("stream-closed") === "true"
+
+/** A note begins with the count. Anything else follows after a colon. */
+function countOf({ headers }: Reply) {
+  const digits = /^(\d{1,15})(:|$)/.exec(headers.get("producer-note") ?? "")?.[1]
+  return digits ? Number(digits) : null
+}
+
+class Claimant {
+  #link
+  #settings
+  #id
+  #incarnation: Incarnation | undefined
+
+  constructor(link: Link, settings: Settings) {
+    this.#link = link
+    this.#settings = settings
+    this.#id = settings.name ?? `sk-temporary-${randomHex()}${randomHex()}`
+  }
+
+  async claim(): Promise<Claim> {
+    // The claim comes first, because it needs only the grant `append`.
+    let offer = await this.#send(0, 0, [NO_CLAIMS, 404])
+    if (!offer.ok) {
+      await this.#create(offer.status === NO_CLAIMS)
+      offer = await this.#send(0, 0, [NO_CLAIMS])
+    }
+    while (offer.ok) {
+      if (!this.#incarnation) this.#bind(offer)
+      const epoch = epochOf(offer)
+      if (!this.#settings.name) return this.#result("temporary", epoch, 0, offer)
+      // A writer that will be refused must not supersede another one.
+      this.#checkReplay(countOf(offer))
+      if (isClosed(offer)) return this.#result("claimed", epoch, 0, offer)
+      const seq = randomBits(32)
+      const taken = await this.#send(epoch, seq, [NO_CLAIMS, 403])
+      if (taken.ok) return this.#result("claimed", epoch, seq + 1, taken)
+      if (taken.status === NO_CLAIMS) break
+      // With the same epoch, a rival has received the same offer, and has taken it first.
+      if (epochOf(taken) !== epoch) throw this.#link.refusal(taken)
+      offer = await this.#send(0, 0, [NO_CLAIMS])
+    }
+    return this.#result("guessed", guessAbove(0), 0)
+  }
+
+  /** With the epoch 0, it only asks for an offer. The note counts only for a new producer. */
+  async #send(epoch: number, seq: number, accept: number[]) {
+    const headers = {
+      "Producer-Claim": "true",
+      "Producer-Id": this.#id,
+      "Producer-Epoch": `${epoch}`,
+      "Producer-Seq": `${seq}`,
+      ...(this.#settings.name && { "Producer-Note": "0" }),
+      ...ASK_FOR_BATCH,
+    }
+    const init = { method: "POST", headers, accept }
+    const reply = await this.#link.request(this.#incarnation?.bound(init) ?? init)
+    if (reply.problem === "invalid_producer") throw this.#link.refusal(reply)
+    return reply
+  }
+
+  /** @param lacksClaims whether no claim can say if the stream exists, and name it */
+  async #create(lacksClaims: boolean) {
+    const { accept, ...init } = creation(this.#settings)
+    const tolerated = lacksClaims ? [403] : []
+    const created = await this.#link.request({ ...init, accept: [...accept, ...tolerated] })
+    if (created.ok) return this.#bind(created)
+    if (!lacksClaims) return
+    const found = await this.#link.request({
+      method: "HEAD",
+      headers: ASK_FOR_BATCH,
+      accept: [403],
+    })
+    if (found.ok) this.#bind(found)
+  }
+
+  #bind({ headers }: Reply) {
+    this.#incarnation = new Incarnation(this.#link.stream, headers)
+    this.#link.hasErrorCodes = Boolean(this.#incarnation.id)
+  }
+
+  #checkReplay(count: number | null) {
+    if (count !== null || !this.#settings.replay) return
+    throw this.#link.error(
+      "refused",
+      "`replay` needs the count of this `name`, which is unknown: the server does not count, " +
+        "or another client has written with that name",
+    )
+  }
+
+  #result(kind: Claim["kind"], epoch: number, seq: number, reply?: Reply): Claim {
+    const named = reply ? countOf(reply) : null
+    const count = this.#settings.name ? named : 0
+    this.#checkReplay(count)
+    const incarnation = this.#incarnation ?? new Incarnation(this.#link.stream, new Headers())
+    const id = this.#id
+    return { incarnation, id, epoch, seq, count, isClosed: Boolean(reply && isClosed(reply)), kind }
+  }
+}
+
+export const claim = (link: Link, settings: Settings) => new Claimant(link, settings).claim()

@@ -1,0 +1,69 @@
+// The public types of `openWriter`.
+
+import type { ReadOptions } from "../types.ts"
+
+/** The options of {@link openWriter}. */
+export interface WriterOptions extends Pick<ReadOptions, "credentials"> {
+  /**
+   * A stable name of the job, in printable ASCII. A newer writer of that name supersedes this one,
+   * and learns its {@link Writer.count}. Without a name, any number of writers share the stream.
+   */
+  name?: string
+  /**
+   * Skips the first {@link Writer.count} calls of `append`, for a job that repeats its messages from
+   * the beginning. It needs a `name`.
+   */
+  replay?: boolean
+  /** The type of the stream. The default is `application/json`. */
+  contentType?: string
+  /** Seconds without a read or write after which the stream expires, if this call creates it. */
+  ttl?: number
+  /**
+   * The headers of each request, such as `Authorization`. Writers with equal headers share requests.
+   * For a shared request, the result of a function is reused for up to a second.
+   */
+  headers?: ReadOptions["headers"]
+  /**
+   * Stops the writer, and discards the messages that wait. An append that was on its way may still
+   * be stored. All calls then throw the signal's `reason`.
+   */
+  signal?: AbortSignal
+  /**
+   * Called when the writer has connected, and whenever it fails for a new reason. By default,
+   * failures go to `console.warn`.
+   */
+  onStatus?: ReadOptions["onStatus"]
+  /** Milliseconds of silence after which a request is repeated. The default is 30,000. */
+  requestTimeout?: number
+}
+
+/**
+ * Appends to one stream. Its first {@link StreamError} is final: every later call throws it, and
+ * the stream contains the messages up to some point, without a gap.
+ *
+ * Messages that wait keep the process alive. If it exits anyway, or without having received the
+ * writer's error, their number is logged, and the exit code 0 becomes 1. A page asks before it is
+ * left.
+ */
+export interface Writer<Message = unknown> {
+  /**
+   * The number of `append` calls that this `name` has stored, including those of earlier writers.
+   * Without a name, only this writer's calls count. It is `null` if the server is not Streamkeeper,
+   * or if another client has written with this name.
+   */
+  readonly count: number | null
+  /**
+   * Queues a message, and then waits while more than 4 MiB are not stored. A JSON stream takes any
+   * JSON value, and an array is one message. Other streams take a string or a `Uint8Array`.
+   *
+   * @throws TypeError if the message does not fit the stream's type. Such a call does not count,
+   *   and the writer continues.
+   */
+  append(message: Message): Promise<void>
+  /** Waits until the messages that were appended so far are durable. */
+  flush(): Promise<void>
+  /** Flushes, and closes the stream. It also succeeds if the stream is closed already. */
+  close(): Promise<void>
+  /** Flushes, and ends the writer. The stream remains open. */
+  detach(): Promise<void>
+}
