@@ -12,6 +12,7 @@ const UNSIGNED = [
   "closed",
   "keep-alive",
   "page-size",
+  "page-end",
   "message-offsets",
   "view",
 ]
