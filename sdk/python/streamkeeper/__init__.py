@@ -13,6 +13,7 @@ methods, with options.
 from ._answers.answers import Answers, Status
 from ._answers.asgi.middleware import ResumableMiddleware
 from ._answers.database import HistoryStore
+from ._answers.errors import AnswerError, ErrorCode, IncompleteAnswer
 from ._answers.events import Format, Reason
 from ._answers.functions import (
     delete,
@@ -41,7 +42,6 @@ from ._answers.running import shutdown
 from ._answers.sign import sign
 from ._answers.sync.writer import SyncRun, SyncWriter
 from ._answers.writer import Run, Writer
-from ._client.errors import AnswerError, ErrorCode, IncompleteAnswer
 from ._test_server import TestServer, binary_path
 from ._version import __version__ as __version__
 

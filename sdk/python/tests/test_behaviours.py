@@ -88,7 +88,7 @@ def test_a_missing_key_and_a_missing_server_are_errors_that_name_the_cause(tmp_p
         server.kill()
         for tab in (Chat().ask(worker, "a 1 0").end(), Chat().resume(worker).end()):
             assert (tab.status, b"unavailable" in tab.raw) == (503, True)
-        worker.says(r"PUT http://\S+: Streamkeeper does not answer \(ConnectError")
+        worker.says(r"PUT http://\S+: the server does not answer \(ConnectError")
         assert "finished" not in worker.log
 
 

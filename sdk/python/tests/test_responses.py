@@ -14,7 +14,8 @@ from streamkeeper._client.responses import Reply, Request, is_from_server
 @pytest.mark.parametrize("case", json.loads((ROOT / "sdk/cases/responses.json").read_bytes()))
 def test_the_shared_cases_hold(case):
     flags = {"is_live": case.get("isLive", False), "is_endless": case.get("isEndless", False)}
-    request = Request(case["method"], "", result=case.get("result"), **flags)
+    headers = {"stream-incarnation": "1"} if case.get("isBound") else {}
+    request = Request(case["method"], "", headers, result=case.get("result"), **flags)
     reply = Reply(case["status"], case["headers"], case["body"].encode())
     assert is_from_server(request, reply) == case["isFromServer"]
 

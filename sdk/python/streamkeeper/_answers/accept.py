@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from .._client.errors import AnswerError
-from .._client.options import require
+from .errors import AnswerError
+from .options import require
 from .unsaved import Message, counterparts, is_same
 from .untrusted import PART_RULE, Members, any_parts, members_of, problem_of_result, question_part
 

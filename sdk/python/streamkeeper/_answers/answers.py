@@ -8,21 +8,19 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Literal
 
-from .._client.environment import choose_server
-from .._client.errors import AnswerError
-from .._client.options import Options, require
-from .._client.stream import Stream
-from .._client.tasks import log
 from . import database, history
 from .application import finish_hook
 from .asgi.exchange import exchange_of
 from .database import HistoryStore
+from .environment import choose_server
+from .errors import AnswerError
 from .events import CONTENT_TYPE, Ending, Format, Reason
 from .framing import kind_of
 from .hook import OnEnd
 from .keep import Question
 from .marker import find_marker, stop_marked, until_unmarked
 from .names import Name, locate, locate_answer, refuse_derived
+from .options import Options, log, require
 from .reader import Reader
 from .responses import (
     AsgiRequest,
@@ -35,6 +33,7 @@ from .responses import (
     wsgi_position,
 )
 from .resume import Place, check_headers, open_reader
+from .store.stream import Stream
 from .stored import Stored
 from .sync.loop import call
 from .sync.writer import SyncWriter

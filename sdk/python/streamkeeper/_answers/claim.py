@@ -18,8 +18,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import NamedTuple, cast
 
-from .._client.errors import AnswerError
-from .._client.stream import Incarnation, Stream
 from .._client.tasks import spawn
 from .decide import (
     FINAL,
@@ -34,9 +32,11 @@ from .decide import (
     marks_early,
     may_repeat,
 )
+from .errors import AnswerError
 from .events import CONTENT_TYPE, HEARTBEAT, Ending
 from .marker import is_marker_refused, marker_type, until_unmarked
 from .names import marker_of, refuse_derived
+from .store.stream import Incarnation, Stream
 from .stored import Stored, note_block
 
 _WATCH_SECONDS = 0.4

@@ -7,11 +7,11 @@ import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Protocol
 
-from .._client.errors import AnswerError
-from .._client.options import require
 from .application import in_thread
+from .errors import AnswerError
 from .history import Change, changed
 from .names import Name
+from .options import require
 from .sync.loop import call_in
 from .unsaved import is_same
 

@@ -10,8 +10,8 @@ import json
 import re
 from typing import Any, Literal
 
-from .._client.errors import AnswerError
-from .._client.options import Format as Format
+from .errors import AnswerError
+from .options import Format as Format
 from .values import encode
 
 Ending = Literal["stopped", "replaced", "failed", "interrupted", "lost", "unavailable"]

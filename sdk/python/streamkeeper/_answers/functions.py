@@ -7,12 +7,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
+from .._client.exit import EXIT_SECONDS
 from .answers import Answers, Status
 from .events import CONTENT_TYPE
 from .hook import OnEnd
 from .names import Name
 from .responses import AsgiRequest, WsgiRequest
-from .running import SHUTDOWN_SECONDS, shutdown
+from .running import shutdown
 from .sync.loop import call
 from .sync.writer import SyncWriter
 from .sync.wsgi import Source
@@ -146,6 +147,6 @@ def sync_delete(name: Name) -> None:
     Answers().sync_delete(name)
 
 
-def sync_shutdown(timeout: float = SHUTDOWN_SECONDS) -> int:
+def sync_shutdown(timeout: float = EXIT_SECONDS) -> int:
     """`shutdown` without an event loop."""
     return call(shutdown(timeout))

@@ -10,10 +10,10 @@ import json
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
-from .._client.errors import AnswerError
-from .._client.options import require
-from .._client.stream import MISSING, START, Incarnation, Page, Stream
+from .errors import AnswerError
 from .names import history_of
+from .options import require
+from .store.stream import MISSING, START, Incarnation, Page, Stream
 from .values import encode, jsonable, well_formed
 
 _JSON = {"content-type": "application/json"}

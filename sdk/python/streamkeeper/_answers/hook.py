@@ -6,12 +6,12 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol, TypeVar
 
-from .._client.errors import AnswerError
-from .._client.options import Options
 from .._client.tasks import spawn
 from .application import call_hook, release_request_soon
+from .errors import AnswerError
 from .events import Reason
 from .names import Name
+from .options import Options
 from .sync.loop import call_in
 
 T = TypeVar("T")

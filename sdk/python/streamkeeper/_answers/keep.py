@@ -8,18 +8,18 @@ from copy import deepcopy
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from .._client.errors import AnswerError
-from .._client.options import require
-from .._client.stream import Stream
 from .._client.tasks import spawn
 from . import database, history
 from .claim import Claim, Outcome
 from .decide import State
+from .errors import AnswerError
 from .events import Ending, Reason
 from .fingerprint import fingerprint
 from .hook import End, run_hook
 from .names import Name, refuse_derived
+from .options import require
 from .recorder import Recorder
+from .store.stream import Stream
 from .stored import Stored, text_of, why_gone
 
 T = TypeVar("T")

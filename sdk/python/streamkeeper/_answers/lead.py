@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from .._client.errors import AnswerError
 from .._client.tasks import Change, spawn
+from .errors import AnswerError
 from .events import Splitter, ending_of, is_event
 from .position import Diverged
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import time
 
-from .._client.errors import AnswerError
-from .._client.stream import Incarnation, Stream
+from .errors import AnswerError
 from .events import CONTENT_TYPE
 from .framing import kind_of
 from .names import marker_of
+from .store.stream import Incarnation, Stream
 from .stored import Stored
 
 _SILENCE_SECONDS = 3.0

@@ -11,8 +11,8 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import dropwhile
 from typing import Any
 
-from .._client.options import require
 from .accept import Context, accepted
+from .options import require
 from .unsaved import Message, ids_of, is_answer, is_same, with_unsaved
 from .untrusted import any_parts, checked_tools, is_unverified
 

@@ -19,10 +19,10 @@ from typing import Any
 from urllib.parse import quote
 from uuid import UUID
 
-from .._client.errors import AnswerError
-from .._client.options import Options
-from .._client.stream import MISSING, Stream
+from .errors import AnswerError
 from .framing import kind_of
+from .options import Options
+from .store.stream import MISSING, Stream
 
 Name = str | int | UUID | Sequence[str | int | UUID]
 """A path, or a list of its parts. A part cannot contain `/`, so it may come from a user."""

@@ -10,17 +10,17 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import replace
 from functools import lru_cache, partial
 
-from .._client.errors import AnswerError, IncompleteAnswer
-from .._client.follow import Follower
-from .._client.options import Options, require
-from .._client.stream import Incarnation, Page, Stream
 from .._client.tasks import Change, spawn
+from .errors import AnswerError, IncompleteAnswer
 from .events import CONTENT_TYPE, MESSAGES, Ending, Splitter, is_event, last_event
 from .framing import BODY_BEGINS, BODY_ENDS, Rendering
 from .lead import Deliver as Deliver
 from .lead import Lead
+from .options import Options, require
 from .position import HEADER, CatchUp, Diverged, Position, checksum
 from .recorder import Recorder
+from .store.follow import Follower
+from .store.stream import Incarnation, Page, Stream
 from .stored import Stored, why_gone
 from .values import as_bytes
 from .watch import outlast_client

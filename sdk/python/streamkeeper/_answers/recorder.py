@@ -10,12 +10,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from .._client.appender import APPEND_BYTES
-from .._client.errors import AnswerError
-from .._client.producer import Producer
-from .._client.stream import Incarnation, Stream
+from .._client.producer import APPEND_BYTES
 from .._client.tasks import spawn
 from . import running
+from .errors import AnswerError
 from .events import (
     FAILURE,
     HEARTBEAT,
@@ -29,6 +27,8 @@ from .events import (
 from .failures import FailureFinder
 from .framing import ExactSplitter, is_cut, kind_of, unwrap
 from .lead import Lead
+from .store.producer import AnswerProducer
+from .store.stream import Incarnation, Stream
 from .stored import ending_after
 
 _FAREWELL_SECONDS = 2.0
@@ -71,7 +71,7 @@ class Recorder:
         self._failures = FailureFinder(self._format)
         self._splitter: Splitter | ExactSplitter = Splitter()
         self._has_blocks = False
-        self._producer: Producer | None = None
+        self._producer: AnswerProducer | None = None
         self._ending: asyncio.Task[None] | None = None
         self._cause: BaseException | None = None
         self._busy_since = 0.0
@@ -96,7 +96,7 @@ class Recorder:
         credential, which another answer may have done already. With `is_proven`, the caller has
         checked it. With `is_opened`, the caller has made that append.
         """
-        producer = Producer(incarnation, self.id, HEARTBEAT)
+        producer = AnswerProducer(incarnation, self.id, HEARTBEAT)
         if is_opened:
             producer.take_over()
         elif not (is_own and producer.open_if_proven(OPENING, is_proven)):
@@ -105,7 +105,7 @@ class Recorder:
 
     async def try_to_begin(self, incarnation: Incarnation) -> bool:
         """Like `begin`, but changes nothing and returns False if the stream is closed or taken."""
-        producer = Producer(incarnation, self.id, HEARTBEAT)
+        producer = AnswerProducer(incarnation, self.id, HEARTBEAT)
         await self._open(producer)
         if producer.state != "open":
             producer.release()
@@ -113,7 +113,7 @@ class Recorder:
         self._adopt(producer)
         return True
 
-    def _adopt(self, producer: Producer) -> None:
+    def _adopt(self, producer: AnswerProducer) -> None:
         self.incarnation = producer.incarnation
         self._producer = producer
         producer.on_abort = lambda: self._abort(
@@ -215,7 +215,7 @@ class Recorder:
     async def _run_hook(self, reason: Reason, cause: BaseException | None) -> None:
         """Runs when all events are stored, before the stream is closed. Does not raise."""
 
-    def _add(self, producer: Producer, blocks: list[bytes]) -> None:
+    def _add(self, producer: AnswerProducer, blocks: list[bytes]) -> None:
         for block in blocks:
             event = b"".join(Splitter().feed(unwrap(block))) if self.exact_type else block
             may_fail = self._notes_failure and not self._reported
@@ -228,7 +228,7 @@ class Recorder:
             if self.lead:
                 self.lead.add(block, event)
 
-    def _note_failure(self, producer: Producer, event: bytes) -> None:
+    def _note_failure(self, producer: AnswerProducer, event: bytes) -> None:
         """The comment is stored before any client sees the event, so a retry never joins."""
         text = event[:500].decode(errors="replace").strip()
         self._reported = RuntimeError(f"the response reports an error: {text}")
@@ -250,7 +250,7 @@ class Recorder:
         else:
             await asyncio.sleep(0)
 
-    async def _open(self, producer: Producer) -> None:
+    async def _open(self, producer: AnswerProducer) -> None:
         producer.add(OPENING)
         try:
             await producer.flush()
@@ -305,7 +305,7 @@ class Recorder:
                     self._last("failed" if reason == "done" else reason)
                 )
 
-    def _settle_rest(self, producer: Producer, reason: Reason) -> None:
+    def _settle_rest(self, producer: AnswerProducer, reason: Reason) -> None:
         if reason == "done":
             try:
                 self._add(producer, self._splitter.finish())
@@ -319,7 +319,7 @@ class Recorder:
             )
             self.stream.options.report(AnswerError("not_event_stream", message))
 
-    async def _true_reason(self, producer: Producer, reason: Reason) -> Reason:
+    async def _true_reason(self, producer: AnswerProducer, reason: Reason) -> Reason:
         if producer.state == "failed":
             return "interrupted" if reason == "interrupted" else "failed"
         if producer.state not in ("overtaken", "fenced"):

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 from urllib.parse import parse_qs
 
-from .._client.errors import AnswerError
 from .application import released, sync_released
 from .asgi.inbox import Scope, Send
+from .errors import AnswerError
 from .position import HEADER
 from .reader import EMPTY_HEADERS, Reader
 from .resume import Place

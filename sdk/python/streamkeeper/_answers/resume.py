@@ -9,13 +9,13 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from .._client.errors import AnswerError
-from .._client.stream import Incarnation, Page, Stream
 from .._client.tasks import spawn
+from .errors import AnswerError
 from .events import CONTENT_TYPE, OPENING, event_id, is_event, last_event, members
 from .marker import find_marker, is_answered, until_unmarked
 from .position import HEADER, Position
 from .reader import Deliver, Reader
+from .store.stream import Incarnation, Page, Stream
 from .stored import Stored, why_gone
 
 

@@ -9,11 +9,9 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any
 
-from .._client.options import require_seconds
+from .._client.exit import EXIT_SECONDS
 from .._client.tasks import spawn
-
-SHUTDOWN_SECONDS = 25.0
-"""Below the 30 s after which Kubernetes and gunicorn kill a process."""
+from .options import require_seconds
 
 _POLL_SECONDS = 0.02
 
@@ -49,7 +47,7 @@ def track(
     return lambda: _running.discard(work)
 
 
-async def shutdown(timeout: float = SHUTDOWN_SECONDS) -> int:
+async def shutdown(timeout: float = EXIT_SECONDS) -> int:
     """Waits for the answers that this process writes. Ends those that take longer as `interrupted`,
     and counts them.
 

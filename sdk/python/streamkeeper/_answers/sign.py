@@ -10,7 +10,7 @@ import time
 from datetime import datetime, timedelta
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
-from .._client.errors import AnswerError
+from .errors import AnswerError
 
 _KEY = re.compile(r"sk_([0-9a-fA-F]{12})_[!-~]{43}")
 _SHAPING = ("missing", "closed", "keep-alive", "page-size", "page-end", "message-offsets", "view")

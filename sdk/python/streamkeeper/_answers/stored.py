@@ -10,11 +10,11 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Any
 
-from .._client.errors import AnswerError
-from .._client.stream import START, Incarnation, Page, Stream
+from .errors import AnswerError
 from .events import Ending, Reason, Splitter, ending_of, event_id, last_event
 from .framing import END, END_REQUEST, NOTE, Rendering, kind_of
 from .names import marker_of
+from .store.stream import START, Incarnation, Page, Stream
 from .values import encode
 
 _REPLACEMENT_SECONDS = 0.5

@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
-from .._client.options import require
+from .options import require
 
 Members = dict[str, Any]
 

@@ -11,9 +11,9 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
-from .._client.stream import Incarnation
 from .._client.tasks import spawn
 from .lead import Deliver
+from .store.stream import Incarnation
 
 T = TypeVar("T")
 

@@ -19,7 +19,7 @@ from weakref import WeakValueDictionary
 import httpcore
 import httpx
 
-from .options import Access
+from .credentials import Access
 from .responses import Reply
 from .sockets import BlockingSockets, Sockets
 from .tasks import spawn
@@ -151,7 +151,7 @@ class SharedPool(Pool):
     def __init__(self) -> None:
         super().__init__(_IDLE_SECONDS)
         self.appends = asyncio.Semaphore(_MAX_APPENDS)
-        """Limits concurrent appends: under load they get larger, and `keep` and `stop` stay
+        """Limits concurrent appends: under load they get larger, and other requests stay
         quick.
         """
         self._closer: asyncio.Task[None] | None = None

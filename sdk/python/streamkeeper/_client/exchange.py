@@ -12,11 +12,12 @@ import httpcore
 import httpx
 
 from .connections import Connection, Connections, origin_of
+from .credentials import Access
 from .events import has_events
-from .options import Access
+from .failure import Failure, foreign_response, no_response
 from .responses import Reply, Request, is_from_server
 
-NETWORK_ERRORS = (
+_NETWORK_ERRORS = (
     OSError,
     httpcore.NetworkError,
     httpcore.ProtocolError,
@@ -28,32 +29,9 @@ NETWORK_ERRORS = (
 _MAX_REDIRECTS = 5
 _MAX_ERROR_BYTES = 1 << 16
 """The part that is read of a body without data. A proxy's page may be endless."""
-_QUOTED_BYTES = 200
 _GZIP_OR_DEFLATE = 32 + zlib.MAX_WBITS
 
 _SHARED = Connections()
-
-
-class StaleConnection(httpcore.NetworkError):
-    """A connection from the pool has failed before a response. The peer may have closed it
-    unnoticed, as while a function was frozen. The request may still have been applied.
-    """
-
-
-class NotFromServer(httpcore.ProtocolError):
-    """A response that is not the server's own. It counts as an outage."""
-
-    def __init__(self, reply: Reply) -> None:
-        super().__init__(reply)
-        self.reply = reply
-
-    def __str__(self) -> str:
-        reply = self.reply
-        cause = (
-            ", or a proxy removes headers such as Stream-Next-Offset" if reply.is_success else ""
-        )
-        quote = reply.body[:_QUOTED_BYTES].decode(errors="replace")
-        return f"the response ({reply.status}) is not from a stream server{cause}: {quote!r}"
 
 
 class Exchange:
@@ -71,8 +49,8 @@ class Exchange:
         self._decompressor: Any = None
 
     async def send(self, request: Request, first_byte_seconds: float | None = None) -> Reply:
-        """Returns the server's own response, or raises one of `NETWORK_ERRORS`. The body of a live
-        read is left for `read`.
+        """Returns the server's own response, or raises a `Failure`. The body of a live read is
+        left for `read`.
         """
         self._idle_seconds = request.limit + request.wait
         url = request.url
@@ -84,7 +62,7 @@ class Exchange:
                 break
             url = target
         if not is_from_server(request, reply):
-            raise NotFromServer(reply)
+            raise foreign_response(reply)
         return reply
 
     async def _start(self, request: Request, url: str) -> Reply:
@@ -95,20 +73,20 @@ class Exchange:
         self.head = None
         self._pool = self._connections.pool(self._access, url)
         reused = self._pool.take()
-        connection = self._connection = reused or self._connections.kind(self._access, url)
+        connection = None
         try:
+            connection = self._connection = reused or self._connections.kind(self._access, url)
             self.head = await connection.start(
                 request.method, url, headers, request.body, self._limit
             )
-        except NETWORK_ERRORS as error:
-            if not reused:
-                raise
-            # The others have been idle for even longer.
-            self._pool.clear()
-            raise StaleConnection(str(error)) from error
+        except _NETWORK_ERRORS as error:
+            if reused:
+                # The others have been idle for even longer.
+                self._pool.clear()
+            raise no_response(error, is_stale=bool(reused)) from error
         finally:
             # `close` may have come before there was a socket.
-            if not self._connection:
+            if connection and not self._connection:
                 connection.sockets.close()
         self._decompressor = _decompressor_for(self.head)
         return self.head
@@ -130,10 +108,13 @@ class Exchange:
         self._limit = min(self._limit, seconds)
 
     async def read(self) -> bytes | None:
-        """The next piece of the body, or `None` at its end."""
+        """The next piece of the body, or `None` at its end. Raises a `Failure`."""
         if not self._connection:
             return None
-        piece = await self._connection.read(self._limit)
+        try:
+            piece = await self._connection.read(self._limit)
+        except _NETWORK_ERRORS as error:
+            raise no_response(error) from error
         self._limit = self._idle_seconds
         if piece is None:
             if self._connection:
@@ -144,7 +125,7 @@ class Exchange:
                 piece = self._decompressor.decompress(piece)
             except zlib.error as error:
                 message = f"the body does not match its Content-Encoding ({error})"
-                raise httpcore.RemoteProtocolError(message) from error
+                raise Failure("unavailable", message) from error
         return piece
 
     def close(self) -> None:
@@ -159,7 +140,7 @@ def _decompressor_for(reply: Reply) -> Any:
     if encoding in ("gzip", "deflate"):
         return zlib.decompressobj(_GZIP_OR_DEFLATE)
     if encoding != "identity" and reply.is_success:
-        raise httpcore.RemoteProtocolError(f"the response has the encoding {encoding!r}. Use gzip")
+        raise Failure("unavailable", f"the response has the encoding {encoding!r}. Use gzip")
     return None
 
 

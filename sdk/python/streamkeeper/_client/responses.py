@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 import time
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any, NamedTuple
@@ -32,7 +32,7 @@ _MISSING_TEXT = re.compile(
 rests on the text of another program.
 """
 
-_FINAL = (301, 400, 413, 414, 431)
+_FINAL = (301, 413, 414, 431)
 """Statuses that no retry changes, whoever has sent them."""
 
 _LONGEST_RETRY_AFTER_SECONDS = 3600.0
@@ -53,14 +53,19 @@ class Request(NamedTuple):
     """Seconds of each wait for the network. A machine that has lost power reports no error."""
     wait: float = 0
     """Further seconds for which the server may hold the request."""
-    renew: Callable[[], Awaitable[tuple[str, Mapping[str, str]]]] | None = None
-    """Returns the URL and the configured headers, before each attempt."""
     is_live: bool = False
     """Whether it asks for server-sent events."""
     is_endless: bool = False
     """Whether it is repeated without a limit. Its caller then waits out a proxy's 401 or 403."""
     is_bulk: bool = False
     """Whether it counts for the limit of concurrent appends."""
+
+    @property
+    def is_bound(self) -> bool:
+        """Whether it names an incarnation. The server is then Streamkeeper, whose refusals all have
+        a header of the protocol or an error code.
+        """
+        return "stream-incarnation" in self.headers
 
 
 class Reply:
@@ -118,9 +123,9 @@ def is_from_server(request: Request, reply: Reply) -> bool:
         return bool(_MISSING_CODE.match(problem or "") or _MISSING_TEXT.match(reply.body))
     if problem:
         return True
-    if status in (409, 412):
-        # Other servers report conflicts in plain text.
-        return not content_type.startswith("text/html")
+    if status in (409, 412) or (status == 400 and request.is_endless):
+        # Other servers send these in plain text.
+        return not request.is_bound and not content_type.startswith("text/html")
     return status in _FINAL if request.is_endless else status not in (302, 303)
 
 

@@ -21,13 +21,12 @@ _pools: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, ThreadPoolExecuto
 _pools = WeakKeyDictionary()
 
 
-def log(error: Exception) -> None:
-    """The default of `on_error`."""
-    logger.error("an answer has failed: %s", error, exc_info=error)
+def _log(error: Exception) -> None:
+    logger.error("a background task has failed: %s", error, exc_info=error)
 
 
 def spawn(
-    work: Coroutine[Any, Any, T], on_error: Callable[[Exception], object] | None = log
+    work: Coroutine[Any, Any, T], on_error: Callable[[Exception], object] | None = _log
 ) -> asyncio.Task[T]:
     """Starts a task. Its exception goes to `on_error`; with `None`, only to the code that awaits
     it.

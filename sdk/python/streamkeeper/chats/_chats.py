@@ -11,12 +11,12 @@ from typing import Any
 
 from .._answers.answers import Answers
 from .._answers.application import outlive_request
+from .._answers.errors import AnswerError
 from .._answers.names import Name
+from .._answers.options import require, require_seconds
 from .._answers.responses import AsgiRequest
 from .._answers.sync.loop import call
 from .._answers.untrusted import checked_tools
-from .._client.errors import AnswerError
-from .._client.options import require, require_seconds
 from ._errors import ChatError, invalid
 from ._extensions import with_stored_files
 from ._formats.ai_sdk import AiSdk

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from .._answers.errors import AnswerError
 from .._answers.values import as_json
-from .._client.errors import AnswerError
 from .._client.tasks import logger
 from ..chats._json import member, merge, parse, serialize
 from . import _chunks as chunks

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from .._client.options import require
+from .._answers.options import require
 from .._client.tasks import logger
 from . import _chunks as chunks
 from ._chunks import Chunk, Part

@@ -15,9 +15,9 @@ from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any
 
+from .._answers.errors import AnswerError
 from .._answers.names import Name
-from .._client.errors import AnswerError
-from .._client.options import require
+from .._answers.options import require
 from .._client.tasks import spawn
 from ..chats import Turn
 from ._chunks import Chunk, Part

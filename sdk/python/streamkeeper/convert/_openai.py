@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from .._answers.application import in_thread
+from .._answers.options import require
 from .._answers.untrusted import checked_tools, tool_name
 from .._answers.values import as_json
-from .._client.options import require
 from .._client.tasks import logger
 from ..chats import AiSdk, Turn
 from . import _chunks as chunks

@@ -7,8 +7,8 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
+from .._answers.options import require
 from .._answers.untrusted import tool_name
-from .._client.options import require
 from ..chats import Message
 from ..chats._formats.calls import parts_of
 from ..chats._json import member, omit

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from .._client.errors import AnswerError
-from .._client.options import require
+from .._answers.errors import AnswerError
+from .._answers.options import require
 from ..chats import Message
 from ..chats._formats.marks import is_refused, is_unexplained
 from ..chats._json import member

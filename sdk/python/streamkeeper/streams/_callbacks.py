@@ -7,7 +7,9 @@ import inspect
 from collections.abc import Callable
 from typing import TypeVar
 
+from .._client.failure import Failure
 from .._client.tasks import logger, spawn
+from ._errors import stream_error
 from ._types import Status
 
 Value = TypeVar("Value")
@@ -32,3 +34,27 @@ def guarded(name: str, callback: Callable[[Value], object]) -> Callable[[Value],
             log(error)
 
     return call
+
+
+class StatusReporter:
+    """Tells `on_status` of each change of the status."""
+
+    def __init__(self, on_status: Callable[[Status], object]) -> None:
+        self._on_status = on_status
+        self._reported: str | None = None
+        """The message of the last reported error, or "" for a connection."""
+
+    def connected(self) -> None:
+        if self._reported != "":
+            self.report(Status(True))
+
+    def retrying(self, failure: Failure, prefix: str = "") -> None:
+        # A single 401 is routine: the credential has expired on its way.
+        if failure.code != "unauthorized":
+            self.report(Status(False, stream_error(failure, prefix)))
+
+    def report(self, status: Status) -> None:
+        message = str(status.error) if status.error else ""
+        if message != self._reported:
+            self._reported = message
+            self._on_status(status)

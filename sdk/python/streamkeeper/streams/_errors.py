@@ -1,11 +1,13 @@
-"""The error of the functions for streams, and what the server's refusals mean for them."""
+"""The error of the functions for streams, and what the core's failures mean for them. Inside this
+folder each failure is a `Failure`, until `stream_error` passes it to the application.
+"""
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, cast
 
-from .._client.exchange import NotFromServer
-from .._client.responses import Reply
+from .._client.failure import Failure
+from .._client.responses import MISSING
 
 StreamErrorCode = Literal[
     "not_found",
@@ -35,18 +37,7 @@ StreamErrorCode = Literal[
 * `too_large`: a message exceeds the limit of the server or a proxy.
 """
 
-_CODES: dict[str, StreamErrorCode] = {
-    "stream_not_found": "not_found",
-    "stream_gone": "not_found",
-    "offset_stale": "replaced",
-    "offset_trimmed": "trimmed",
-}
-"""The refusals that concern the stream, by the server's error code."""
-
-_QUOTED_CHARACTERS = 300
-
 QUERY_ADVICE = "Check that each proxy forwards the query unchanged"
-TOO_LONG = "the URL or the headers are too long. For many streams, use a prefix"
 
 
 class StreamError(Exception):
@@ -84,45 +75,27 @@ class Detour(Exception):
     """Ends a request without a report or a pause, because another kind of request must follow."""
 
 
-def error_of(reply: Reply) -> StreamError:
-    """Describes a response that has passed the rule of `responses`, and is no success."""
-    status = reply.status
-    earliest = reply.headers.get("stream-earliest-offset")
-    # Other servers of the protocol send no code.
-    code = _code_of(status, reply.problem or ("offset_trimmed" if earliest else "stream_not_found"))
+def stream_error(failure: Failure, prefix: str = "") -> StreamError:
+    """The error that the application receives. `prefix` names the operation."""
+    code = cast(StreamErrorCode, failure.code)
+    error = StreamError(code, f"{prefix}{failure}", failure.status, earliest_offset_of(failure))
+    # This also hides the `Failure` in a traceback.
+    error.__cause__ = failure.__cause__
+    return error
+
+
+def earliest_offset_of(failure: Failure) -> str | None:
+    return failure.reply.headers.get("stream-earliest-offset") if failure.reply else None
+
+
+def about_stream(failure: Failure) -> Failure:
+    """Gives a refusal that concerns the stream its own code."""
+    reply = failure.reply
+    if not reply or failure.code != "refused" or reply.status not in MISSING:
+        return failure
     if reply.problem:
-        detail = f"{reply.problem}: {reply.member('detail')}"
+        code = {"offset_stale": "replaced", "offset_trimmed": "trimmed"}.get(reply.problem)
     else:
-        detail = repr(reply.body.decode(errors="replace"))
-    message = f"{status} {_advice_for(reply) or detail[:_QUOTED_CHARACTERS]}"
-    return StreamError(code, message, status, earliest)
-
-
-def error_of_unexpected(cause: NotFromServer) -> StreamError:
-    """Describes a response that has failed that rule. A page or a listing in place of events is the
-    server's answer to a request without its query, so no retry helps.
-    """
-    reply = cause.reply
-    is_own = "stream-next-offset" in reply.headers or "stream-extensions" in reply.headers
-    if reply.is_success and is_own:
-        message = f"the response is a page or a listing that was not requested. {QUERY_ADVICE}"
-        return StreamError("refused", message, reply.status)
-    return StreamError("unavailable", str(cause), reply.status)
-
-
-def _advice_for(reply: Reply) -> str | None:
-    """The cure for a status that no retry changes, whoever has sent it."""
-    if reply.status == 301:
-        return f"moved to {reply.headers.get('location', '').partition('?')[0]}. Use that URL"
-    return TOO_LONG if reply.status in (414, 431) else None
-
-
-def _code_of(status: int, problem: str) -> StreamErrorCode:
-    if status in (404, 410):
-        return _CODES.get(problem, "unavailable")
-    if status == 401:
-        return "unauthorized"
-    if status == 403:
-        return "forbidden"
-    # A redirect that is left has exceeded the limit, as while the nodes of a cluster disagree.
-    return "unavailable" if status >= 500 or status in (307, 308, 408, 429) else "refused"
+        # Other servers of the protocol send no code.
+        code = "trimmed" if earliest_offset_of(failure) else None
+    return failure.restated(code or "not_found")

@@ -7,18 +7,19 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import ssl
 import time
 from collections.abc import AsyncGenerator, Callable, Generator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from .._client.connections import BlockingConnection, Connection, OwnConnections
+from .._client.credentials import Credentials, Target
 from .._client.exchange import Exchange
-from .._client.options import Access
+from .._client.failure import Failure
 from ._callbacks import guarded, warn_of_status
+from ._errors import Detour
 from ._reader import Reader
-from ._session import FAILURES, Session, failed_function
+from ._session import Session
 from ._types import Status
 
 Item = TypeVar("Item")
@@ -28,12 +29,9 @@ Item = TypeVar("Item")
 class Settings:
     """The checked arguments that `follow` and `follow_many` share."""
 
-    url: Any = field(repr=False)
-    headers: Any = field(repr=False)
+    credentials: Credentials
     on_status: Callable[[Status], object] | None
     idle_timeout: float
-    tls: ssl.SSLContext | None
-    trust_env: bool
 
     def report(self, status: Status) -> None:
         guarded("on_status", self.on_status or warn_of_status)(status)
@@ -66,20 +64,16 @@ class Follower(Generic[Item]):
     async def _read(self, waits: _Suspending | _Blocking) -> AsyncGenerator[Item, None]:
         # This is one generator, because Python would close nested ones in any order.
         settings = self._settings
-        session = Session(
-            self._new_reader(), settings.idle_timeout, settings.report, settings.trust_env
-        )
+        session = Session(self._new_reader(), settings.idle_timeout, settings.report)
         connections = OwnConnections(waits.connection)
         try:
             while not session.reader.is_finished:
-                failure = None
+                failure: Failure | Detour | None = None
                 exchange = None
                 try:
-                    url = await waits.renew(settings.url, settings.idle_timeout)
-                    headers = await waits.renew(settings.headers, settings.idle_timeout)
-                    request, fields = session.prepare(url, headers)
-                    access = Access(fields, settings.tls, settings.trust_env)
-                    exchange = Exchange(access, connections)
+                    target = await waits.renew(settings.credentials, settings.idle_timeout)
+                    request = session.prepare(target)
+                    exchange = Exchange(target.access, connections)
                     reply = await exchange.send(request, session.first_byte_seconds)
                     for item in session.begin(reply):
                         yield item
@@ -92,7 +86,7 @@ class Follower(Generic[Item]):
                         # buffer is full.
                         if session.is_inside_event:
                             exchange.expect_within(session.first_byte_seconds)
-                except FAILURES as error:
+                except (Failure, Detour) as error:
                     failure = error
                 finally:
                     if exchange:
@@ -110,13 +104,8 @@ class _Suspending:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def renew(self, value: Any, seconds: float) -> Any:
-        result = _call(value)
-        try:
-            async with asyncio.timeout(seconds):
-                return await result if inspect.isawaitable(result) else result
-        except Exception as cause:
-            raise failed_function(cause) from cause
+    async def renew(self, credentials: Credentials, seconds: float) -> Target:
+        return await credentials.renew(seconds)
 
 
 class _Blocking:
@@ -127,12 +116,8 @@ class _Blocking:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
 
-    async def renew(self, value: Any, seconds: float) -> Any:
-        result = _call(value)
-        if inspect.iscoroutine(result):
-            result.close()
-            raise TypeError("an async function for `url` or `headers` needs `async for`")
-        return result
+    async def renew(self, credentials: Credentials, seconds: float) -> Target:
+        return credentials.renew_blocking()
 
 
 def _run(work: Any) -> Any:
@@ -142,10 +127,3 @@ def _run(work: Any) -> Any:
     except StopIteration as stop:
         return stop.value
     raise AssertionError("a blocking read has suspended")
-
-
-def _call(value: Any) -> Any:
-    try:
-        return value() if callable(value) else value
-    except Exception as cause:
-        raise failed_function(cause) from cause

@@ -6,10 +6,10 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
+from .._client.credentials import Credentials
 from ._follower import Follower, Settings
 from ._many import ManyStreams
 from ._one import OneStream
-from ._session import parse_headers, parse_url
 from ._types import Batch, Status, Updates
 
 _IDLE_SECONDS = 45.0
@@ -119,12 +119,7 @@ def _settings(
     trust_env: bool,
 ) -> Settings:
     """Refuses the mistakes that no retry can correct."""
-    if not callable(url):
-        parse_url(url)
-    if not callable(headers):
-        parse_headers(headers)
+    credentials = Credentials(url, headers, tls, trust_env)
     if not idle_timeout > 0:
         raise ValueError("`idle_timeout` must be seconds above 0")
-    return Settings(
-        url, headers, on_status, min(idle_timeout, _LONGEST_IDLE_SECONDS), tls, trust_env
-    )
+    return Settings(credentials, on_status, min(idle_timeout, _LONGEST_IDLE_SECONDS))

@@ -11,8 +11,9 @@ from urllib.parse import parse_qsl, urlencode
 import httpx
 
 from .._client.events import Event
+from .._client.failure import Failure
 from ._content import Content, parse_json, parse_marked, without_blanks
-from ._errors import QUERY_ADVICE, Detour, StreamError
+from ._errors import QUERY_ADVICE, Detour
 from ._reader import Plan, Verdict
 from ._types import Update, Updates
 
@@ -84,7 +85,7 @@ class ManyStreams:
             self._may_be_buffered = time.monotonic() > self._late_at
         self._has_event = True
         if event.name == b"control":
-            raise StreamError("unavailable", "this is one stream, not the base URL of a server")
+            raise Failure("unavailable", "this is one stream, not the base URL of a server")
         if event.name != b"message":
             return None
         if not event.id:
@@ -93,7 +94,7 @@ class ManyStreams:
         remaining = sent["deleted"]["except"] if "deleted" in sent else None
         names = [update["stream"] for update in sent["updates"]] + (remaining or [])
         if not all(map(self._selection.has, names)):
-            raise StreamError("refused", f"the response contains other streams. {QUERY_ADVICE}")
+            raise Failure("refused", f"the response contains other streams. {QUERY_ADVICE}")
         updates = [] if remaining is None else self._delete_all_except(set(remaining))
         updates += map(self._take, sent["updates"], _messages_of(sent["updates"], event.data))
         self.offset = event.id.decode() + (f"~{urlencode(self._begun)}" if self._begun else "")
@@ -106,14 +107,14 @@ class ManyStreams:
         return Updates(self.offset, is_up_to_date, updates, remaining)
 
     def end(
-        self, failure: StreamError | Detour | None, has_response: bool, is_inside_event: bool
+        self, failure: Failure | Detour | None, has_response: bool, is_inside_event: bool
     ) -> Verdict:
         if not self._has_event and time.monotonic() > self._late_at:
             self._may_be_buffered = True
         # Without the query, the URL of a folder is that of a stream.
-        if isinstance(failure, StreamError) and failure.code == "not_found":
+        if isinstance(failure, Failure) and failure.code == "not_found":
             message = f"{failure}. The URL must be that of a server or a folder. {QUERY_ADVICE}"
-            return Verdict(StreamError("refused", message, failure.status))
+            return Verdict(failure.restated("refused", message))
         return Verdict(failure)
 
     def _delete_all_except(self, remaining: set[str]) -> list[Update]:

@@ -13,8 +13,9 @@ from typing import Literal, NamedTuple
 import httpx
 
 from .._client.events import Event
+from .._client.failure import Failure
 from ._content import Content, Data, parse_messages
-from ._errors import QUERY_ADVICE, Detour, StreamError
+from ._errors import QUERY_ADVICE, Detour
 from ._reader import Plan, Verdict
 from ._types import Batch, UndecodedBatch
 
@@ -125,7 +126,7 @@ class OneStream:
         # The server names the start of a page only if it has read from the beginning.
         is_from_earlier = "stream-earliest-offset" in headers and self.offset != "-1"
         if has_data and (position.offset == self.offset or is_from_earlier):
-            raise StreamError("refused", f"the response repeats earlier data. {QUERY_ADVICE}")
+            raise Failure("refused", f"the response repeats earlier data. {QUERY_ADVICE}")
         batch = self._advance(data, position)
         if not position.is_up_to_date:
             self._page_bytes = min(2 * self._page_bytes, _MOST_PAGE_BYTES)
@@ -153,9 +154,9 @@ class OneStream:
         return self._advance(data, position)
 
     def end(
-        self, failure: StreamError | Detour | None, has_response: bool, is_inside_event: bool
+        self, failure: Failure | Detour | None, has_response: bool, is_inside_event: bool
     ) -> Verdict:
-        error = failure if isinstance(failure, StreamError) else None
+        error = failure if isinstance(failure, Failure) else None
         if self._mode == "look-back" and error and error.status in (400, 410):
             self._look_back = "past"
             return Verdict(Detour())
@@ -178,11 +179,11 @@ class OneStream:
     def _check_filter(self, headers: Mapping[str, str]) -> None:
         """A proxy may drop the filter, and other servers ignore it."""
         if self._has_filter and "stream-filtered" not in headers:
-            raise StreamError("refused", _UNFILTERED)
+            raise Failure("refused", _UNFILTERED)
 
-    def _missing(self, error: StreamError) -> Verdict:
+    def _missing(self, error: Failure) -> Verdict:
         if not _is_relative(self.offset):
-            return Verdict(StreamError("deleted", str(error), error.status))
+            return Verdict(error.restated("deleted"))
         if self._waits_for_stream and self.offset.startswith("now"):
             # All messages of the future stream are new.
             self.offset = "-1"
@@ -200,7 +201,7 @@ class OneStream:
         """Moves to the position after some data. Returns a batch if there is news."""
         # Other servers do not refuse the offsets of an earlier stream, but report an earlier end.
         if position.offset < self._received:
-            raise StreamError("replaced", f"the stream now ends before offset {self.offset}")
+            raise Failure("replaced", f"the stream now ends before offset {self.offset}")
         is_up_to_date = position.is_up_to_date or position.is_closed
         # A page without progress must not be requested again at once.
         self._is_behind = not is_up_to_date and position.offset != self.offset

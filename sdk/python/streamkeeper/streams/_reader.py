@@ -8,7 +8,8 @@ from typing import NamedTuple, Protocol, TypeVar
 import httpx
 
 from .._client.events import Event
-from ._errors import Detour, StreamError
+from .._client.failure import Failure
+from ._errors import Detour
 
 Item = TypeVar("Item", covariant=True)
 
@@ -26,7 +27,7 @@ class Plan(NamedTuple):
 class Verdict(NamedTuple):
     """The end of a request, as its reader interprets it."""
 
-    failure: StreamError | Detour | None
+    failure: Failure | Detour | None
     may_retry: bool = False
     """Whether to retry even a refusal of the server."""
 
@@ -48,6 +49,6 @@ class Reader(Protocol[Item]):
         """Returns the news that this event completes."""
 
     def end(
-        self, failure: StreamError | Detour | None, has_response: bool, is_inside_event: bool
+        self, failure: Failure | Detour | None, has_response: bool, is_inside_event: bool
     ) -> Verdict:
         """Learns how a request has ended."""

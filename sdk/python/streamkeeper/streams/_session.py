@@ -5,53 +5,29 @@ from __future__ import annotations
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
 import httpcore
 import httpx
 
+from .._client.credentials import Target
 from .._client.events import EventParser
-from .._client.exchange import NETWORK_ERRORS, NotFromServer
+from .._client.failure import TOO_LONG, Failure, refusal
 from .._client.responses import Reply, Request
-from ._errors import TOO_LONG, Detour, StreamError, error_of, error_of_unexpected
+from .._client.retry import ENDLESS, Retries
+from ._callbacks import StatusReporter
+from ._errors import QUERY_ADVICE, Detour, about_stream, stream_error
 from ._reader import Plan, Reader, Verdict
-from ._retries import Retries
 from ._types import Status
 
 Item = TypeVar("Item")
 
-FAILURES = (StreamError, Detour, *NETWORK_ERRORS)
-"""The failures of a request. Others, such as a job's time limit, end the loop."""
+_SHORT_SECONDS = 0.25
+"""A live read that ends sooner, and without data, has not waited, as during a shutdown."""
+
+_PREFIX_ADVICE = "For many streams, use a prefix"
 
 _MALFORMED = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
-
-
-def parse_url(url: Any) -> httpx.URL:
-    try:
-        parsed = httpx.URL(url)
-    except httpx.InvalidURL as error:
-        raise ValueError(f"`url` is invalid: {error}") from None
-    has_address = parsed.host and (parsed.port or 0) < 1 << 16
-    if parsed.scheme not in ("http", "https") or not has_address or parsed.userinfo:
-        raise ValueError("`url` must be an HTTP or HTTPS URL without a user name or password")
-    # The fragment is never sent, so different names would reach the same stream.
-    if "#" in str(url):
-        raise ValueError("`url` must have no fragment. In a name, write `#` as `%23`")
-    return parsed
-
-
-def parse_headers(headers: Any) -> dict[str, str]:
-    """The names of the result are in lower case."""
-    parsed = {name: value.strip() for name, value in httpx.Headers(headers).items()}
-    for name, value in parsed.items():
-        # The error of httpcore would quote the credential.
-        if not (name + value).isprintable() or not (name + value).isascii():
-            raise ValueError(f"the header {name!r} must be printable ASCII, without a line break")
-    return parsed
-
-
-def failed_function(cause: Exception) -> StreamError:
-    return StreamError("unavailable", f"the function `url` or `headers` has failed: {cause!r}")
 
 
 class Session(Generic[Item]):
@@ -64,17 +40,14 @@ class Session(Generic[Item]):
         reader: Reader[Item],
         idle_seconds: float,
         on_status: Callable[[Status], None],
-        trust_env: bool,
     ) -> None:
         self.reader = reader
         self._idle_seconds = idle_seconds
-        self._on_status = on_status
-        self._trust_env = trust_env
-        self._retries = Retries()
+        self._status = StatusReporter(on_status)
+        self._trust_env = False
+        self._retries = Retries(ENDLESS)
         self._name = "the stream"
         """The URL without its query, which may contain a credential."""
-        self._reported: str | None = None
-        """The message of the last reported error, or "" for a connection."""
         self._reset()
 
     def _reset(self) -> None:
@@ -84,28 +57,24 @@ class Session(Generic[Item]):
         self._began = time.monotonic()
         self._began_at_offset = self.reader.offset
 
-    def prepare(self, url: Any, headers: Any) -> tuple[Request, dict[str, str]]:
-        """Returns the next request, and the application's headers."""
-        try:
-            target = parse_url(url)
-            fields = parse_headers(headers)
-        except _MALFORMED as cause:
-            raise failed_function(cause) from cause
-        self._name = str(target.copy_with(query=None, fragment=None))
-        self._plan = plan = self.reader.prepare(target.params, self._idle_seconds)
+    def prepare(self, target: Target) -> Request:
+        """Returns the next request."""
+        url = httpx.URL(target.url)
+        self._trust_env = target.access.trust_env
+        self._name = target.url.partition("?")[0]
+        self._plan = plan = self.reader.prepare(url.params, self._idle_seconds)
         self._began = time.monotonic()
         # On a fast network, compression only slows a replay.
-        own = {"accept-encoding": fields.get("accept-encoding", "identity")}
+        own = {"accept-encoding": target.access.headers.get("accept-encoding", "identity")}
         if plan.accept:
             own["accept"] = plan.accept
         try:
             # The second parse checks the length of the whole.
-            whole = str(httpx.URL(str(target.copy_with(params=plan.query))))
+            whole = str(httpx.URL(str(url.copy_with(params=plan.query))))
         except httpx.InvalidURL as cause:
-            raise StreamError("refused", TOO_LONG) from cause
+            raise Failure("refused", f"{TOO_LONG}. {_PREFIX_ADVICE}") from cause
         limit = self._idle_seconds
-        request = Request("GET", whole, own, limit=limit, is_live=plan.has_events, is_endless=True)
-        return request, fields
+        return Request("GET", whole, own, limit=limit, is_live=plan.has_events, is_endless=True)
 
     @property
     def first_byte_seconds(self) -> float:
@@ -120,69 +89,77 @@ class Session(Generic[Item]):
         """Takes a page, or the head of events."""
         assert self._plan
         if not reply.is_success:
-            raise error_of(reply)
+            raise refusal(reply, is_endless=True)
         self._is_success = True
         if self._plan.has_events and reply.status == 200:
             self.reader.begin_events(reply.headers)
             return []
         news = _news(self.reader.take_page, reply.headers, reply.body)
-        self._report(None)
+        self._status.connected()
         return news
 
     def take(self, piece: bytes) -> Iterator[Item]:
-        self._report(None)
+        self._status.connected()
         for event in self._parser.push(piece):
             yield from _news(self.reader.take_event, event)
             if self.reader.is_finished:
                 return
 
-    def end(self, response: Reply | None, cause: Exception | None) -> float:
+    def end(self, response: Reply | None, cause: Failure | Detour | None) -> float:
         """Returns the pause before the next request. Raises a final error."""
-        failure = cause if cause is None or isinstance(cause, Detour) else self._describe(cause)
-        verdict = Verdict(failure)
+        verdict = Verdict(self._explain(cause) if isinstance(cause, Failure) else cause)
         if self._plan:
-            verdict = self.reader.end(failure, bool(response), self._parser.is_inside_event)
-        pause, error = self._retries.after(
-            verdict,
-            is_live=bool(response and self._plan and self._plan.is_live),
-            has_advanced=self._is_success and self.reader.offset != self._began_at_offset,
-            seconds=time.monotonic() - self._began,
-        )
+            verdict = self.reader.end(verdict.failure, bool(response), self.is_inside_event)
+        pause = self._pause_after(verdict, bool(response and self._plan and self._plan.is_live))
         self._reset()
-        if error:
-            self._report(error)
-            pause += response.retry_after if response else 0
         return 0 if self.reader.is_finished else pause
 
-    def _describe(self, cause: Exception) -> StreamError:
+    def _pause_after(self, verdict: Verdict, is_live: bool) -> float:
+        failure = verdict.failure if isinstance(verdict.failure, Failure) else None
+        is_long = time.monotonic() - self._began >= _SHORT_SECONDS
+        has_waited = is_live and is_long and not (failure and failure.reply)
+        has_advanced = self._is_success and self.reader.offset != self._began_at_offset
+        if has_advanced or has_waited:
+            self._retries.reset()
+        if not failure:
+            self._retries.note_authorized()
+            is_futile = is_live and not (verdict.failure or has_advanced or has_waited)
+            return self._retries.back_off() if is_futile else 0
         prefix = f"Cannot read {self._name}: "
-        if isinstance(cause, NotFromServer):
-            cause = error_of_unexpected(cause)
-        if isinstance(cause, StreamError):
-            error = StreamError(cause.code, f"{prefix}{cause}", cause.status, cause.earliest_offset)
-            error.__cause__ = cause.__cause__
-        else:
-            error = StreamError("unavailable", f"{prefix}{cause!r}{self._proxy_advice(cause)}")
-            error.__cause__ = cause
-        return error
+        pause = self._retries.after(
+            failure.restated("unavailable") if verdict.may_retry else failure
+        )
+        if pause is None:
+            raise stream_error(failure, prefix)
+        self._status.retrying(failure, prefix)
+        return pause
 
-    def _proxy_advice(self, cause: Exception) -> str:
-        is_unreachable = isinstance(cause, (httpcore.ConnectError, httpcore.ConnectTimeout))
+    def _explain(self, failure: Failure) -> Failure:
+        """Adds what only a reader knows about a failure."""
+        if failure.reply and _lacks_query(failure.reply):
+            message = f"the response is a page or a listing that was not requested. {QUERY_ADVICE}"
+            return failure.restated("refused", message)
+        if failure.status in (414, 431):
+            return failure.restated(message=f"{failure}. {_PREFIX_ADVICE}")
+        causes = (httpcore.ConnectError, httpcore.ConnectTimeout)
+        is_unreachable = isinstance(failure.__cause__, causes)
         if is_unreachable and not self._trust_env and urllib.request.getproxies():
-            return ". To use the proxy of the environment, pass `trust_env=True`"
-        return ""
+            advice = "To use the proxy of the environment, pass `trust_env=True`"
+            return failure.restated(message=f"{failure}. {advice}")
+        return about_stream(failure)
 
-    def _report(self, error: StreamError | None) -> None:
-        """Reports a change of the status."""
-        message = str(error) if error else ""
-        if message != self._reported:
-            self._reported = message
-            self._on_status(Status(error is None, error))
+
+def _lacks_query(reply: Reply) -> bool:
+    """Whether a response that has failed is a page or a listing in place of events. That is the
+    server's answer to a request without its query, so no retry helps.
+    """
+    headers = reply.headers
+    return reply.is_success and ("stream-next-offset" in headers or "stream-extensions" in headers)
 
 
 def _news(take: Callable[..., Item | None], *parts: object) -> list[Item]:
     try:
         item = take(*parts)
     except _MALFORMED as cause:
-        raise StreamError("unavailable", f"the response is malformed: {cause!r}") from cause
+        raise Failure("unavailable", f"the response is malformed: {cause!r}") from cause
     return [] if item is None else [item]

@@ -13,10 +13,10 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from typing import Any
 
-from ..._client.errors import AnswerError
 from ..._client.tasks import spawn
 from .. import running
 from ..application import release_request
+from ..errors import AnswerError
 from ..events import CONTENT_TYPE, Ending
 from ..fingerprint import HISTORY_HEADER
 from ..framing import kind_of

@@ -13,10 +13,11 @@ from collections.abc import Awaitable, Callable
 from types import FrameType
 from typing import Any
 
-from ..._client.errors import IncompleteAnswer
-from ..._client.options import require_seconds
+from ..._client.exit import EXIT_SECONDS
 from ..._client.tasks import spawn
-from ..running import SHUTDOWN_SECONDS, finish_requests
+from ..errors import IncompleteAnswer
+from ..options import require_seconds
+from ..running import finish_requests
 from . import uvicorn
 from .exchange import SCOPE_KEY, Exchange
 from .inbox import Message, Receive, Scope, Send
@@ -53,7 +54,7 @@ class ResumableMiddleware:
     ) -> None:
         self.app = app
         self._has_deadline = shutdown_timeout is not None
-        self._shutdown_timeout = SHUTDOWN_SECONDS if shutdown_timeout is None else shutdown_timeout
+        self._shutdown_timeout = EXIT_SECONDS if shutdown_timeout is None else shutdown_timeout
         require_seconds("shutdown_timeout", self._shutdown_timeout)
         self._detach = detach
         self._is_started = False

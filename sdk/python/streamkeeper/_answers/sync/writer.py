@@ -10,12 +10,12 @@ from dataclasses import replace
 from types import TracebackType
 from typing import Any
 
-from ..._client.stream import Stream
 from ..application import start_thread
 from ..events import CONTENT_TYPE
 from ..history import Change, as_stored
 from ..hook import End, OnEnd
 from ..keep import KeptAnswer, Question
+from ..store.stream import Stream
 from ..values import as_bytes
 from ..writer import as_event, finish
 from .loop import background, call

@@ -7,9 +7,9 @@ from __future__ import annotations
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 
-from ..._client.errors import AnswerError
 from ..._client.tasks import spawn
 from ..application import start_thread
+from ..errors import AnswerError
 from ..reader import Reader
 from ..resume import reader_of
 from ..values import as_bytes

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from ..._answers.names import Name, chat_list_of, history_of, locate, run_stream_of
-from ..._client.options import Options
-from ..._client.stream import Stream
+from ..._answers.options import Options
+from ..._answers.store.stream import Stream
 from .._records import Record
 from .._types import ChatEnd, ChatFormat, ErrorContext
 from .cache import Cache

@@ -11,7 +11,7 @@ import threading
 import time
 from typing import NamedTuple
 
-from ..._client.stream import Incarnation
+from ..._answers.store.stream import Incarnation
 from .._records import Record, State
 
 _MAX_AGE_SECONDS = 600

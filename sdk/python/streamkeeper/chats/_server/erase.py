@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 from urllib.parse import quote, unquote
 
+from ..._answers.errors import AnswerError
 from ..._answers.marker import stop_marked, until_unmarked
 from ..._answers.names import Name, locate
-from ..._client.errors import AnswerError
-from ..._client.stream import Stream
+from ..._answers.store.stream import Stream
 from .._types import Erasure
 from .address import Address, Settings, parts_of
 from .log import all_of, erase_all, erase_deleted, erase_folder, until_decided

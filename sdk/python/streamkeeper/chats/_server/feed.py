@@ -10,12 +10,12 @@ import time
 from collections.abc import Awaitable, Callable
 
 from ..._answers.asgi import uvicorn
+from ..._answers.errors import AnswerError
 from ..._answers.events import CONTENT_TYPE, HEARTBEAT
 from ..._answers.reader import Deliver
+from ..._answers.store.follow import Follower
+from ..._answers.store.stream import START, Incarnation, Page
 from ..._answers.writer import as_event
-from ..._client.errors import AnswerError
-from ..._client.follow import Follower
-from ..._client.stream import START, Incarnation, Page
 from ..._client.tasks import spawn
 from .._deltas import clip, for_tab
 from .._json import Members, omit

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from ..._answers.errors import AnswerError
+from ..._answers.store.stream import Incarnation
 from ..._answers.values import as_json
-from ..._client.errors import AnswerError
-from ..._client.stream import Incarnation
 from .._json import Members, member
 from .._records import Record
 from .._requests import Request

@@ -8,8 +8,8 @@ from __future__ import annotations
 import math
 import time
 
-from ..._client.errors import AnswerError
-from ..._client.stream import Incarnation, Stream
+from ..._answers.errors import AnswerError
+from ..._answers.store.stream import Incarnation, Stream
 from .._deltas import with_overlap
 from .._json import serialize
 from .._records import Record, is_checkpoint, replay

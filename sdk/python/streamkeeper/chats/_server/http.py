@@ -10,10 +10,10 @@ from typing import Any
 
 from ..._answers.application import released
 from ..._answers.asgi.inbox import Send
+from ..._answers.errors import AnswerError
+from ..._answers.options import Options
 from ..._answers.reader import LIVE_HEADERS, Deliver, pull
 from ..._answers.responses import packages_of, scope_of
-from ..._client.errors import AnswerError
-from ..._client.options import Options
 from .._errors import ChatError, invalid
 from .._json import Members, parse, serialize
 from .history import HistoryGap

@@ -11,9 +11,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple, TypeVar
 
-from ..._client.errors import AnswerError
+from ..._answers.errors import AnswerError
+from ..._answers.store.stream import MISSING, START, Incarnation, Page, Stream
 from ..._client.responses import Reply
-from ..._client.stream import MISSING, START, Incarnation, Page, Stream
 from .._json import as_stored, is_equal, serialize
 from .._records import EMPTY, Record
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from ..._client.errors import AnswerError
+from ..._answers.errors import AnswerError
 from .._deltas import with_overlap
 from .._extensions import with_answers
 from .._json import as_stored

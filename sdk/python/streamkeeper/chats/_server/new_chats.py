@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 
-from ..._client.stream import Incarnation, Stream
+from ..._answers.store.stream import Incarnation, Stream
 from .log import Log
 
 _POLL_SECONDS = 1.0

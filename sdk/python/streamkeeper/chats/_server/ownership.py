@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Literal, NamedTuple
 
 from ..._answers.framing import kind_of
-from ..._client.stream import MISSING, START, Incarnation, Stream
+from ..._answers.store.stream import MISSING, START, Incarnation, Stream
 from .._json import member
 from .._records import EMPTY, Record, names_run, replay, run_of
 from .address import Address

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import asyncio
 
+from ..._answers.errors import AnswerError
 from ..._answers.names import spare_of
-from ..._client.errors import AnswerError
-from ..._client.stream import Stream
+from ..._answers.store.stream import Stream
 from .._order import Row, filter_value_of, page_of
 from .._rules import title_of
 from .._types import ChatPage, Message

@@ -9,9 +9,9 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Literal
 
+from ..._answers.errors import AnswerError
 from ..._answers.events import CONTENT_TYPE, OPENING, Splitter, ending_of, last_event
-from ..._client.errors import AnswerError
-from ..._client.stream import MISSING, Incarnation, Page
+from ..._answers.store.stream import MISSING, Incarnation, Page
 from .._json import is_deeper, parse
 from .._metadata import metadata_of
 from .._records import Record

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from ..._answers.application import call_hook
-from ..._client.errors import AnswerError
+from ..._answers.errors import AnswerError
 from ..._client.tasks import spawn
 from .._json import as_stored, member, serialize
 from .._records import Record, is_turn

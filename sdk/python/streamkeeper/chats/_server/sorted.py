@@ -16,8 +16,8 @@ import re
 import time
 from typing import NamedTuple
 
-from ..._client.errors import AnswerError
-from ..._client.stream import MISSING, START, Stream
+from ..._answers.errors import AnswerError
+from ..._answers.store.stream import MISSING, START, Stream
 from .._json import member
 from .._order import STRIDE, Order, Row, chats_after, cursor_of, filter_value_of, rank_of, start_of
 from .log import request

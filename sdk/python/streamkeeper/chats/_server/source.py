@@ -8,11 +8,11 @@ import re
 from collections.abc import AsyncIterable, Callable
 from typing import Any
 
+from ..._answers.errors import AnswerError
 from ..._answers.events import Splitter
 from ..._answers.framing import is_cut, kind_of
 from ..._answers.recorder import Recorder
 from ..._answers.values import as_bytes, encode
-from ..._client.errors import AnswerError
 from .._extensions import events_are_text
 from .._json import parse
 from .._types import ChatFormat

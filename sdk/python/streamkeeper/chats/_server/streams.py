@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ..._client.errors import AnswerError
-from ..._client.stream import MISSING, Stream
+from ..._answers.errors import AnswerError
+from ..._answers.store.stream import MISSING, Stream
 from .log import request
 
 

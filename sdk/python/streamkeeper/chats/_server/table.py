@@ -14,10 +14,10 @@ import json
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from ..._answers.errors import AnswerError
 from ..._answers.names import spare_of
-from ..._client.errors import AnswerError
+from ..._answers.store.stream import MISSING, Incarnation, Stream
 from ..._client.responses import Reply
-from ..._client.stream import MISSING, Incarnation, Stream
 from .._json import Members, member, pick, serialize
 from .._order import Row, sorted_rows
 from .log import JSON_TYPE, read_all, request, tail_of, trim, until_decided

@@ -11,8 +11,8 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection
 from typing import NamedTuple
 
-from ..._client.errors import AnswerError
-from ..._client.stream import Incarnation
+from ..._answers.errors import AnswerError
+from ..._answers.store.stream import Incarnation
 from ..._client.tasks import spawn
 from .._deltas import with_overlap
 from .._errors import ChatError

@@ -6,9 +6,9 @@ import asyncio
 from dataclasses import replace
 
 from ..._answers.application import own_resources
+from ..._answers.errors import AnswerError
 from ..._answers.recorder import Recorder
-from ..._client.errors import AnswerError
-from ..._client.stream import Incarnation
+from ..._answers.store.stream import Incarnation
 from ..._client.tasks import spawn
 from .._json import copy_of, is_equal
 from .._records import Record, is_turn, mark_unexplained, prompt_of

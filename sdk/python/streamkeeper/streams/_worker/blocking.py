@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import NoReturn
 
-from ..._answers.sync.loop import call
+from ..._client.loop import call
 from .run import Run
 from .subscription import SubscriptionClient
 from .values import Settings, WorkBatch

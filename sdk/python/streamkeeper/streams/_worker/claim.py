@@ -9,12 +9,13 @@ import math
 import time
 from collections.abc import Iterator
 
-from .._errors import StreamError
+from ..._client.failure import Failure
+from .._errors import earliest_offset_of, stream_error
 from .._one import OneStream
 from .._types import Batch
 from .lease import Lease
-from .subscription import SubscriptionClient, retry_after_of
-from .unfinished import Failure, Item, Unfinished
+from .subscription import SubscriptionClient
+from .unfinished import Item, Setback, Unfinished
 from .values import Failed, Handler, Settings, Skipped, work_batch
 
 _RETRIES_SECONDS = 1.0
@@ -48,9 +49,10 @@ class Claim:
     def confirmed(self, stream: str, offset: str) -> None:
         self._unfinished.confirm(stream, offset)
 
-    def refused(self, stream: str, error: StreamError) -> None:
+    def refused(self, stream: str, failure: Failure) -> None:
         self._refused.add(stream)
-        self._report(stream, error, self._unfinished.refuse(stream, time.monotonic()))
+        setback = self._unfinished.refuse(stream, time.monotonic())
+        self._report(stream, stream_error(failure), setback)
 
     async def work(self) -> None:
         """Ends when no handler is running any more, even if it is cancelled."""
@@ -101,12 +103,12 @@ class Claim:
             page = None
             try:
                 page = await self._read(path, reader)
-            except StreamError as error:
-                if error.code != "trimmed" or not error.earliest_offset:
-                    return self._unreadable(item, cursor, error)
+            except Failure as failure:
+                if failure.code != "trimmed" or not (earliest := earliest_offset_of(failure)):
+                    return self._unreadable(item, cursor, failure)
                 # Removed data is acknowledged, or it would remain pending.
-                self._settings.on_event(Skipped(path, cursor, error.earliest_offset))
-                reader = OneStream(error.earliest_offset, waits_for_stream=False)
+                self._settings.on_event(Skipped(path, cursor, earliest))
+                reader = OneStream(earliest, waits_for_stream=False)
             if page and not await self._handle(path, cursor, page):
                 return
             if reader.offset <= cursor:
@@ -143,15 +145,15 @@ class Claim:
         while True:
             try:
                 return await self._client.read(path, reader)
-            except StreamError as error:
-                if error.status != 429:
+            except Failure as failure:
+                if not failure.is_rate_limit:
                     raise
-                await asyncio.sleep(max(retry_after_of(error), self.lease.retry_seconds))
+                await asyncio.sleep(max(failure.retry_after, self.lease.retry_seconds))
 
-    def _unreadable(self, item: Item, cursor: str, error: StreamError) -> None:
-        self._is_offline |= not error.status
-        if error.code not in ("deleted", "replaced") or self._unfinished.has_failed(item.path):
-            return self._fail(item.path, cursor, error)
+    def _unreadable(self, item: Item, cursor: str, failure: Failure) -> None:
+        self._is_offline |= not failure.own_reply
+        if failure.code not in ("deleted", "replaced") or self._unfinished.has_failed(item.path):
+            return self._fail(item.path, cursor, stream_error(failure))
         self._settings.on_event(Skipped(item.path, cursor, item.tail))
         # The subscription may name the stream until it learns of the deletion.
         self._unfinished.fail(item.path, cursor, time.monotonic())
@@ -165,5 +167,5 @@ class Claim:
     def _fail(self, path: str, cursor: str, error: Exception) -> None:
         self._report(path, error, self._unfinished.fail(path, cursor, time.monotonic()))
 
-    def _report(self, path: str, error: Exception, failure: Failure) -> None:
-        self._settings.on_event(Failed(path, error, failure.count, failure.pause))
+    def _report(self, path: str, error: Exception, setback: Setback) -> None:
+        self._settings.on_event(Failed(path, error, setback.count, setback.pause))

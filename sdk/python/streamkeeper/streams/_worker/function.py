@@ -7,13 +7,11 @@ import inspect
 import ssl
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from contextlib import suppress
 from typing import Any, overload
 
-from ..._client.options import Access
+from ..._client.loop import running_loop
 from ..._client.tasks import logger
 from .._callbacks import guarded, warn_of_status
-from .._session import parse_headers
 from .._types import Status
 from .blocking import run_blocking
 from .run import Run
@@ -121,8 +119,7 @@ def work(
         raise ValueError("`concurrency` must be a whole number above 0")
     if not retry_pause > 0:
         raise ValueError("`retry_pause` must be seconds above 0")
-    fixed = {} if callable(headers) else parse_headers(headers)
-    client = SubscriptionClient(url, headers, Access(fixed, tls, trust_env))
+    client = SubscriptionClient(url, headers, tls, trust_env)
     settings = Settings(
         create,
         concurrency,
@@ -134,8 +131,7 @@ def work(
     )
     if inspect.iscoroutinefunction(handler):
         return Run(client, handler, settings).until_stopped()
-    with suppress(RuntimeError):
-        asyncio.get_running_loop()
+    if running_loop():
         raise TypeError("a plain `handler` would block the event loop: define it with `async def`")
     run_blocking(client, handler, settings)
     return None

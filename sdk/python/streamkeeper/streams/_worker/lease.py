@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Protocol
 
-from .._errors import StreamError
+from ..._client.failure import Failure
 from .subscription import Claimed, SubscriptionClient, refusal_of
 
 _MAX_ACKS = 250
@@ -23,7 +23,7 @@ _GATHER_SECONDS = 0.02
 class Listener(Protocol):
     def confirmed(self, stream: str, offset: str) -> None: ...
 
-    def refused(self, stream: str, error: StreamError) -> None: ...
+    def refused(self, stream: str, failure: Failure) -> None: ...
 
 
 class Lease:
@@ -55,7 +55,7 @@ class Lease:
         self._has_news.set()
 
     async def keep(self, listener: Listener) -> bool:
-        """Runs until `finish`, and returns whether more work may be pending. Raises a `StreamError`
+        """Runs until `finish`, and returns whether more work may be pending. Raises a `Failure`
         if the lease is lost.
         """
         limit = _MAX_ACKS
@@ -63,15 +63,15 @@ class Lease:
             await self._until_due()
             if self.seconds_left <= 0:
                 message = f"the lease of {self._period:g} s was not extended in time"
-                raise StreamError("unavailable", message)
+                raise Failure("unavailable", message)
             acks = dict(islice(self._pending.items(), limit))
             is_done = self._finishing.is_set() and len(acks) == len(self._pending)
             try:
                 has_more = await self._send(acks, is_done, listener)
                 if is_done:
                     return has_more
-            except StreamError as error:
-                refusal = refusal_of(error)
+            except Failure as failure:
+                refusal = refusal_of(failure)
                 if refusal == "FENCED" and is_done:
                     # An attempt whose response was lost may have ended the lease.
                     return True
@@ -82,12 +82,13 @@ class Lease:
                     limit = _MAX_ACKS
                     [stream] = acks
                     del self._pending[stream]
-                    listener.refused(stream, error)
-                elif error.code == "unavailable" and refusal != "FENCED":
+                    listener.refused(stream, failure)
+                elif failure.code == "unavailable" and refusal != "FENCED":
                     await asyncio.sleep(min(self.retry_seconds, self.seconds_left))
                 else:
                     # An error may concern only this lease. The next claim reveals a permanent one.
-                    raise StreamError("unavailable", f"the lease has ended. {error}") from error
+                    message = f"the lease has ended. {failure}"
+                    raise Failure("unavailable", message) from failure.__cause__
 
     async def _until_due(self) -> None:
         if not self._finishing.is_set() and not self._pending:
@@ -109,7 +110,7 @@ class Lease:
             async with asyncio.timeout(seconds):
                 has_more = await self._client.acknowledge(self._claimed, acks, is_done)
         except TimeoutError as cause:
-            raise StreamError("unavailable", "the server does not answer") from cause
+            raise Failure("unavailable", "the server does not answer") from cause
         self._extended_at = sent_at
         for stream, offset in acks.items():
             if self._pending[stream] == offset:

@@ -6,13 +6,13 @@ import asyncio
 import time
 from contextlib import aclosing, suppress
 
-from .._errors import StreamError
-from .._reader import Verdict
-from .._retries import Retries
-from .._types import Status
+from ..._client.failure import Failure
+from ..._client.retry import ENDLESS, Retries, retry
+from .._callbacks import StatusReporter
+from .._errors import stream_error
 from .claim import Claim
 from .lease import Lease
-from .subscription import SubscriptionClient, retry_after_of
+from .subscription import SubscriptionClient
 from .unfinished import Unfinished
 from .values import Handler, Settings
 
@@ -34,12 +34,11 @@ class Run:
         self._handler = handler
         self._settings = settings
         self._unfinished = Unfinished(settings.retry_pause)
-        self._retries = Retries()
+        self._retries = Retries(ENDLESS)
+        self._status = StatusReporter(settings.on_status)
         self._to_create = settings.create
         """A subscription that is deleted later stays deleted."""
         self._hold_seconds = _FIRST_HOLD_SECONDS
-        self._reported: str | None = None
-        """The message of the last reported error, or "" for a connection."""
         self._claiming: asyncio.Future[Claim | None] | None = None
         """The current claim. It outlives a cancellation, so that its work can be released."""
 
@@ -54,7 +53,7 @@ class Run:
         finally:
             loop.cancel()
             await asyncio.gather(loop, return_exceptions=True)
-            with suppress(StreamError, TimeoutError):
+            with suppress(Failure, TimeoutError):
                 # Before Python 3.11.3, `asyncio.timeout` does not work in a cancelled task.
                 await asyncio.wait_for(self._release(), _STOP_SECONDS)
 
@@ -65,17 +64,15 @@ class Run:
             await claim.lease.keep(claim)
 
     async def _until_refused(self) -> None:
-        while True:
-            try:
-                return await self._follow_wakes()
-            except StreamError as failure:
-                self._claiming = None
-                pause, error = self._retries.after(
-                    Verdict(failure), is_live=False, has_advanced=False, seconds=0
-                )
-                if error:
-                    self._report(Status(False, error))
-                await asyncio.sleep(pause + retry_after_of(failure))
+        try:
+            await retry(self._retries, self._follow_wakes, self._note_retry)
+        except Failure as failure:
+            self._claiming = None
+            raise stream_error(failure) from failure.__cause__
+
+    def _note_retry(self, failure: Failure) -> None:
+        self._claiming = None
+        self._status.retrying(failure)
 
     async def _follow_wakes(self) -> None:
         """Claims work after each wake, until the worker is stopped."""
@@ -84,7 +81,7 @@ class Run:
         self._to_create = None
         # The first batch is empty, so no wake after the first claim is missed. That claim finds the
         # work of earlier wakes.
-        async with aclosing(self._client.wakes(self._report)) as wakes:
+        async with aclosing(self._client.wakes(self._status.report)) as wakes:
             async for _ in wakes:
                 has_more = True
                 while has_more:
@@ -92,7 +89,7 @@ class Run:
                         return
                     has_more = await self._claim_and_work()
                     self._claiming = None
-                self._retries = Retries()
+                self._retries.reset()
 
     async def _claim(self) -> Claim | None:
         claimed_at = time.monotonic()
@@ -126,16 +123,9 @@ class Run:
         await claim.work()
         if claim.has_progressed:
             self._hold_seconds = _FIRST_HOLD_SECONDS
-            self._retries = Retries()
+            self._retries.reset()
             return
         # The server wakes all workers as soon as the lease ends, so they would spin.
         next_retry = self._unfinished.next_retry(claim.lease.items) - time.monotonic()
         await asyncio.sleep(min(next_retry, self._hold_seconds))
         self._hold_seconds = min(2 * self._hold_seconds, _LONGEST_HOLD_SECONDS)
-
-    def _report(self, status: Status) -> None:
-        """Reports a change of the status."""
-        message = str(status.error) if status.error else ""
-        if message != self._reported:
-            self._reported = message
-            self._settings.on_status(status)

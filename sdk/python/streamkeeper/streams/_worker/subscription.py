@@ -4,23 +4,23 @@ unknown, or let one stream delay the others.
 
 from __future__ import annotations
 
-import inspect
 import json
 import re
+import ssl
 from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import aclosing
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import httpx
 
-from ..._client.errors import AnswerError
-from ..._client.options import Access
+from ..._client.credentials import Access, Credentials, parse_url
+from ..._client.failure import Failure
 from ..._client.request import attempt
-from ..._client.responses import Reply, Request
-from .._errors import Detour, StreamError, error_of
+from ..._client.responses import LIMIT_SECONDS, Reply, Request
+from .._errors import Detour, StreamError, about_stream
 from .._functions import follow
 from .._one import OneStream
-from .._session import parse_headers, parse_url
 from .._types import Batch, Status
 from .unfinished import Item
 from .values import Subscription
@@ -46,32 +46,21 @@ class Claimed(NamedTuple):
     items: list[Item]
 
 
-def _reply_of(error: StreamError) -> Reply | None:
-    return error.__cause__.reply if isinstance(error.__cause__, AnswerError) else None
-
-
-def refusal_of(error: StreamError) -> object:
+def refusal_of(failure: Failure) -> object:
     """The protocol's code for a failed request, such as `FENCED`."""
-    reply = _reply_of(error)
-    described = reply.member("error") if reply else None
+    described = failure.own_reply.member("error") if failure.own_reply else None
     return described.get("code") if isinstance(described, dict) else None
 
 
-def retry_after_of(error: StreamError) -> float:
-    """The seconds that the server has asked a failed request to wait."""
-    reply = _reply_of(error)
-    return reply.retry_after if reply else 0
-
-
 class SubscriptionClient:
-    def __init__(self, url: str, headers: Any, access: Access) -> None:
-        found = _SUBSCRIPTION_URL.fullmatch(str(parse_url(url)))
+    def __init__(self, url: str, headers: Any, tls: ssl.SSLContext | None, trust_env: bool) -> None:
+        self._credentials = Credentials(parse_url(url), headers, tls, trust_env)
+        found = _SUBSCRIPTION_URL.fullmatch(self._credentials.initial.url)
         if not found:
             raise ValueError("`url` must end with /__ds/subscriptions/ID, and have no query")
         self._url = found[0]
         self._base = found[1]
         self._headers = headers
-        self._access = access
 
     async def create(self, subscription: Subscription) -> None:
         await self._ensure_wake_stream(self._url_of(subscription.wake_stream))
@@ -90,39 +79,39 @@ class SubscriptionClient:
         """It looks first, because a worker may lack the grant `create`."""
         try:
             found = await self._send("GET", f"{url}?offset=now")
-        except StreamError as error:
-            if error.code != "not_found":
+        except Failure as failure:
+            if failure.code != "not_found":
                 raise
             headers = {**_JSON, "stream-retention-max-messages": _KEPT_WAKES}
             await self._send("PUT", url, headers, accept=(409,))
             found = await self._send("GET", f"{url}?offset=now")
         if not found.headers.get("content-type", "").startswith("application/json"):
-            raise StreamError("refused", f"the wake stream {url} must be a JSON stream")
+            raise Failure("refused", f"the wake stream {url} must be a JSON stream")
 
     async def wakes(self, on_status: Callable[[Status], None]) -> AsyncGenerator[None, None]:
         """Yields at once, and then after each wake. It ends only with an error."""
         name = (await self._send("GET", f"{self._url}?limit=1", result="id")).member("wake_stream")
         if not isinstance(name, str):
-            raise StreamError("refused", f"{self._url} delivers by webhook, so it has no workers")
-        batches = follow(
+            raise Failure("refused", f"{self._url} delivers by webhook, so it has no workers")
+        access = self._credentials.initial.access
+        follower = follow(
             self._url_of(name),
             offset="now",
             headers=self._headers,
             on_status=on_status,
-            tls=self._access.tls,
-            trust_env=self._access.trust_env,
-        ).__aiter__()
+            tls=access.tls,
+            trust_env=access.trust_env,
+        )
         try:
-            async for _ in batches:
-                yield
+            async with aclosing(follower.__aiter__()) as batches:
+                async for _ in batches:
+                    yield
         except StreamError as cause:
             if cause.code not in ("trimmed", "replaced"):
                 raise
             # The next claim finds the work of all lost wakes.
-            raise StreamError("unavailable", str(cause)) from cause
-        finally:
-            await batches.aclose()
-        raise StreamError("closed", f"the wake stream {self._url_of(name)} was closed")
+            raise Failure("unavailable", str(cause)) from cause
+        raise Failure("closed", f"the wake stream {self._url_of(name)} was closed")
 
     async def claim(self, worker: str) -> Claimed | None:
         """`None` if there is no work, or another worker has it. A wake announces further work."""
@@ -130,8 +119,8 @@ class SubscriptionClient:
             reply = await self._send(
                 "POST", f"{self._url}/claim", _JSON, {"worker": worker}, "token"
             )
-        except StreamError as error:
-            if refusal_of(error) in ("NO_PENDING_WORK", "ALREADY_CLAIMED"):
+        except Failure as failure:
+            if refusal_of(failure) in ("NO_PENDING_WORK", "ALREADY_CLAIMED"):
                 return None
             raise
         claimed = json.loads(reply.body)
@@ -168,13 +157,14 @@ class SubscriptionClient:
                 reply = await self._send("GET", f"{url}?{plan.query}")
                 if batch := reader.take_page(reply.headers, reply.body):
                     return batch
-            except (StreamError, Detour) as error:
+            except (Failure, Detour) as error:
                 failure = reader.end(error, has_response=True, is_inside_event=False).failure
-                if isinstance(failure, StreamError):
+                if isinstance(failure, Failure):
                     raise failure from error.__cause__
             except (ValueError, RecursionError) as cause:
+                # The response shows that the server is there, so the other streams are still read.
                 message = f"GET {url}: the response is malformed"
-                raise StreamError("unavailable", message, 200) from cause
+                raise Failure("unavailable", message, Reply(200, {})) from cause
         return None
 
     def _url_of(self, name: str) -> str:
@@ -189,31 +179,25 @@ class SubscriptionClient:
         result: str | None = None,
         accept: tuple[int, ...] = (),
     ) -> Reply:
-        async def renew() -> tuple[str, Mapping[str, str]]:
-            given = self._headers()
-            return url, parse_headers(await given if inspect.isawaitable(given) else given)
-
         data = b"" if body is None else json.dumps(body).encode()
-        request = Request(
-            method,
-            url,
-            headers or {},
-            data,
-            accept=accept,
-            result=result,
-            is_endless=True,
-            renew=renew if callable(self._headers) else None,
-        )
-        cause = await attempt(self._access, request)
-        if not isinstance(cause, AnswerError):
-            return cause
-        if not cause.reply:
-            raise StreamError("unavailable", str(cause)) from cause
-        plain_url = url.partition("?")[0]
-        refused = error_of(cause.reply)
-        if plain_url == self._url and cause.reply.problem == "not_found":
-            refused = StreamError("refused", _NO_SUBSCRIPTIONS, refused.status)
-        is_missing = cause.reply.problem == "subscription_not_found"
-        code = "not_found" if is_missing else refused.code
-        message = f"{method} {plain_url}: {refused}"
-        raise StreamError(code, message, refused.status, refused.earliest_offset) from cause
+        request = Request(method, url, headers or {}, data, accept, result, is_endless=True)
+        try:
+            return await attempt(await self._access(), request)
+        except Failure as failure:
+            plain_url = url.partition("?")[0]
+            known = self._explain(failure, plain_url)
+            raise known.restated(message=f"{method} {plain_url}: {known}") from failure.__cause__
+
+    async def _access(self) -> Access:
+        if self._credentials.is_fixed:
+            return self._credentials.initial.access
+        return (await self._credentials.renew(LIMIT_SECONDS)).access
+
+    def _explain(self, failure: Failure, url: str) -> Failure:
+        """Adds what only a worker knows about a failure."""
+        problem = failure.own_reply.problem if failure.own_reply else None
+        if problem == "not_found" and url == self._url:
+            return failure.restated("refused", _NO_SUBSCRIPTIONS)
+        if problem == "subscription_not_found":
+            return failure.restated("not_found")
+        return about_stream(failure)

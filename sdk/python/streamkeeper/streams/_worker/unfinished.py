@@ -28,7 +28,9 @@ class Item(NamedTuple):
 
 
 @dataclass
-class Failure:
+class Setback:
+    """The failures of a stream at one cursor."""
+
     cursor: str
     count: int
     pause: float
@@ -46,7 +48,7 @@ class _Unconfirmed:
 class Unfinished:
     def __init__(self, first_pause: float) -> None:
         self._first_pause = first_pause
-        self._failures: dict[str, Failure] = {}
+        self._failures: dict[str, Setback] = {}
         self._unconfirmed: dict[str, _Unconfirmed] = {}
 
     def plan(self, items: list[Item], now: float) -> list[Item]:
@@ -79,17 +81,17 @@ class Unfinished:
     def has_failed(self, path: str) -> bool:
         return path in self._failures
 
-    def fail(self, path: str, cursor: str, now: float) -> Failure:
+    def fail(self, path: str, cursor: str, now: float) -> Setback:
         """Records a failure at a cursor."""
         count = 1
         pause = self._first_pause
         if (last := self._failures.get(path)) and last.cursor == cursor:
             count = last.count + 1
             pause = max(min(2 * last.pause, _LONGEST_PAUSE_SECONDS), pause)
-        failure = self._failures[path] = Failure(cursor, count, pause, now + pause, now)
+        failure = self._failures[path] = Setback(cursor, count, pause, now + pause, now)
         return failure
 
-    def refuse(self, path: str, now: float) -> Failure:
+    def refuse(self, path: str, now: float) -> Setback:
         """Like `fail`, for an acknowledgement that the server has refused."""
         failure = self.fail(path, self._unconfirmed[path].start, now)
         if failure.count >= _MAX_REFUSALS:

@@ -1,9 +1,9 @@
 """A writer that stores each message once and in order.
 
 `claim` binds the writer to one incarnation of its stream, and starts an epoch of its producer.
-`sender` then numbers the appends, and repeats each until the server answers; `link` decides what a
-failure means. An append carries the count of all messages so far as its note, so the next claim
-learns exactly what is stored.
+`sender` then numbers the appends, and `link` repeats each until the server answers. An append
+carries the count of all messages so far as its note, so the next claim learns exactly what is
+stored.
 
 All of this runs in the background loop, also for `async with`, so messages travel while the
 caller's code blocks. Only `Sender.add` runs in the caller's thread.

@@ -7,9 +7,10 @@ import secrets
 from collections.abc import Collection
 from typing import Literal, NamedTuple
 
+from ..._client.failure import Failure
+from ..._client.incarnation import creation_headers
 from ..._client.responses import Reply
-from ..._client.stream import creation_headers
-from .link import Link
+from .link import Link, failure_of
 
 _NO_CLAIMS = 400
 """The status with which a server without claims refuses the empty append."""
@@ -92,7 +93,7 @@ class Claimant:
                 break
             # With the same epoch, a rival has received the same offer, and has taken it first.
             if epoch_of(taken) != epoch:
-                raise self._link.refusal(taken)
+                raise failure_of(taken)
             offer = await self._send(0, 0, (_NO_CLAIMS,))
         return self._result("guessed", guess_above(0), 0, None)
 
@@ -111,7 +112,7 @@ class Claimant:
             headers["stream-incarnation"] = self._incarnation_id
         reply = await self._link.request("POST", headers, accept=accept)
         if reply.problem == "invalid_producer":
-            raise self._link.refusal(reply)
+            raise failure_of(reply)
         return reply
 
     async def _create(self, lacks_claims: bool) -> None:
@@ -129,11 +130,10 @@ class Claimant:
         if not self._incarnation_id:
             self._incarnation_id = reply.headers.get("stream-incarnation")
             self._batch_name = reply.headers.get("stream-batch-name")
-            self._link.has_error_codes = bool(self._incarnation_id)
 
     def _check_replay(self, count: int | None) -> None:
         if count is None and self._settings.replay:
-            raise self._link.error(
+            raise Failure(
                 "refused",
                 "`replay` needs the count of this `name`, which is unknown: the server does not "
                 "count, or another client has written with that name",

@@ -11,16 +11,14 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
-from ..._client.errors import AnswerError
-from ..._client.exchange import NotFromServer
-from ..._client.options import Access
+from ..._client.credentials import Credentials, Target, parse_url
+from ..._client.failure import Failure, refusal
 from ..._client.request import attempt
 from ..._client.responses import Reply, Request
+from ..._client.retry import ENDLESS, Retries, retry
 from ..._client.tasks import logger, run_in_pool, spawn
-from .._errors import StreamError, StreamErrorCode, error_of
-from .._reader import Verdict
-from .._retries import Retries
-from .._session import parse_headers, parse_url
+from .._callbacks import StatusReporter, warn_of_status
+from .._errors import StreamError, about_stream, stream_error
 from .._types import Status
 
 FRESH_SECONDS = 1.0
@@ -29,15 +27,12 @@ FRESH_SECONDS = 1.0
 _POLL_SECONDS = 0.1
 """Time after which a writer notices that the application's event loop has stopped."""
 
-_AMBIGUOUS = (400, 409, 412)
-"""Statuses that other servers of the protocol send in plain text, but so may a proxy."""
-
 
 def _stream_url(url: Any) -> str:
     """A query may be a credential. Without a parameter it is rather the end of a name, and writers
     of different names would share a stream.
     """
-    text = str(parse_url(url))
+    text = parse_url(url)
     _, mark, query = text.partition("?")
     if mark and "=" not in query:
         raise ValueError("the query of `url` has no `name=value`. In a name, write `?` as `%3F`")
@@ -54,42 +49,32 @@ class Link:
         tls: ssl.SSLContext | None,
         trust_env: bool,
     ) -> None:
-        self.url = "the stream" if callable(url) else _stream_url(url)
-        self.access = Access({} if callable(headers) else parse_headers(headers), tls, trust_env)
+        self._credentials = Credentials(url, headers, tls, trust_env, _stream_url)
+        self.target = self._credentials.initial
         """It is replaced when the address or the credentials change."""
         self.limit = limit
-        self.has_error_codes = False
-        """Whether the server is known to be Streamkeeper, whose refusals all have an error code."""
         self.has_doubt = False
         """Whether an attempt that has failed may have been stored, or may still be."""
         self.caller_loop: asyncio.AbstractEventLoop | None = None
         """The loop of `async with`, to which the application's async functions belong."""
-        self._url_function = url if callable(url) else None
-        self._headers_function = headers if callable(headers) else None
-        self._is_fixed = not (callable(url) or callable(headers))
         self._on_status = on_status
+        self._status = StatusReporter(self._report)
         self._context = contextvars.copy_context()
         self._renewed_at = -math.inf
-        self._reported: str | None = None
 
     @property
     def is_fresh(self) -> bool:
-        """Whether a shared request may use `url` and `access` as they are."""
-        return self._is_fixed or time.monotonic() - self._renewed_at < FRESH_SECONDS
+        """Whether a shared request may use `target` as it is."""
+        return self._credentials.is_fixed or time.monotonic() - self._renewed_at < FRESH_SECONDS
 
-    async def renew(self) -> tuple[str, Mapping[str, str]]:
-        """Calls the functions `url` and `headers`."""
-        url = self.url
-        headers = self.access.headers
-        if self._url_function:
-            url = _stream_url(await self._call(self._url_function))
-        if self._headers_function:
-            headers = parse_headers(await self._call(self._headers_function))
-        if url != self.url or headers != self.access.headers:
-            self.url = url
-            self.access = Access(headers, self.access.tls, self.access.trust_env)
-        self._renewed_at = time.monotonic()
-        return url, headers
+    async def renew(self, seconds: float) -> Target:
+        """Calls the functions `url` and `headers`, if there are any."""
+        if not self._credentials.is_fixed:
+            target = await self._credentials.renew(seconds, self._call)
+            if target != self.target:
+                self.target = target
+            self._renewed_at = time.monotonic()
+        return self.target
 
     async def request(
         self,
@@ -99,66 +84,35 @@ class Link:
         accept: Collection[int] = (),
     ) -> Reply:
         """Repeats a request until it succeeds, or the server sends a status of `accept`. Raises
-        any other refusal.
+        any other refusal as a `Failure`.
         """
-        renew = None if self._is_fixed else self.renew
-        wanted = Request(
-            method,
-            self.url,
-            headers,
-            body,
-            limit=self.limit,
-            renew=renew,
-            is_endless=True,
-            is_bulk=True,
-        )
-        retries = Retries()
-        while isinstance(outcome := await attempt(self.access, wanted), AnswerError):
-            cause = outcome.__cause__
-            reply = cause.reply if isinstance(cause, NotFromServer) else outcome.reply
-            error = self._explain(outcome)
-            if reply and error.code != "unavailable" and reply.status in accept:
-                outcome = reply
-                break
-            self.has_doubt |= error.code == "unavailable" and error.status != 429
-            pause, reason = retries.after(
-                Verdict(error), is_live=False, has_advanced=False, seconds=0
+
+        async def send() -> Reply:
+            url, access = await self.renew(self.limit)
+            request = Request(
+                method, url, headers, body, accept, limit=self.limit, is_endless=True, is_bulk=True
             )
-            if reason:
-                self._report(reason)
-            await asyncio.sleep(pause + (reply.retry_after if reply else 0))
-        self._report(None)
-        return outcome
+            return await attempt(access, request)
 
-    def refusal(self, reply: Reply) -> StreamError:
-        error = error_of(reply)
-        code = _code_of(reply) or ("deleted" if error.code == "not_found" else error.code)
-        return self.error(code, str(error), reply.status)
+        try:
+            reply = await retry(Retries(ENDLESS), send, self._note_retry)
+        except Failure as failure:
+            raise _for_writer(failure) from failure.__cause__
+        self._status.connected()
+        return reply
 
-    def error(self, code: StreamErrorCode, detail: str, status: int | None = None) -> StreamError:
+    def error(self, failure: Failure) -> StreamError:
+        """The error that the application receives."""
+        return stream_error(failure, self._prefix)
+
+    @property
+    def _prefix(self) -> str:
         # The query may contain a credential.
-        return StreamError(code, f"Cannot write {self.url.partition('?')[0]}: {detail}", status)
+        return f"Cannot write {self.target.url.partition('?')[0] or 'the stream'}: "
 
-    def _explain(self, failure: AnswerError) -> StreamError:
-        reply = failure.reply
-        if reply and not self._is_from_proxy(reply):
-            return self.refusal(reply)
-        cause = failure.__cause__
-        if isinstance(cause, NotFromServer):
-            detail = str(cause)
-        else:
-            detail = repr(cause) if cause else f"{failure.status} from a proxy"
-        error = self.error("unavailable", detail, failure.status)
-        error.__cause__ = cause
-        return error
-
-    def _is_from_proxy(self, reply: Reply) -> bool:
-        if reply.status not in _AMBIGUOUS:
-            return False
-        content_type = reply.headers.get("content-type", "")
-        if reply.problem and content_type.startswith("application/problem+json"):
-            return False
-        return self.has_error_codes or content_type.startswith("text/html")
+    def _note_retry(self, failure: Failure) -> None:
+        self.has_doubt |= failure.code == "unavailable" and not failure.is_rate_limit
+        self._status.retrying(failure, self._prefix)
 
     async def _call(self, function: Callable[[], Any]) -> Any:
         """A function that blocks must not stop the other writers."""
@@ -185,20 +139,26 @@ class Link:
             raise RuntimeError("its event loop has ended")
         return done.result()
 
-    def _report(self, error: StreamError | None) -> None:
-        """Reports a change of the status."""
-        message = str(error) if error else ""
-        if message == self._reported:
-            return
-        self._reported = message
+    def _report(self, status: Status) -> None:
         if self._on_status:
-            telling = _tell(self._on_status, Status(error is None, error))
-            spawn(self._in_caller_loop(telling), _log_failed_callback)
-        elif error:
-            logger.warning("Trying again. %s", error)
+            spawn(self._in_caller_loop(_tell(self._on_status, status)), _log_failed_callback)
+        else:
+            warn_of_status(status)
 
 
-def _code_of(reply: Reply) -> StreamErrorCode | None:
+def failure_of(reply: Reply) -> Failure:
+    """The failure for a response that a writer has accepted, but cannot use."""
+    return _for_writer(refusal(reply, is_endless=True))
+
+
+def _for_writer(failure: Failure) -> Failure:
+    failure = about_stream(failure)
+    if failure.code == "not_found":
+        return failure.restated("deleted")
+    return failure.restated(_code_of(failure.reply) if failure.reply else None)
+
+
+def _code_of(reply: Reply) -> str | None:
     """The meaning of a refusal for a writer, if it differs from that for a reader. Other servers
     send no error codes, so headers decide.
     """

@@ -7,16 +7,17 @@ from _thread import RLock
 from collections.abc import Callable
 from typing import Any
 
-from ..._client.appender import APPEND_BYTES, Append, Appender, size_of
-from ..._client.batch import Result, batcher
-from ..._client.options import Access
+from ..._client.batcher import Result, batcher
+from ..._client.credentials import Target
+from ..._client.failure import Failure
+from ..._client.incarnation import route_of
+from ..._client.producer import APPEND_BYTES, Append, Producer, size_of
 from ..._client.responses import Reply
-from ..._client.stream import route_of
 from ..._client.tasks import logger, spawn
-from .._errors import StreamError
+from .._errors import StreamError, StreamErrorCode
 from .claim import Claim, Settings, epoch_of, guess_above
 from .format import format_of
-from .link import FRESH_SECONDS, Link
+from .link import FRESH_SECONDS, Link, failure_of
 
 _BUFFER_BYTES = 4 << 20
 
@@ -24,7 +25,7 @@ _PATIENCE_SECONDS = 1.0
 """Time for the application to receive an error from a call, before it is logged."""
 
 
-class Sender(Appender):
+class Sender(Producer):
     """Its coroutines and private methods run in the background loop, the rest in any thread."""
 
     def __init__(self, link: Link, claim: Claim, settings: Settings) -> None:
@@ -44,7 +45,7 @@ class Sender(Appender):
         """Empty messages that needed no append."""
         self._batch: list[bytes] = []
         self._batch_bytes = APPEND_BYTES
-        self._shared_with: Access | None = None
+        self._shared_with: Target | None = None
         self._waiters = 0
         self._is_idle = True
         """Whether the next message must wake the loop."""
@@ -70,14 +71,14 @@ class Sender(Appender):
         with self._lock:
             if self._error or self._is_ended:
                 self.check()
-                raise self._link.error("closed", "this writer has ended")
+                raise self._own_error("closed", "this writer has ended")
             # A message that was refused in the last run has not counted, so it is refused again.
             data = self._format.encode(message)
             if self._to_skip:
                 self._to_skip -= 1
                 return False
             if self._is_closed:
-                self._error = self._link.error("closed", "the stream is closed")
+                self._error = self._own_error("closed", "the stream is closed")
                 self.check()
             # An append needs data or a note.
             if not data and not self._has_notes:
@@ -101,7 +102,7 @@ class Sender(Appender):
         """Ends the copy in the child of a fork, which has no background loop."""
         self._lock = RLock()
         self._reported = self.added
-        self._error = self._link.error("refused", "this writer belongs to the parent process")
+        self._error = self._own_error("refused", "this writer belongs to the parent process")
 
     def check(self) -> None:
         """Raises the error that has ended the writer, if there is one."""
@@ -113,7 +114,7 @@ class Sender(Appender):
         """Logs it once if some of the first messages are not confirmed."""
         if added > max(self.stored, self._reported):
             self._reported = added
-            error = self._error or self._link.error("closed", "the program ends")
+            error = self._error or self._own_error("closed", "the program ends")
             logger.error("%s. Messages that are not confirmed: %d", error, added - self.stored)
 
     async def ready(self) -> None:
@@ -128,9 +129,12 @@ class Sender(Appender):
     async def close(self) -> None:
         """Waits until the stream is closed after the queue, or the writer has failed."""
         if self.is_detached:
-            raise self._link.error("closed", "this writer has ended")
+            raise self._own_error("closed", "this writer has ended")
         self._wants_close = True
         await self._until(lambda: self._is_closed)
+
+    def _own_error(self, code: StreamErrorCode, message: str) -> StreamError:
+        return self._link.error(Failure(code, message))
 
     def _is_full(self) -> bool:
         return self._queue.size + len(self._append.body) > _BUFFER_BYTES
@@ -167,20 +171,20 @@ class Sender(Appender):
     async def _renew_and_send(self) -> None:
         """A shared request has the credentials of its batcher, so they are renewed before it."""
         try:
-            async with asyncio.timeout(FRESH_SECONDS):
-                await self._link.renew()
-        except Exception:
+            await self._link.renew(FRESH_SECONDS)
+        except Failure:
             # A single request calls the function again, and reports its failure.
             self._take_alone()
         else:
             self._send()
 
     def _send(self) -> None:
-        link = self._link
-        if link.access is not self._shared_with:
-            self._shared_with = link.access
-            route = route_of(link.url, self._claim.batch_name)
-            self._share(batcher(link.access, route.url, link.limit) if route else None, route)
+        target = self._link.target
+        if target is not self._shared_with:
+            self._shared_with = target
+            route = route_of(target.url, self._claim.batch_name)
+            shared = batcher(target.access, route.url, self._link.limit) if route else None
+            self._share(shared, route)
         self._submit(is_urgent=self._waiters > 0)
 
     def _take(self) -> Append:
@@ -212,7 +216,7 @@ class Sender(Appender):
             reply = await link.request("POST", self._headers(), body, accept=(403, 409, 413))
             if reply.is_success:
                 break
-            error = link.refusal(reply)
+            error = failure_of(reply)
             if error.code == "closed" and not self._batch:
                 break
             if error.code == "too_large" and len(self._batch) > 1:
@@ -252,10 +256,10 @@ class Sender(Appender):
         self._resume()
 
     def fail(self, error: Exception) -> None:
-        if isinstance(error, StreamError):
-            self._error = error
+        if isinstance(error, Failure):
+            self._error = self._link.error(error)
         else:
-            self._error = self._link.error("refused", f"the append has failed: {error!r}")
+            self._error = self._own_error("refused", f"the append has failed: {error!r}")
             self._error.__cause__ = error
         self._queue.messages.clear()
         self._progress.notify()

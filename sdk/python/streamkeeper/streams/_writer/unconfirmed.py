@@ -2,36 +2,22 @@
 
 from __future__ import annotations
 
-import atexit
 import os
-import threading
 import time
-from contextlib import suppress
 from weakref import ref
 
+from ..._client.exit import EXIT_SECONDS, at_exit
 from .sender import Sender
 
-_EXIT_SECONDS = 25.0
-"""Below the 30 s after which Kubernetes and gunicorn kill a process."""
 _POLL_SECONDS = 0.02
 
 _senders: set[ref[Sender]] = set()
 """The background loop refers to those that have work, or an error to report."""
 
-_registered: set[int] = set()
-"""The processes that call `_finish` at their exit."""
-
 
 def watch(sender: Sender) -> None:
     _senders.add(ref(sender, _senders.discard))
-    if os.getpid() in _registered:
-        return
-    _registered.add(os.getpid())
-    # The first handler runs when the main thread ends, also in a child of `multiprocessing`. The
-    # second runs after the other threads.
-    with suppress(AttributeError, RuntimeError):
-        threading._register_atexit(_finish)  # type: ignore[attr-defined]
-    atexit.register(_finish)
+    at_exit(_finish, again_after_threads=True)
 
 
 def _living() -> list[Sender]:
@@ -41,7 +27,7 @@ def _living() -> list[Sender]:
 def _finish() -> None:
     # Other threads may still add messages, which the second call waits for.
     goals = {sender: sender.added for sender in _living()}
-    deadline = time.monotonic() + _EXIT_SECONDS
+    deadline = time.monotonic() + EXIT_SECONDS
     try:
         for sender, added in goals.items():
             while sender.may_store(added) and time.monotonic() < deadline:

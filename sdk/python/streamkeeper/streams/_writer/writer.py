@@ -8,7 +8,8 @@ import ssl
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
 from typing import Any, TypeVar
 
-from ..._answers.sync.loop import background, call
+from ..._client.failure import Failure
+from ..._client.loop import background, call, running_loop
 from .._types import Status
 from .claim import Claimant, Settings
 from .link import Link
@@ -108,7 +109,7 @@ class Writer:
         self._settings = settings
         self._opened: Sender | None = None
         self._opening = asyncio.Lock()
-        if not _has_running_loop():
+        if not running_loop():
             self._sender()
 
     @property
@@ -175,7 +176,10 @@ class Writer:
         """Runs in the background loop, where the first calls of all threads and tasks meet."""
         async with self._opening:
             if not self._opened:
-                claim = await Claimant(self._link, self._settings).claim()
+                try:
+                    claim = await Claimant(self._link, self._settings).claim()
+                except Failure as failure:
+                    raise self._link.error(failure) from failure.__cause__
                 sender = Sender(self._link, claim, self._settings)
                 watch(sender)
                 self._opened = sender
@@ -236,11 +240,3 @@ class AsyncWriter:
 
 def _in_background(work: Coroutine[Any, Any, T]) -> Awaitable[T]:
     return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, background()))
-
-
-def _has_running_loop() -> bool:
-    try:
-        asyncio.get_running_loop()
-    except RuntimeError:
-        return False
-    return True

@@ -1,17 +1,22 @@
-"""Requests to one stream, repeated while the server is away."""
+"""Requests to one stream, repeated while the server is away. Answers and chats receive a failure of
+the core only from here, as an `AnswerError`.
+"""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
-from urllib.parse import unquote, urlencode
+from urllib.parse import urlencode
 
-from .errors import AnswerError
-from .options import Options
-from .request import refusal, request
-from .responses import MISSING as MISSING
-from .responses import Reply, Request
+from ..._client.failure import Failure, refusal
+from ..._client.incarnation import Route, creation_headers, route_of
+from ..._client.request import attempt
+from ..._client.responses import MISSING as MISSING
+from ..._client.responses import Reply, Request
+from ..._client.retry import Policy, Retries, retry
+from ..errors import AnswerError, answer_error
+from ..options import Options
 
 START = "-1"
 
@@ -75,14 +80,21 @@ class Stream:
             **({"stream-incarnation": incarnation} if incarnation else {}),
         }
         wanted = Request(method, url, headers, body, accept, result, wait=wait, is_bulk=is_bulk)
-        return await request(self.options, wanted, retry_for, self._count_retry)
+        retries = Retries(Policy(retry_for))
+        try:
+            return await retry(retries, lambda: attempt(self.options, wanted), self._count_retry)
+        except Failure as failure:
+            raise self._error(method, failure) from failure.__cause__
 
-    def _count_retry(self) -> None:
+    def _count_retry(self, _: Failure) -> None:
         self.retries += 1
 
     def refusal(self, method: str, reply: Reply) -> AnswerError:
         """The error for a response that the caller cannot use."""
-        return refusal(self.options, Request(method, self.url), reply)
+        return self._error(method, refusal(reply))
+
+    def _error(self, method: str, failure: Failure) -> AnswerError:
+        return answer_error(failure, f"{method} {self.url}", self.options.why_no_key)
 
     async def create(
         self, content_type: str, ttl: int | None = None, body: bytes = b""
@@ -149,13 +161,6 @@ class Stream:
         return Incarnation(self, _incarnation_of(reply), offset, content_type, route, is_closed)
 
 
-class Route(NamedTuple):
-    """The URL that takes shared appends, and the name of a stream there."""
-
-    url: str
-    name: str
-
-
 @dataclass(frozen=True)
 class Incarnation:
     """One incarnation of a stream. Its writes never change a later stream of the same name."""
@@ -201,22 +206,6 @@ class Incarnation:
             return await self.stream.read(self.offset, retry_for) is not None
         now = await self.stream.find(retry_for)
         return bool(now and now.id == self.id)
-
-
-def creation_headers(content_type: str, ttl: int | None) -> dict[str, str]:
-    """The headers of a PUT that creates a stream, unless it exists."""
-    headers = {"content-type": content_type, "if-none-match": "*", "stream-batch": "true"}
-    if ttl:
-        headers["stream-ttl"] = str(ttl)
-    return headers
-
-
-def route_of(url: str, name: str | None) -> Route | None:
-    if not name:
-        return None
-    mount, *rest = url.rsplit("/", name.count("/") + 1)
-    is_suffix = mount.count("/") >= 2 and unquote("/".join(rest)) == unquote(name)
-    return Route(f"{mount}/__ds/batch", name) if is_suffix else None
 
 
 def _incarnation_of(reply: Reply) -> str | None:

@@ -7,8 +7,8 @@ from __future__ import annotations
 import asyncio
 from weakref import WeakValueDictionary
 
+from ..._client.tasks import Change
 from .stream import Incarnation, Page
-from .tasks import Change
 
 _MAX_PAGES = 4
 _LARGE_BYTES = 16 << 10

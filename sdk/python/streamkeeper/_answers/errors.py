@@ -1,10 +1,10 @@
-"""The error of all operations."""
+"""The errors of answers and chats."""
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, cast
 
-from .responses import Reply
+from .._client.failure import Failure
 
 ErrorCode = Literal[
     "unauthorized",
@@ -33,9 +33,6 @@ class AnswerError(Exception):
     status: int | None
     """The HTTP status of the server's response, if there was one."""
 
-    reply: Reply | None = None
-    """The response with which the server has refused. It is no part of the stable interface."""
-
     def __init__(self, code: ErrorCode, message: str, status: int | None = None) -> None:
         # All arguments are passed on so that the error can be pickled, as job queues do.
         super().__init__(code, message, status)
@@ -44,6 +41,22 @@ class AnswerError(Exception):
 
     def __str__(self) -> str:
         return str(self.args[1])
+
+
+def answer_error(failure: Failure, request: str, why_no_key: str | None) -> AnswerError:
+    """The error for a failure of the core, with advice. `request` is its method and URL."""
+    reply = failure.own_reply
+    if not reply:
+        advice = "Check STREAM_URL" if failure.is_foreign else "Start it, or check STREAM_URL"
+        return AnswerError("unavailable", f"{request}: {failure}. {advice}")
+    detail = str(failure)
+    if 300 <= reply.status < 400:
+        location = f"{reply.headers.get('location')!r:.200}"
+        detail = f"{reply.status} a redirect to {location}. Set STREAM_URL to the final address"
+    elif reply.status == 401:
+        detail += f". {why_no_key or 'Set STREAM_AUTH, or the option auth, to a valid key'}"
+    code = "invalid_name" if reply.problem == "invalid_stream_name" else failure.code
+    return AnswerError(cast(ErrorCode, code), f"{request}: {detail}", reply.status)
 
 
 class IncompleteAnswer(Exception):

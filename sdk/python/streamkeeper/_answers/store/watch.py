@@ -9,10 +9,10 @@ import json
 import time
 from collections.abc import Callable
 
-from .batch import Batcher, Result
-from .errors import AnswerError
+from ..._client.batcher import Batcher, Result
+from ..._client.tasks import spawn
+from ..errors import AnswerError
 from .stream import MISSING, Incarnation
-from .tasks import spawn
 
 _SLOW_SECONDS = 0.3
 _REST_FACTOR = 10

@@ -1,4 +1,4 @@
-"""The checked settings that all layers share. No I/O."""
+"""The checked settings of answers and chats. No I/O."""
 
 from __future__ import annotations
 
@@ -7,13 +7,14 @@ import inspect
 import math
 import re
 import ssl
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Literal, get_args
 from urllib.parse import urlsplit
 
+from .._client.credentials import Access
+from .._client.tasks import logger, spawn
 from .errors import AnswerError
-from .tasks import log, logger, spawn
 
 Format = Literal["ai-sdk", "ai-sdk-tools", "openai", "anthropic", "ag-ui", "plain"]
 """The format of the last event of an incomplete answer."""
@@ -22,20 +23,9 @@ _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(r"([!-~]+([ \t]+[!-~]+)*)?")
 
 
-@dataclass(frozen=True)
-class Access:
-    """How a client reaches a server. `headers` includes the credential."""
-
-    headers: Mapping[str, str] = field(repr=False)
-    tls: ssl.SSLContext | None
-    trust_env: bool
-
-    @property
-    def identity(self) -> object:
-        """All by which the server may know the client. Only answers that agree in it share
-        anything.
-        """
-        return frozenset(self.headers.items()), self.tls, self.trust_env
+def log(error: Exception) -> None:
+    """The default of `on_error`."""
+    logger.error("an answer has failed: %s", error, exc_info=error)
 
 
 @dataclass(frozen=True)

@@ -12,10 +12,11 @@ from contextlib import suppress
 from typing import Literal
 from urllib.parse import urlencode
 
-from .events import EventParser
-from .exchange import NETWORK_ERRORS, Exchange
+from ..._client.events import EventParser
+from ..._client.exchange import Exchange
+from ..._client.failure import Failure
+from ..._client.responses import Request
 from .feed import Feed, feed_of
-from .responses import Request
 from .stream import Incarnation, Page, Stream
 
 Outcome = Literal["closed", "gone", "silent", "failed"]
@@ -113,7 +114,7 @@ class Follower:
         greeting = asyncio.get_running_loop().call_later(_GREETING_SECONDS, exchange.close)
         try:
             has_text = False
-            with suppress(*NETWORK_ERRORS):
+            with suppress(Failure):
                 reply = await exchange.send(Request("GET", url, limit=max_silence, is_live=True))
                 has_text = reply.status == 200 and "stream-sse-data-encoding" not in reply.headers
             while has_text and not self.page.closed:
@@ -121,7 +122,7 @@ class Follower:
                     if (piece := await exchange.read()) is None:
                         break
                     pages = parser.feed(piece)
-                except (*NETWORK_ERRORS, ValueError, LookupError):
+                except (Failure, ValueError, LookupError):
                     break
                 if pages and pages[0].offset < self.page.offset:
                     break

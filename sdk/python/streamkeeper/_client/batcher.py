@@ -13,9 +13,8 @@ from collections.abc import Mapping
 from typing import Any, Protocol
 from weakref import WeakValueDictionary
 
-from .errors import AnswerError
-from .exchange import NotFromServer
-from .options import Access
+from .credentials import Access
+from .failure import Failure
 from .request import attempt
 from .responses import LIMIT_SECONDS, Reply, Request
 from .tasks import spawn
@@ -31,8 +30,8 @@ _MAX_REQUESTS = 4
 _GAP_SECONDS = 0.012
 """Least time between two requests. A request costs more processor time than ten events do."""
 _LINGER_SECONDS = 0.003
-"""Wait for the tokens of other answers, if the last request had several. A model server makes them
-in step.
+"""Wait for the appends of other writers, if the last request had several. They often arrive in
+step, like the tokens of a model server.
 """
 _GAP_PER_CREDENTIAL = 0.002
 _MAX_GAP_SECONDS = 0.25
@@ -148,12 +147,12 @@ class Batcher:
     async def _post(self, body: bytes, count: int) -> list[Result]:
         headers = {"content-type": "application/json"}
         wanted = Request("POST", self._url, headers, body, result="results", limit=self._limit)
-        outcome = await attempt(self._access, wanted)
-        if isinstance(outcome, AnswerError):
-            cause = outcome.__cause__
-            reply = cause.reply if isinstance(cause, NotFromServer) else outcome.reply
+        reply: Reply | None
+        try:
+            reply = await attempt(self._access, wanted)
+        except Failure as failure:
+            reply = failure.reply
         else:
-            reply = outcome
             results = reply.member("results")
             if (
                 isinstance(results, list)
