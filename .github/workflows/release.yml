@@ -33,6 +33,9 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component llvm-tools
       # A binary needs the glibc that it was built with, or a newer one. This image is AlmaLinux 8, with glibc 2.28.
       - name: Build in a container

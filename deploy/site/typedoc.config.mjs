@@ -1,10 +1,11 @@
-// The settings of TypeDoc. It documents the declarations that the npm package names in `exports`.
+// The settings of TypeDoc. It documents the sources of the modules that the npm package names in `exports`.
 import { readFileSync } from "node:fs"
 import { Converter } from "typedoc"
 
 const folder = "../../sdk/js"
 const manifest = JSON.parse(readFileSync(new URL(`${folder}/package.json`, import.meta.url), "utf8"))
 const declarations = new Set(Object.values(manifest.exports).flatMap((entry) => entry.types ?? []))
+const sourceOf = (file) => file.replace("dist/", "src/").replace(".d.ts", ".ts")
 
 /** Names each module by its import path, instead of its file. */
 function useImportPaths(app) {
@@ -24,7 +25,7 @@ function omitThis(app) {
 
 export default {
   name: "Streamkeeper's npm package",
-  entryPoints: [...declarations].map((file) => `${folder}/${file}`),
+  entryPoints: [...declarations].map((file) => `${folder}/${sourceOf(file)}`),
   tsconfig: "tsconfig.json",
   plugin: [useImportPaths, omitThis],
   customCss: "typedoc.css",
@@ -35,6 +36,7 @@ export default {
   disableSources: true,
   // Omits what our errors inherit from `Error`.
   excludeExternals: true,
+  excludeInternal: true,
   // The package's own check covers the types.
   skipErrorChecking: true,
   treatWarningsAsErrors: true,

@@ -9,6 +9,7 @@ from __future__ import annotations
 import io
 import json
 import os
+import subprocess
 import sys
 import tarfile
 from pathlib import Path
@@ -67,14 +68,15 @@ def platform_package(version: str, out: Path, name: str, binary: Path) -> Path:
 
 def main_package(version: str, out: Path, platforms: list[str]) -> Path:
     """The package that users install. npm picks the fitting binary from its optional dependencies."""
+    subprocess.run(["node", HERE / "scripts/build.mjs"], check=True)
     fields = json.loads((HERE / "package.json").read_text())
     fields["version"] = version
     fields["optionalDependencies"] = {f"{SCOPE}/{name}": version for name in platforms}
     files = {"package.json": manifest(fields)}
-    patterns = ["README.md", *fields["files"], *(f"{folder}/**/*" for folder in fields["files"])]
+    patterns = ["README.md", *fields["files"]]
     for path in (path for pattern in patterns for path in HERE.glob(pattern) if path.is_file()):
         name = path.relative_to(HERE).as_posix()
-        files[name] = (path.read_bytes(), 0o755 if name.startswith("bin/") else 0o644)
+        files[name] = (path.read_bytes(), 0o755 if name in fields["bin"].values() else 0o644)
     return pack(out / f"streamkeeper-{version}.tgz", files)
 
 

@@ -5,7 +5,6 @@ import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
 import { eventually } from "../../sdk/js/test/kit/index.mjs"
 import { launch, serveTabs } from "./kit/browser.mjs"
-import { ANSWERS_BUNDLES, BUNDLE, TRANSPORT_BUNDLE, bundle } from "./kit/bundle.mjs"
 import { app } from "./kit/shared.mjs"
 import { becomes, has, lines, sees } from "./kit/app.mjs"
 
@@ -241,12 +240,7 @@ test("ten visible tabs over HTTP/1.1 do not block each other", async (t) => {
 })
 
 test("a page without a bundler loads the client as an ES module", async (t) => {
-  const text = readFileSync(BUNDLE, "utf8")
-  assert.ok(text === (await bundle()), "run `npm run --prefix tests/chats bundle`")
-  for (const file of ANSWERS_BUNDLES)
-    assert.ok(readFileSync(file, "utf8") === (await bundle("answers")), `${file} is outdated`)
-  const transport = await bundle("answers", "transport.js")
-  assert.ok(readFileSync(TRANSPORT_BUNDLE, "utf8") === transport, `${TRANSPORT_BUNDLE} is outdated`)
+  const text = readFileSync(new URL(import.meta.resolve("streamkeeper/chats/client.mjs")), "utf8")
   const chat = app.chat()
   const tab = await open(t, chat)
   app.front.files["/client.mjs"] = { type: "text/javascript", text }

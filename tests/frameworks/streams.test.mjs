@@ -6,7 +6,7 @@ import { once } from "node:events"
 import { createInterface } from "node:readline"
 import { after, describe, test } from "node:test"
 import { DurableStreamTestServer } from "@durable-streams/server"
-import { create, find } from "../../sdk/js/client/lives.js"
+import { create, find } from "../../sdk/js/dist/client/lives.js"
 import { ROOT, eventually } from "../../sdk/js/test/kit/index.mjs"
 
 const server = new DurableStreamTestServer({ port: 0, host: "127.0.0.1" })
@@ -19,7 +19,7 @@ const READERS = {
     process.execPath,
     "--input-type=module",
     "-e",
-    `import { follow } from "${ROOT}sdk/js/streams/index.js"
+    `import { follow } from "${ROOT}sdk/js/dist/streams/index.js"
     try {
       for await (const { messages, text, bytes } of follow(process.argv[1]))
         console.log(JSON.stringify([...messages, ...text, ...bytes]))

@@ -36,7 +36,7 @@ function overTls() {
 
 if (IS_LONG) {
   test("Node.js: the trials of readers pass over TLS", () =>
-    tryReader([process.execPath], join(ROOT, "sdk/js/streams/index.js"), { env: overTls() }))
+    tryReader([process.execPath], join(ROOT, "sdk/js/dist/streams/index.js"), { env: overTls() }))
 }
 
 for (const [name, [program, ...flags]] of Object.entries(RUNTIMES)) {

@@ -4,9 +4,9 @@
 import { mergeQuestion } from "streamkeeper/answers"
 import { aiSdk, plainText } from "streamkeeper/chats"
 import { toPrompt } from "streamkeeper/prompt"
-import { promptOf, replay } from "../../../sdk/js/chats/records.js"
-import { parseRequest } from "../../../sdk/js/chats/requests.js"
-import { decideAnswers, decideTurn } from "../../../sdk/js/chats/rules.js"
+import { promptOf, replay } from "../../../sdk/js/dist/chats/records.js"
+import { parseRequest } from "../../../sdk/js/dist/chats/requests.js"
+import { decideAnswers, decideTurn } from "../../../sdk/js/dist/chats/rules.js"
 
 export const FORGED = "FORGED"
 

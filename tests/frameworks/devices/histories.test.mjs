@@ -108,7 +108,7 @@ class History {
     this.#asking.add(body)
   }
 
-  /** Whether an answer may follow another question than its own: see the second race in sdk/js/answers/transport.js. */
+  /** Whether an answer may follow another question than its own: see the second race in sdk/js/src/answers/transport.ts. */
   #hasRaced(question, answer) {
     return this.#races.some(({ regenerated, asked }) => asked === question && mayAnswer(answer, regenerated))
   }

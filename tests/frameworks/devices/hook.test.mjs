@@ -8,7 +8,7 @@ import { bundled, compile, installed } from "./modules.mjs"
 const { useChat } = installed("@ai-sdk/react")
 const { createElement } = installed("react")
 const { createRoot } = installed("react-dom/client")
-const { answerTransport, useAnswers } = compile(bundled("sdk/js/answers/react.js"))({})
+const { answerTransport, useAnswers } = compile(bundled("sdk/js/dist/answers/react.js"))({})
 // React asks for the current event and the focus.
 globalThis.window = { HTMLIFrameElement: class {} }
 

@@ -12,7 +12,7 @@ const { createRoot } = installed("react-dom/client")
 // React asks for the current event and the focus.
 globalThis.window = { HTMLIFrameElement: class {} }
 
-const makeHook = compile(bundled("sdk/js/answers/react.js"))
+const makeHook = compile(bundled("sdk/js/dist/answers/react.js"))
 const makeTransport = compile(source("sdk/python/streamkeeper/static/answer-transport.js"))
 
 /** The script of a page, which also exports a function that returns its list of messages. */

@@ -12,7 +12,7 @@ import { now, sleep } from "./clock.mjs"
 import { request as requestStore } from "./store.mjs"
 
 const SDK = process.env.STREAMKEEPER_BACKEND_SDK ?? join(import.meta.dirname, "../../../sdk")
-const { createAnswers } = createRequire(import.meta.url)(join(SDK, "js/answers/index.js"))
+const { createAnswers } = createRequire(join(SDK, "js/package.json"))("streamkeeper/answers")
 
 async function* model(steps, signal) {
   for (const step of steps) {

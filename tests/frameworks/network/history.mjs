@@ -1,15 +1,15 @@
 // Generates a history from a seed, and plays it for one page.
 
 import { readFileSync } from "node:fs"
-import { createRequire } from "node:module"
 import { join } from "node:path"
 import { randomOf } from "../../../sdk/js/test/kit/index.mjs"
+import { compile } from "../devices/modules.mjs"
 import { now, sleep } from "./clock.mjs"
 import { Network } from "./network.mjs"
 import { killed } from "./store.mjs"
 
-const require = createRequire(import.meta.url)
 const SDK = process.env.STREAMKEEPER_CLIENT_SDK ?? join(import.meta.dirname, "../../../sdk")
+const makeClient = compile(readFileSync(join(SDK, "js/answers/client.mjs"), "utf8"))
 
 const guide = readFileSync(join(import.meta.dirname, "../../../docs/ai/answers-connections.md"), "utf8")
 /** Returns a `fetch` that adds a fresh token. Here, a token is the time at which it expires. */
@@ -95,8 +95,7 @@ export function generate(seed) {
 /** A new copy of the browser's module and all its imports, so that no two pages share a document. */
 function loadClient(document) {
   globalThis.document = document
-  for (const file of Object.keys(require.cache)) if (file.includes("/js/")) delete require.cache[file]
-  return require(join(SDK, "js/answers/client.js"))
+  return makeClient({})
 }
 
 const IGNORED = { head() {}, data() {}, end() {} }

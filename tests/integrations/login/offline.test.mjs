@@ -37,7 +37,7 @@ test(`${ENGINE}: the page continues after an outage that outlasts its token, unt
     }
     if (url !== "/streams.js") return false
     response.setHeader("content-type", "text/javascript")
-    return response.end(readFileSync(join(ROOT, "sdk/js/streams/client.mjs")))
+    return response.end(readFileSync(join(ROOT, "sdk/python/streamkeeper/static/streams.js")))
   }
   const edit = (code) => code.replace("{ definePayload }", `{ definePayload, expirationTime: "${LIFETIME}" }`)
   const { origin } = await startBetterAuth({ edit, intercept })

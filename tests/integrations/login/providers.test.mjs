@@ -20,7 +20,7 @@ test("users of two organizations read only their own streams, also across a rota
     let count = 0
     const fetch = async (path) => (++count % 3 ? user.browser(path) : new Response("Bad gateway", { status: 502 }))
     const code = page.replace("https://streams.example", server.url)
-    const { showNews } = await load(code.replace("streamkeeper/streams", `${ROOT}sdk/js/streams/index.js`), { fetch })
+    const { showNews } = await load(code.replace("streamkeeper/streams", `${ROOT}sdk/js/src/streams/index.ts`), { fetch })
     const show = (message) => user.shown.push(message)
     user.reading = showNews(id, show, () => {})
   }

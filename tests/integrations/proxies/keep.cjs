@@ -1,7 +1,7 @@
 // Keeps an answer under each name in the arguments, and checks that a second reader receives it too.
 const assert = require("node:assert/strict")
 const { setTimeout: sleep } = require("node:timers/promises")
-const { createAnswers } = require("../../../sdk/js/answers")
+const { createAnswers } = require("../../../sdk/js/src/answers/index.ts")
 
 const answers = createAnswers({ format: "plain" })
 
