@@ -12,7 +12,7 @@ export interface Overlap {
   messages: number
   /** Parts of the next message. */
   parts: number
-  /** Of the chat after the record. */
+  /** The length of the chat after the record. */
   length: number
 }
 

@@ -4,7 +4,13 @@
 import type { ChatPage } from "./server/types.ts"
 
 /** Without `value` it is a deletion. */
-export type Row = { type: string; key: string; value?: any }
+export type Row = {
+  type: string
+  key: string
+  value?: any
+  /** Added by the server when it folds a table. */
+  headers?: { offset?: string }
+}
 
 /** The value of the row that begins a sorted table. Positions are message numbers. */
 export interface Order {
@@ -16,7 +22,7 @@ export interface Order {
   end: number
   /** The number of chats between two `cursors`. */
   stride: number
-  /** Of the newest chat, and of one chat after each stride. */
+  /** The cursors of the newest chat, and of one chat after each stride. */
   cursors: string[]
   /** The cursor of the oldest chat. */
   oldest: string

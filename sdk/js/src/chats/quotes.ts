@@ -30,7 +30,7 @@ function asQuestion({ id, content, parts }: Members) {
 
 /** Frameworks send the reason of a denial as the whole result of the tool. */
 function hasBareReason({ approval }: Members) {
-  const { approved, reason, isAutomatic } = Object(approval)
+  const { approved, reason, isAutomatic } = approval ?? {}
   const isFromPage = approved === false && !isAutomatic && reason !== NOT_APPROVED
   return isFromPage && typeof reason === "string" && reason !== "" && !reason.startsWith(DECLINED)
 }

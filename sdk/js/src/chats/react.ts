@@ -97,14 +97,14 @@ export function useFollow<Chat extends UseChatResult>(
   const refusal = useMember(transport, "refusal")
 
   // `onClick={stop}` reads no result, so a failure is shown as `error`.
-  const [stopError, setStopError] = useState(undefined as Error | undefined)
+  const [stopError, setStopError] = useState<Error>()
   useEffect(() => setStopError(undefined), [transport, stored])
   const stop = useCallback(
     () => transport.stop().catch((error) => (setStopError(error), false)),
     [transport],
   )
 
-  const [cleared, setCleared] = useState(undefined as Error | undefined)
+  const [cleared, setCleared] = useState<Error>()
   const clearError = useCallback(() => {
     latest.current.clearError()
     transport.clearRefusal?.()

@@ -53,7 +53,7 @@ interface EndMembers {
   count: number
   error?: string
   unknown?: unknown[]
-  /** Of the run, while its answer waits for the browser. */
+  /** The metadata of the run, while its answer waits for the browser. */
   metadata?: unknown
   /** See `Chat`. */
   unexplained?: string[]
@@ -72,9 +72,9 @@ export interface Chat {
   /** One for each message. */
   entries: Entry[]
   last: LogRecord
-  /** By key. */
+  /** The claims by their keys. */
   claims: Map<string, KnownClaim>
-  /** Of all messages that the chat contains or has contained. */
+  /** The ids of all messages that the chat contains or has contained. */
   ids: Set<string>
   /** The ids of the questions whose run has ended without output, for an unknown cause. */
   unexplained: Set<string>

@@ -5,8 +5,6 @@ import { merge } from "../chats/json.ts"
 import { AnswerError } from "../client/error.ts"
 import { isRefusal, statusOf } from "./errors.ts"
 
-export { isRefusal } from "./errors.ts"
-
 /** The metadata of an answer. */
 export interface EndingMetadata {
   /** True unless the model has completed the answer. */
@@ -49,6 +47,15 @@ export interface MergedOptions<Part, Metadata> {
   redactToolErrors?: false
 }
 
+/** The members of a part of `streamText` that show how an answer has ended. */
+interface StreamPart {
+  type: string
+  error?: unknown
+  finishReason?: string
+  rawFinishReason?: string
+  usage?: { raw?: { completion_tokens?: number } }
+}
+
 /** Parts of `streamText` which show that the provider has accepted the prompt. */
 const OUTPUT = ["text-delta", "reasoning-delta", "tool-input-start", "tool-call", "file"]
 
@@ -71,13 +78,7 @@ const INCOMPLETE = {
 }
 
 /** The SDK reports `other` for each name that the provider's package does not know. */
-function reasonOf({
-  finishReason = "other",
-  rawFinishReason,
-}: {
-  finishReason?: string
-  rawFinishReason?: string
-}) {
+function reasonOf({ finishReason = "other", rawFinishReason }: StreamPart) {
   if (finishReason !== "other") return finishReason
   const name = String(rawFinishReason).toLowerCase()
   const known = Object.entries(INCOMPLETE).find(([, names]) => names.split(" ").includes(name))
@@ -85,8 +86,7 @@ function reasonOf({
 }
 
 /** Only Chat Completions sends its usage last. Gemini sends a running total with each event. */
-const isFinalUsage = (usage?: { raw?: { completion_tokens?: number } }) =>
-  Boolean(usage?.raw?.completion_tokens)
+const isFinalUsage = (usage?: StreamPart["usage"]) => Boolean(usage?.raw?.completion_tokens)
 
 function marksOfFinish(reason: string, hasOutput: boolean): EndingMetadata {
   const marks = { isPartial: reason === "error" || CUT.includes(reason), finishReason: reason }
@@ -120,9 +120,9 @@ export function markEnding(own?: RouteOptions<unknown, unknown>) {
   let hasFinalUsage = false
   let failure: EndingMetadata | undefined
 
-  const marksAt: EndingOptions["messageMetadata"] = ({ part }) => {
+  function marksAt(part: StreamPart): EndingMetadata | undefined {
     hasOutput ||= OUTPUT.includes(part.type)
-    if (part.type === "finish-step") hasFinalUsage = isFinalUsage(Object(part).usage)
+    if (part.type === "finish-step") hasFinalUsage = isFinalUsage(part.usage)
     if (part.type === "start") return { isPartial: true }
     if (part.type === "error") failure ??= marksOfError(part.error, hasOutput)
     else if (part.type !== "finish") return undefined
@@ -134,8 +134,8 @@ export function markEnding(own?: RouteOptions<unknown, unknown>) {
   }
 
   return {
-    messageMetadata(event: Parameters<typeof marksAt>[0]) {
-      const marks = marksAt(event)
+    messageMetadata(event: { part: StreamPart }) {
+      const marks = marksAt(event.part)
       const metadata = messageMetadata?.(event)
       return marks ? merge(metadata, marks) : metadata
     },

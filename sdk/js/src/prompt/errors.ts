@@ -1,6 +1,7 @@
 // Finds the cause in a provider's error. Python's convert/_errors.py has the same rules, and
 // sdk/cases/provider-errors.json contains their cases.
 
+import { isObject, type Members } from "../chats/json.ts"
 import { REFUSALS } from "../client/refusals.ts"
 
 /** The error of the AI SDK for content that a provider cannot read, such as a type of file. */
@@ -22,7 +23,7 @@ const STATUSES = new Map([
  * The AI SDK's package for OpenAI invents the status 500 for each error event that it does not know.
  * Returns that event, so that only the provider's own words count.
  */
-function eventBehind({ statusCode, responseHeaders, data }: Record<string, any>) {
+function eventBehind({ statusCode, responseHeaders, data }: Members) {
   const isStream = responseHeaders?.["content-type"]?.startsWith("text/event-stream")
   return statusCode === 500 && isStream ? (data?.response?.error ?? data?.error ?? data) : undefined
 }
@@ -30,7 +31,8 @@ function eventBehind({ statusCode, responseHeaders, data }: Record<string, any>)
 /** The HTTP status that an error has or stands for, if any. */
 export function statusOf(error: unknown) {
   // The AI SDK wraps the error of a call that it has repeated.
-  const last = Object(Object(error).lastError ?? error)
+  const last = (isObject(error) ? error.lastError : undefined) ?? error
+  if (!isObject(last)) return undefined
   const { name, statusCode, status, code, type } = eventBehind(last) ?? last
   if (name === UNSUPPORTED) return 415
   return [statusCode, status, code, type]

@@ -5,11 +5,11 @@
  */
 
 export {
-  isRefusal,
   markEnding,
   type EndingMetadata,
   type EndingOptions,
   type RouteOptions,
   type MergedOptions,
 } from "./ending.ts"
+export { isRefusal } from "./errors.ts"
 export { toPrompt, type PromptMessage, type PromptOptions } from "./turns.ts"

@@ -80,7 +80,7 @@ export function toPrompt(
 
 /** A chat stores no answer after an unexplained failure, and marks the question instead. */
 function withFailure(message: Message): Message[] {
-  if (message.role !== "user" || Object(message.metadata).isUnexplained !== true) return [message]
+  if (message.role !== "user" || message.metadata?.isUnexplained !== true) return [message]
   const metadata = { isUnexplained: true, finishReason: "error" }
   return [message, { role: "assistant", parts: [], metadata }]
 }

@@ -34,7 +34,8 @@ export function follow(
 
   function onText(page: string) {
     let drained
-    for (const message of JSON.parse(page) as (string | { error: string })[]) {
+    const messages: (string | { error: string })[] = JSON.parse(page)
+    for (const message of messages) {
       if (typeof message !== "string") throw new Error(message.error)
       const text = message.slice(skip)
       skip -= message.length - text.length

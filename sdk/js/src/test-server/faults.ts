@@ -6,7 +6,7 @@ export type Fault = InjectedFault & { count: number }
 
 /** The injected faults by path. */
 export class Faults {
-  #byPath: Map<string, Fault> = new Map()
+  #byPath = new Map<string, Fault>()
 
   inject(path: string, fault: InjectedFault) {
     this.#byPath.set(path, { ...fault, count: fault.count ?? 1 })

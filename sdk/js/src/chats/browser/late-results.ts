@@ -10,7 +10,7 @@ const TOO_LATE = "The result of a tool arrived after the next message. It was no
 
 export class LateResults {
   /** The ids of the calls that the page has shown as open, by the id of their message. */
-  #open: Map<string, Set<string>> = new Map()
+  #open = new Map<string, Set<string>>()
 
   /**
    * Notes the open calls of the newest message. Those that a stop has closed are forgotten, because

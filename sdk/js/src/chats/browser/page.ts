@@ -34,7 +34,7 @@ export class Page {
   #url
   shown: Shown = { seen: null, messages: [] }
   #unsent: Unsent[] = []
-  #asked: Set<string> = new Set()
+  #asked = new Set<string>()
   /** Whether the list differs from `shown` by a request, and not only by the page's own changes. */
   #isOutdated = true
   /** Requests of the SDK whose chunks have not ended. */

@@ -27,7 +27,7 @@ function isWrittenBySdk(part: Part) {
 /** The calls of the page's list by their id, oldest first. */
 function callsById(stored: Message[], local: Message[]) {
   const storedById = new Map(stored.map((message) => [message?.id, message]))
-  const byId: Map<string, (Call & { message: Message })[]> = new Map()
+  const byId = new Map<string, (Call & { message: Message })[]>()
   for (const message of local) {
     const storedCalls = partsOf(storedById.get(message.id)).filter(isCall)
     for (const [index, part] of partsOf(message).filter(isCall).entries()) {
@@ -44,7 +44,7 @@ function callsById(stored: Message[], local: Message[]) {
  * Any other change remains. Returns `local` itself if all results are in place.
  */
 export function withResultsInPlace(stored: Message[], local: Message[]): Message[] {
-  const corrections: Map<Part, Part> = new Map()
+  const corrections = new Map<Part, Part>()
   for (const calls of callsById(stored, local).values()) {
     const newest = calls[calls.length - 1]
     for (const [index, { part, stored: original, message }] of calls.slice(0, -1).entries()) {

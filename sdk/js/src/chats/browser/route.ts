@@ -94,7 +94,7 @@ export class Route {
 }
 
 /** Whether a repetition would get the same response. */
-export const isRefusal = (error: unknown): error is InstanceType<typeof ChatError> =>
+export const isRefusal = (error: unknown): error is ChatError =>
   error instanceof ChatError && error.code !== "unavailable"
 
 async function errorOf(response: Response) {

@@ -30,7 +30,7 @@ export class Session {
   #route
   /** The query that limits a snapshot to the newest messages. */
   #window
-  #listeners: Set<() => void> = new Set()
+  #listeners = new Set<() => void>()
   /** Aborted when the last listener leaves. */
   #following = new AbortController()
   /** Ends the current connection or pause. */
@@ -39,7 +39,7 @@ export class Session {
   #answered: AbortController | undefined
   #isHeld = false
   /** Turns that the view does not have yet, with the id of the answer once they are accepted. */
-  #sending: Set<{ reply?: string }> = new Set()
+  #sending = new Set<{ reply?: string }>()
   /** The last POST. It never rejects. */
   #posted: Promise<unknown> = Promise.resolve()
   state: State = {
@@ -145,7 +145,7 @@ export class Session {
     if (refusal !== this.state.refusal) this.#publish({ refusal })
   }
 
-  #inOrder(post: () => Promise<any>) {
+  #inOrder<Result>(post: () => Promise<Result>) {
     const response = this.#posted.then(post)
     this.#posted = response.catch(() => {})
     return response
@@ -165,7 +165,7 @@ export class Session {
   async #until(isMet: () => boolean, ms?: number) {
     if (isMet()) return true
     let leave = () => {}
-    let timer: any
+    let timer: ReturnType<typeof setTimeout> | undefined
     return new Promise((resolve, reject) => {
       leave = this.subscribe(() =>
         isMet() ? resolve(true) : this.state.connection === "refused" && reject(this.state.error),
@@ -260,7 +260,7 @@ export class Session {
       : running || this.#sending.size
         ? "submitted"
         : "ready"
-    const state = { ...this.state, ...change, status } as State
+    const state: State = { ...this.state, ...change, status }
     if (Object.entries(state).some(([name, value]) => value !== Reflect.get(this.state, name)))
       this.state = state
     if (state.connection === "live" && !this.#isNeeded) this.#attempt.abort()

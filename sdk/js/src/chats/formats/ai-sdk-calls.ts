@@ -59,7 +59,7 @@ function answerCall(call: Part, answer: Answer): Part {
 
 /** Finds the open call of each answer. */
 function matchCalls(parts: Part[], answers: unknown[]) {
-  const matched: Map<Part, Answer> = new Map()
+  const matched = new Map<Part, Answer>()
   for (const answer of answers) {
     if (!isObject(answer) || typeof answer.toolCallId !== "string")
       throw invalid("each answer must have a `toolCallId`")

@@ -25,7 +25,7 @@ export class Draft {
   #message: Members
   #parts: Members[]
   /** Text and reasoning that has not ended, by type and id. */
-  #open: Map<string, Members> = new Map()
+  #open = new Map<string, Members>()
 
   /** @param base the message that is continued */
   constructor(id: string, base?: Members) {

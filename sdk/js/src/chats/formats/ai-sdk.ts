@@ -31,8 +31,7 @@ function unanswered(part: Members) {
   return isCall(part) && !part.providerExecuted ? closePart(part) : part
 }
 
-/** UI messages and chunks of the AI SDK. */
-export const aiSdk: ChatFormat<PartsMessage> & Extensions = {
+const format: ChatFormat<PartsMessage> & Extensions = {
   question(message, stored: ChatMessage[] = []) {
     const parts = partsOf(message).map((part) => questionPart(part, stored))
     if (parts.includes(undefined)) throw invalid(PART_RULE)
@@ -78,3 +77,6 @@ export const aiSdk: ChatFormat<PartsMessage> & Extensions = {
     return String(file.filename || (/^image/.test(file.mediaType) ? "Image" : "File"))
   },
 }
+
+/** UI messages and chunks of the AI SDK. */
+export const aiSdk: ChatFormat<PartsMessage> = format

@@ -4,8 +4,7 @@ import { invalid } from "../error.ts"
 import type { Extensions } from "../records.ts"
 import type { ChatFormat, TextMessage } from "../types.ts"
 
-/** Messages of plain text. Each event is a string. */
-export const plainText: ChatFormat<TextMessage> & Extensions = {
+const format: ChatFormat<TextMessage> & Extensions = {
   question({ id, role, content }) {
     if (typeof content !== "string" || !content)
       throw invalid("`message.content` must be text, and not empty")
@@ -33,3 +32,6 @@ export const plainText: ChatFormat<TextMessage> & Extensions = {
   isWaiting: () => false,
   text: ({ content }) => (typeof content === "string" ? content : ""),
 }
+
+/** Messages of plain text. Each event is a string. */
+export const plainText: ChatFormat<TextMessage> = format

@@ -16,7 +16,7 @@ export class Cache {
   #limit
   #bytes = 0
   /** By the URL of the log, oldest first. */
-  #entries: Map<string, History> = new Map()
+  #entries = new Map<string, History>()
   /** The smallest checkpoint that the server has refused as too large. */
   refusedBytes = Infinity
 

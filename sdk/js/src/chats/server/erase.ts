@@ -20,7 +20,7 @@ async function inBatches<Item>(items: Item[], action: (item: Item) => Promise<vo
 
 /** The chats that these names may belong to, each with the ids of its possible runs. */
 function candidatesOf(names: string[]) {
-  const chats: Map<string, string[]> = new Map()
+  const chats = new Map<string, string[]>()
   for (const name of names) {
     const [, chat, run] = /^(.+)\/history$/s.exec(name) ?? /^(.+)\/runs\/([^/]+)$/s.exec(name) ?? []
     if (chat === undefined || (run !== undefined && !isRunName(run))) continue

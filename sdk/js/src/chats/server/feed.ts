@@ -44,6 +44,9 @@ const HEADERS = {
 const shown = (record: LogRecord) =>
   omit(record, "claims", "dropped", "metadata", "unexplained", "unknown", "same")
 
+/** Sends a frame. Its result is awaited, so that a slow tab slows the feed. */
+type Send = (frame: object) => Promise<void> | undefined
+
 export class Feed {
   #chat
   #position
@@ -120,7 +123,7 @@ export class Feed {
     return frame
   }
 
-  async #serve(first: object, send: (frame: object) => any) {
+  async #serve(first: object, send: Send) {
     await send(first)
     // A request for earlier messages follows nothing.
     while (!this.#isEnded && this.#position.before === undefined) {
@@ -190,7 +193,7 @@ export class Feed {
   }
 
   /** Sends the events of a run. Returns the frame of its end, if that comes in time. */
-  async #followRun(tail: Tail, turn: Turn, send: (frame: object) => any) {
+  async #followRun(tail: Tail, turn: Turn, send: Send) {
     let run = await inspectRun(this.#chat, turn)
     while (run && !(await this.#sendEvents(run, turn, send))) {
       // After a restore the offset is gone, but the run may still contain text.
@@ -208,7 +211,7 @@ export class Feed {
   }
 
   /** Sends events until the run or the response ends. Returns false if the run's offset is gone. */
-  async #sendEvents(run: Run, turn: Turn, send: (frame: object) => any) {
+  async #sendEvents(run: Run, turn: Turn, send: Send) {
     const onText = (text: string) => {
       this.#heardAt = performance.now()
       run.push(text)

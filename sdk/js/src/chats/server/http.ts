@@ -9,6 +9,7 @@ import {
   type ChatErrorReason,
   type Problem,
 } from "../error.ts"
+import { isObject } from "../json.ts"
 import { HistoryGap } from "./history.ts"
 
 const SEND_LESS = "Send a shorter text, or fewer or smaller files."
@@ -92,7 +93,7 @@ export function problemOf(error: unknown): Problem {
   if (error instanceof ChatError) return { ...of(error.code, error.message), status: error.status }
   if (error instanceof HistoryGap)
     return of("storage_refused", "A part of this chat's history is missing.", "gap")
-  const { code, status } = Object(error)
+  const { code, status } = isObject(error) ? error : {}
   if (code === "invalid_name") return of("invalid_name", "A chat cannot have this id.")
   if (status === 413) return of("too_large", `The message is too large to be stored. ${SEND_LESS}`)
   if (status === 507) return of("storage_refused", FULL, "full")

@@ -100,8 +100,8 @@ export async function readAll(stream: Stream, offset: string = "-1", wait?: Wait
 
 function recordsOf(stream: Stream, text: string): (LogRecord | null)[] {
   try {
-    const records = JSON.parse(text || "[]")
-    if (records.every((record: any) => record === null || isRecord(record))) return records
+    const records: (LogRecord | null)[] = JSON.parse(text || "[]")
+    if (records.every((record) => record === null || isRecord(record))) return records
   } catch {
     // Reported below.
   }

@@ -11,7 +11,7 @@ const POLL_MS = 1000
 const POLLS_PER_SECOND = 100
 
 /** The URL of the log for each wait. */
-const waiting: Map<AbortController, string> = new Map()
+const waiting = new Map<AbortController, string>()
 
 /** Resolves when the log is worth another read, or when the wait is aborted. */
 export async function untilNextPoll(log: Stream, wait: AbortController) {

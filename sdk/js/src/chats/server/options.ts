@@ -34,7 +34,7 @@ const LIMITS = {
   runTtl: 30 * 86_400,
 }
 
-const FORMAT_FUNCTIONS = ["question", "draft", "answer", "repair", "isWaiting", "text"]
+const FORMAT_FUNCTIONS = ["question", "draft", "answer", "repair", "isWaiting", "text"] as const
 
 /** Timers overflow after 24 days. */
 const MAX_SECONDS = 2_000_000
@@ -47,7 +47,7 @@ export function settingsOf(options: ChatsOptions<any>) {
   if (unknown)
     throw invalidOption(`there is no option \`${unknown}\`. The options are ${known.join(", ")}`)
   const format: Format = options.format ?? aiSdk
-  if (FORMAT_FUNCTIONS.some((name) => typeof Object(format)[name] !== "function")) {
+  if (FORMAT_FUNCTIONS.some((name) => typeof format[name] !== "function")) {
     throw invalidOption(
       `\`format\` is aiSdk, plainText, or an object with the functions ${FORMAT_FUNCTIONS.join(", ")}`,
     )

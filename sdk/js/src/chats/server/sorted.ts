@@ -41,10 +41,10 @@ const SEARCH_BYTES = 16 << 20
 const LEAST_ROWS = 8
 
 /** The sorts in progress, by the URL of the table. */
-const sorts: Map<string, Promise<boolean>> = new Map()
+const sorts = new Map<string, Promise<boolean>>()
 
 /** The end of each pause, by the URL of the table. */
-const pauses: Map<string, number> = new Map()
+const pauses = new Map<string, number>()
 
 /** One page of changes, unless a compaction has trimmed them. */
 async function readChanges(table: Stream, offset: string, bytes: number, where?: string) {

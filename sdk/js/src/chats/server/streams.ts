@@ -3,6 +3,8 @@
 import { AnswerError, hasStatus } from "../../client/error.ts"
 import { request, type Stream } from "../../client/request.ts"
 
+type Listing = { prefix: string; streams: { name: string }[]; next?: string }
+
 /** The names below a stream, relative to it. */
 export async function namesBelow(parent: Stream) {
   const folder = { ...parent, url: `${parent.url}/` }
@@ -17,19 +19,16 @@ export async function namesBelow(parent: Stream) {
 
 /** Whether the key may not list a folder, or the server has no listing. */
 export const isListingRefused = (error: unknown): error is AnswerError =>
-  hasStatus(error, 403) || Object(error).problem === "not_found"
+  hasStatus(error, 403) || (error instanceof AnswerError && error.problem === "not_found")
 
 /**
  * Without its query, the request would read the stream with the folder's name, or repeat a page.
  */
-async function readPage(
-  folder: Stream,
-  after: string | undefined,
-): Promise<{ streams: { name: string }[]; next?: string }> {
+async function readPage(folder: Stream, after: string | undefined) {
   const query = { list: "true", limit: "1000", ...(after && { after }) }
   const init = { method: "GET", query, result: "streams", accept: [404, 410] }
   const reply = await request(folder, init)
-  const page: any = reply.json()
+  const page = reply.json() as Listing | undefined
   const isList = page?.prefix === "" && !reply.headers.has("stream-next-offset")
   if (isList && (after === undefined || page.next !== after)) return page
   throw new AnswerError(

@@ -5,7 +5,7 @@
 // before the trim. Readers add the spare rows, so a worker that dies midway loses none.
 
 import { spareOf } from "../../answers/names.ts"
-import { hasStatus } from "../../client/error.ts"
+import { AnswerError, hasStatus } from "../../client/error.ts"
 import { GONE } from "../../client/lives.ts"
 import { request, type Stream } from "../../client/request.ts"
 import { byteLength, toJson } from "../../client/text.ts"
@@ -38,7 +38,7 @@ const bodyOf = (rows: Row[]) =>
  * omitted, because each compaction replaces it. Keys that are stored as numbers become text.
  */
 export function fold(changes: (Row | null)[]) {
-  const rows: Map<string, Row> = new Map()
+  const rows = new Map<string, Row>()
   for (const change of changes) {
     if (typeof change?.type !== "string" || change.type === "order") continue
     const id = idOf(change)
@@ -91,7 +91,7 @@ export async function trimOutdated(table: Stream) {
   // A deletion must remain while the spare stream may contain its row.
   if (!stored || spare) return false
   // Reads omit outdated changes, so only its offset locates a row. The server may not report it.
-  const ends = rows.map((row) => Object(row).headers?.offset).sort()
+  const ends = rows.map((row) => row.headers?.offset).sort()
   if (!ends.every(Boolean)) return false
   await trim(stored.incarnation, ends.length ? `${ends[0]}-1` : stored.offset)
   const after = await measure(table)
@@ -106,7 +106,7 @@ function replacing(saved: (Row | null)[], rows: Row[]) {
 }
 
 const isAtLimit = (error: unknown) =>
-  hasStatus(error, 507) && Object(error).problem === "stream_limit_reached"
+  error instanceof AnswerError && error.status === 507 && error.problem === "stream_limit_reached"
 
 export async function measure(table: Stream): Promise<Size> {
   const { headers } = await request(table, { method: "HEAD", accept: GONE })

@@ -6,6 +6,7 @@ import { find, uniqueId, type Incarnation } from "../../client/lives.ts"
 import { toJson } from "../../client/text.ts"
 import { withOverlap } from "../deltas.ts"
 import { ChatError } from "../error.ts"
+import { isObject } from "../json.ts"
 import { withAnswers } from "../pending.ts"
 import { promptOf, replay, runOf, type Chat, type LogRecord, type Turn } from "../records.ts"
 import type { AnswersRequest, TurnRequest } from "../requests.ts"
@@ -148,7 +149,7 @@ export class Claim {
       if (!history) return await createLog(this.#chat.log, turn)
       return await append(history, withOverlap(turn, { from: 0, messages: history.messages }))
     } catch (error) {
-      this.#mayBeStored = Object(error).code === "unavailable" && !hasStatus(error, 429)
+      this.#mayBeStored = isObject(error) && error.code === "unavailable" && !hasStatus(error, 429)
       throw error
     }
   }
