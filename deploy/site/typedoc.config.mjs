@@ -23,11 +23,18 @@ function omitThis(app) {
   })
 }
 
+/** Names a parameter that the source destructures. */
+function nameOptions(app) {
+  app.converter.on(Converter.EVENT_CREATE_PARAMETER, (_context, parameter) => {
+    if (parameter.name === "__namedParameters") parameter.name = "options"
+  })
+}
+
 export default {
   name: "Streamkeeper's npm package",
   entryPoints: [...declarations].map((file) => `${folder}/${sourceOf(file)}`),
   tsconfig: "tsconfig.json",
-  plugin: [useImportPaths, omitThis],
+  plugin: [useImportPaths, omitThis, nameOptions],
   customCss: "typedoc.css",
   readme: "none",
   groupOrder: ["Functions", "Classes", "Variables", "*"],

@@ -70,6 +70,8 @@ def main_package(version: str, out: Path, platforms: list[str]) -> Path:
     """The package that users install. npm picks the fitting binary from its optional dependencies."""
     subprocess.run(["node", HERE / "scripts/build.mjs"], check=True)
     fields = json.loads((HERE / "package.json").read_text())
+    # The package is built, and npm would ask its users to approve the script `prepare`.
+    del fields["scripts"], fields["devDependencies"]
     fields["version"] = version
     fields["optionalDependencies"] = {f"{SCOPE}/{name}": version for name in platforms}
     files = {"package.json": manifest(fields)}
