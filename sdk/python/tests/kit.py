@@ -7,6 +7,7 @@ import json
 import os
 import re
 import secrets
+import shutil
 import socket
 import subprocess
 import sys
@@ -14,6 +15,8 @@ import threading
 import time
 from pathlib import Path
 from urllib.parse import urlsplit
+
+import pytest
 
 import streamkeeper
 
@@ -31,6 +34,12 @@ FOREVER = 600_000
 STOPPED, REPLACED = "stopped", "replaced"
 FAILED = "The answer failed."
 INTERRUPTED = "The answer was interrupted: its writer is gone."
+
+
+def require_npm_package():
+    """Skips a test that runs the npm package, unless that is built."""
+    if not shutil.which("node") or not (ROOT / "sdk/js/dist").exists():
+        pytest.skip("run `npm ci` in sdk/js")
 
 
 def until(condition, what, seconds=60):

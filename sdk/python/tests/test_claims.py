@@ -2,12 +2,11 @@
 
 import json
 import re
-import shutil
 import subprocess
 
 import pytest
 
-from kit import ROOT
+from kit import ROOT, require_npm_package
 from streamkeeper._answers.decide import FINAL, Seen, State, decide_claim, enter, learn, marks_early
 
 SCENARIOS = json.loads((ROOT / "sdk/cases/claims.json").read_bytes())
@@ -42,8 +41,7 @@ def test_scenario(scenario):
 
 
 def test_every_step_of_every_interleaving_equals_that_of_the_npm_package():
-    if not shutil.which("node"):
-        pytest.skip("there is no node")
+    require_npm_package()
     output = subprocess.check_output(["node", ROOT / "sdk/js/test/interleavings.mjs"])
     steps = list(map(json.loads, output.splitlines()))
     assert len(steps) > 100

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 import streamkeeper
-from kit import HERE, ROOT, until
+from kit import HERE, ROOT, require_npm_package, until
 from site_kit import events, silent_after
 
 
@@ -50,8 +50,7 @@ answers.keep(process.argv[2], model, { key: "k", exact: true, onEnd })
 
 
 def test_hooks_keys_and_exact_answers_work_across_the_packages(site):
-    if not shutil.which("node") or not (ROOT / "sdk/js/node_modules").exists():
-        pytest.skip("run `npm ci` in sdk/js")
+    require_npm_package()
     ends = []
     old = site.ask(
         events(silent_after("data: python\n\n")), on_end=lambda end: ends.append(end.reason)

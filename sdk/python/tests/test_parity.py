@@ -5,7 +5,6 @@ import json
 import os
 import random
 import re
-import shutil
 import subprocess
 
 import pytest
@@ -13,7 +12,7 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 import streamkeeper
-from kit import HERE, LONG, SEED, fetch, new_tag
+from kit import HERE, LONG, SEED, fetch, new_tag, require_npm_package
 from site_kit import Site, events
 
 EVENTS = "text/event-stream"
@@ -134,8 +133,7 @@ class Worker:
 
 @pytest.fixture(scope="module")
 def workers(server):
-    if not shutil.which("node"):
-        pytest.skip("there is no node")
+    require_npm_package()
     environment = {**os.environ, "STREAM_URL": server.url, "STREAM_AUTH": ""}
     command = ["node", HERE / "node/calls.mjs"]
     with (

@@ -1,6 +1,6 @@
 """Reduces each message that `merge_question` takes from a page to what a page may write.
 
-The npm package's accept.js has the same rules. No I/O.
+The npm package's accept.ts has the same rules. No I/O.
 """
 
 from __future__ import annotations

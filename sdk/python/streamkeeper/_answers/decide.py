@@ -20,7 +20,7 @@ The order of the reads matters, because the two streams cannot be read at once:
 
 Requests whose order does not matter are sent together; claim.py lists them.
 
-JavaScript's decide.js is the same function. tests/test_claims.py compares the two in every state
+JavaScript's decide.ts is the same function. tests/test_claims.py compares the two in every state
 that any interleaving reaches.
 """
 

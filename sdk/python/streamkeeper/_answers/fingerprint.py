@@ -1,6 +1,6 @@
 """A checksum of a chat. The response to a question contains the checksum of the history. The page
 compares it with that of its own messages, and need not load the history if they match. The npm
-package's fingerprint.js has the same rule.
+package's fingerprint.ts has the same rule.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Adds a page's request, and later its answer, to the stored history.
 
 The page may be outdated, so its list can add messages, but a message that the list lacks does not
-count as removed. The page names its removals in `removed`. The npm package's merge.js has the
+count as removed. The page names its removals in `removed`. The npm package's merge.ts has the
 same rules. No I/O.
 """
 

@@ -1,6 +1,6 @@
 """The parts of a chat that a page may know before the history does.
 
-The npm package's unsaved.js has the same rules. No I/O.
+The npm package's unsaved.ts has the same rules. No I/O.
 """
 
 from __future__ import annotations

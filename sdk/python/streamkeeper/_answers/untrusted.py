@@ -1,7 +1,7 @@
 """The limits on what a page may write, which chats and `merge_question` share. No I/O.
 
 A page speaks only for its user: never for the application, the model, or a tool that runs on the
-server. The npm package's untrusted.js has the same rules.
+server. The npm package's untrusted.ts has the same rules.
 """
 
 from __future__ import annotations

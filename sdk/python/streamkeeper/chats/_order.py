@@ -1,6 +1,6 @@
 """The order of an owner's chats, as pure functions of the rows of their table.
 
-sdk/js/chats/FORMAT.md describes the rows.
+sdk/js/src/chats/FORMAT.md describes the rows.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """An answer can contain two kinds of text that a page has written.
 
 A prompt presents both as the user's words, so that they cannot pass for those of the model or of a
-tool. The npm package's quotes.js has the same rules.
+tool. The npm package's quotes.ts has the same rules.
 """
 
 from __future__ import annotations

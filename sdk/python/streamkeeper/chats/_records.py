@@ -1,4 +1,4 @@
-"""The records of a log, and the state that they add up to. sdk/js/chats/FORMAT.md describes
+"""The records of a log, and the state that they add up to. sdk/js/src/chats/FORMAT.md describes
 them.
 """
 

@@ -1,6 +1,6 @@
 """Finds the cause in a provider's exception. No I/O.
 
-The npm package's prompt/errors.js has the same rules, and sdk/cases/provider-errors.json has their
+The npm package's prompt/errors.ts has the same rules, and sdk/cases/provider-errors.json has their
 cases.
 """
 

@@ -1,6 +1,6 @@
 """Makes single messages acceptable to providers, and joins two of one role. No I/O.
 
-A message has `parts`, or text as its `content`. The npm package's prompt/messages.js has the same
+A message has `parts`, or text as its `content`. The npm package's prompt/messages.ts has the same
 rules.
 """
 

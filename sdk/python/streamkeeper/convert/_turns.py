@@ -1,6 +1,6 @@
 """Selects the turns of a history that a model receives. No I/O.
 
-The npm package's prompt/turns.js has the same rules, and sdk/cases/prompts.json has their cases.
+The npm package's prompt/turns.ts has the same rules, and sdk/cases/prompts.json has their cases.
 """
 
 from __future__ import annotations

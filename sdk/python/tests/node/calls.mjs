@@ -2,7 +2,7 @@
 
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
-import { createAnswers, pipe } from "../../../js/answers/index.js";
+import { createAnswers, pipe } from "../../../js/dist/answers/index.js";
 
 const url = process.env.STREAM_URL;
 const reported = [];

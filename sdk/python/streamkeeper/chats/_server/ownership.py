@@ -1,7 +1,7 @@
 """Decides which streams belong to a chat.
 
 An application may use the same names for its own data, and users choose the ids of chats, so a name
-alone never decides. sdk/js/chats/FORMAT.md lists the rules.
+alone never decides. sdk/js/src/chats/FORMAT.md lists the rules.
 """
 
 from __future__ import annotations
