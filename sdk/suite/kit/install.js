@@ -74,7 +74,7 @@ function findOrInstall(program, name, version) {
   return runs ? program : join(installConda(name, version), program)
 }
 
-export const oldestPython = () => findOrInstall("python3.8", "python", "3.8")
+export const oldestPython = () => findOrInstall("python3.11", "python", "3.11")
 export const redisBinary = () => findOrInstall("redis-server", "redis-server", "8")
 export const minioBinary = () => findOrInstall("minio", "minio-server", "2025")
 
