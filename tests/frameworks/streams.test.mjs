@@ -6,7 +6,7 @@ import { once } from "node:events"
 import { createInterface } from "node:readline"
 import { after, describe, test } from "node:test"
 import { DurableStreamTestServer } from "@durable-streams/server"
-import { create, find } from "../../sdk/js/dist/client/lives.js"
+import { create, find } from "../../sdk/js/dist/core/incarnation.js"
 import { ROOT, eventually } from "../../sdk/js/test/kit/index.mjs"
 
 const server = new DurableStreamTestServer({ port: 0, host: "127.0.0.1" })

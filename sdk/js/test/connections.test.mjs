@@ -8,13 +8,22 @@ import { connect, createServer } from "node:net"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
 import { createChats, plainText } from "streamkeeper/chats"
-import { request } from "../dist/client/request.js"
+import { request } from "../dist/core/request.js"
 import { ask, data, worker } from "./answers-kit.mjs"
 import { Program, eventually, proxy } from "./kit/index.mjs"
 import { Network } from "./streams/network.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())
+
+const asNext = (inner) => Object.assign((url, init) => inner(url, init), { __nextPatched: true })
+
+/** Replaces the global `fetch` until the test ends. */
+function replaceFetch(context, replacement) {
+  const original = fetch
+  globalThis.fetch = replacement
+  context.after(() => void (globalThis.fetch = original))
+}
 
 /** The delays of the timers that are set until the test ends. */
 function recordTimers(context) {
@@ -43,7 +52,8 @@ for (const fault of ["close", "reset", "lose"]) {
     await answer.finish()
     assert.deepEqual(await data(worker(server).resume(answer.name)), ["once"])
     assert.deepEqual([failed.length, one.errors], [2, []])
-    assert.ok(!delays().includes(50) && delays().includes(0), `${delays()}`)
+    const isFirstPause = (ms) => ms > 50 && ms < 100 && !Number.isInteger(ms)
+    assert.ok(!delays().some(isFirstPause) && delays().includes(0), `${delays()}`)
   })
 }
 
@@ -54,13 +64,13 @@ test("only the first repetition is immediate", async (context) => {
   assert.ok(front.requests.length >= 2 && front.requests.length <= 10, `${front.requests.length}`)
 })
 
-for (const way of ["the dispatcher", "a wrapped fetch"]) {
+for (const way of ["Node.js", "Next.js"]) {
   test(`after a silence, ${way} tries no other idle connection`, async (context) => {
     const network = await new Network().start(server)
     const stream = { url: `${network.url}/v1/stream/silent`, headers: {}, retryMs: 60_000 }
     const look = (limitMs) => request(stream, { method: "GET", accept: [404], limitMs })
     await fetch(server.url).then((response) => response.text())
-    if (way === "a wrapped fetch") context.mock.method(globalThis, "fetch")
+    if (way === "Next.js") replaceFetch(context, asNext(fetch))
     await Promise.all(Array.from({ length: 6 }, () => look()))
     // A connection is idle only a moment after its response.
     await new Promise((resolve) => setTimeout(resolve, 200))
@@ -83,10 +93,10 @@ test("a program exits although its connections are idle", async () => {
 })
 
 /** Takes the first turn of a chat to its end. Returns a function that loads the chat. */
-async function takeTurn(origin) {
+async function takeTurn(origin, options) {
   let hasEnded = false
   const onEnd = () => (hasEnded = true)
-  const chats = createChats({ url: `${origin}/v1/stream`, format: plainText, onEnd })
+  const chats = createChats({ url: `${origin}/v1/stream`, format: plainText, onEnd, ...options })
   const name = [randomUUID(), "chat"]
   const message = { id: "q", role: "user", content: "Why?" }
   const request = new Request("http://localhost/", {
@@ -116,42 +126,32 @@ test("a chat's turns close no connection", async (context) => {
   assert.equal(sockets.filter((socket) => socket.readableEnded).length, 0)
 })
 
-/** Takes a turn and loads the chat. Returns the numbers of requests of both that were fetched. */
-async function fetchedBy(context, replace) {
+/**
+ * Takes a turn and loads the chat. Returns the numbers of requests of both that were fetched.
+ * `install` receives the counting `fetch`, and returns options for the chats.
+ */
+async function fetchedBy(context, install) {
   const front = await proxy(context, server)
-  await fetch(front.url).then((response) => response.text())
-  front.requests.length = 0
   const original = fetch
   let fetched = 0
-  globalThis.fetch = replace((...given) => (fetched++, original(...given)))
-  context.after(() => void (globalThis.fetch = original))
+  const options = install((...given) => (fetched++, original(...given)))
 
-  const load = await takeTurn(front.url)
+  const load = await takeTurn(front.url, options)
   const turn = fetched
   const all = front.requests.length
   assert.equal((await load()).length, 2)
   return { turn, all, load: fetched - turn }
 }
 
-const asNext = (inner) =>
-  Object.assign((url, init) => (init?.next?.revalidate ? undefined : inner(url, init)), {
-    __nextPatched: true,
-  })
-
 test("a chat's route bypasses the `fetch` of Next.js, but a page's `load` does not", async (context) => {
-  const { turn, load } = await fetchedBy(context, asNext)
+  const { turn, load } = await fetchedBy(context, (own) => replaceFetch(context, asNext(own)))
   assert.deepEqual({ turn, load }, { turn: 0, load: 1 })
 })
 
-const REPLACEMENTS = {
-  "on its own": (wrapper) => wrapper,
-  "with the properties of Next's": (wrapper) => Object.assign(wrapper, asNext(wrapper)),
-  "as a `Proxy` of Next's": (wrapper) => new Proxy(asNext(wrapper), {}),
-}
-
-for (const [kind, replace] of Object.entries(REPLACEMENTS)) {
-  test(`an application's \`fetch\` receives every request of a chat: ${kind}`, async (context) => {
-    const { turn, all, load } = await fetchedBy(context, replace)
+for (const way of ["Node.js", "Next.js"]) {
+  test(`in ${way}, the option \`fetch\` receives every request of a chat`, async (context) => {
+    if (way === "Next.js") replaceFetch(context, asNext(fetch))
+    const { turn, all, load } = await fetchedBy(context, (own) => ({ fetch: own }))
     assert.deepEqual({ turn, load }, { turn: all, load: 1 })
   })
 }

@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { fingerprint } from "../dist/answers/fingerprint.js"
-import { deferred } from "../dist/client/time.js"
+import { deferred } from "../dist/core/time.js"
 import { ask, typed, worker } from "./answers-kit.mjs"
 import { Program, proxy } from "./kit/index.mjs"
 

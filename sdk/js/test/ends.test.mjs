@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { shutdown } from "streamkeeper/answers"
-import { deferred } from "../dist/client/time.js"
+import { deferred } from "../dist/core/time.js"
 import { ask, data, dataIn, typed, watch, worker } from "./answers-kit.mjs"
 import { Program, eventually, proxy } from "./kit/index.mjs"
 

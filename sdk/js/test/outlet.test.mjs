@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { setImmediate as nextTurn } from "node:timers/promises"
-import { Outlet } from "../dist/client/outlet.js"
+import { Outlet } from "../dist/answers/outlet.js"
 
 const LARGE = "x".repeat(40_000)
 

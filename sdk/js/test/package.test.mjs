@@ -26,7 +26,7 @@ test("the installed package has each import path with its types, a licence, and 
     require.resolve(join("streamkeeper", path))
     assert.ok(existsSync(join(folder, "node_modules/streamkeeper", types)), types)
   }
-  assert.throws(() => require.resolve("streamkeeper/client/request.js"), {
+  assert.throws(() => require.resolve("streamkeeper/core/request.js"), {
     code: "ERR_PACKAGE_PATH_NOT_EXPORTED",
   })
   const list = (path) => readdirSync(join(folder, path)).filter((name) => !name.startsWith("."))

@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto"
 import { after, test } from "node:test"
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import { deferred } from "../dist/client/time.js"
+import { deferred } from "../dist/core/time.js"
 import { ask, data, dataIn, never, typed, worker } from "./answers-kit.mjs"
 import { Program, eventually, proxy } from "./kit/index.mjs"
 

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict"
 import { cpSync, renameSync, rmSync } from "node:fs"
+import http from "node:http"
 import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
@@ -208,17 +209,18 @@ test("a 301 is an error that names the redirect, and a 308 is followed", async (
   await exchange(Array(2).fill(worker(await moved(308))))
 })
 
-test("the dispatcher or the fetch of an application gets all requests", async (context) => {
+test("`node:http` or the fetch of an application gets all requests", async (context) => {
   const front = await proxy(context, server)
-  const dispatcher = globalThis[Symbol.for("undici.globalDispatcher.1")]
-  for (const [object, method] of [
-    [dispatcher, "dispatch"],
-    [globalThis, "fetch"],
+  const { port } = new URL(front.url)
+  const own = context.mock.fn(fetch)
+  const { mock } = context.mock.method(http, "request")
+  for (const [name, options, count] of [
+    ["http", {}, () => mock.calls.filter((call) => call.arguments[0].port === port).length],
+    ["fetch", { fetch: own }, () => own.mock.callCount()],
   ]) {
-    const { mock } = context.mock.method(object, method)
     front.requests.length = 0
-    assert.deepEqual(await data(worker(front).keep(method, typed("data: 1\n\n"))), ["1"])
-    assert.equal(mock.callCount(), front.requests.length)
+    assert.deepEqual(await data(worker(front, options).keep(name, typed("data: 1\n\n"))), ["1"])
+    assert.equal(count(), front.requests.length)
   }
 })
 

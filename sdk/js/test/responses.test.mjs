@@ -3,9 +3,9 @@
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
 import { after, test } from "node:test"
-import { Reply } from "../dist/client/exchange.js"
-import { create, find } from "../dist/client/lives.js"
-import { isFromServer } from "../dist/client/responses.js"
+import { Reply } from "../dist/core/reply.js"
+import { create, find } from "../dist/core/incarnation.js"
+import { isFromServer } from "../dist/core/responses.js"
 import { data, typed, worker } from "./answers-kit.mjs"
 import { Program, proxy } from "./kit/index.mjs"
 

@@ -9,7 +9,7 @@ import { createRequire } from "node:module"
 import { join } from "node:path"
 import { createInterface } from "node:readline"
 import { now, sleep } from "./clock.mjs"
-import { request as requestStore } from "./store.mjs"
+import { request as requestStore, storeFetch } from "./store.mjs"
 
 const SDK = process.env.STREAMKEEPER_BACKEND_SDK ?? join(import.meta.dirname, "../../../sdk")
 const { createAnswers } = createRequire(join(SDK, "js/package.json"))("streamkeeper/answers")
@@ -29,6 +29,7 @@ function route({ verb, worker, name, options, headers, type, steps, delayMs, omi
     ...given,
     url: "http://127.0.0.1/v1/stream",
     headers: { "X-Worker": worker },
+    fetch: storeFetch,
     onError() {},
     onEnd: hasHook ? () => {} : undefined,
     lastEvent: lastEvent && (() => lastEvent.replace("TIME", now)),

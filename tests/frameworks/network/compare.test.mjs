@@ -11,7 +11,6 @@ import { IS_LONG, SEED } from "../../../sdk/js/test/kit/index.mjs"
 import { Python, javascript } from "./backends.mjs"
 import { install, simulate } from "./clock.mjs"
 import { generate, play } from "./history.mjs"
-import { storeFetch } from "./store.mjs"
 
 const { STREAMKEEPER_HISTORY } = process.env
 const COUNT = Number(process.env.STREAMKEEPER_HISTORIES ?? (IS_LONG ? 5000 : 150))
@@ -160,7 +159,6 @@ test(`resumableFetch is never worse than fetch, seed ${SEED}`, async (context) =
   const python = new Python()
   context.after(() => python.end())
   install()
-  globalThis.fetch = storeFetch
   // Each abort creates an error, and its trace would take much of the time.
   Error.stackTraceLimit = STREAMKEEPER_HISTORY ? 10 : 0
   const first = 100_000 * (SEED % 10_000)

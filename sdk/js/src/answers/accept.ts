@@ -1,7 +1,8 @@
 // Reduces each message that `mergeQuestion` takes from a page to what a page may write. Python's
 // accept.py has the same rules. No I/O.
 
-import { AnswerError } from "../client/error.ts"
+import { membersOf } from "../core/text.ts"
+import { AnswerError } from "./error.ts"
 import { counterparts, isSame, partsOf, type Message } from "./unsaved.ts"
 import { PART_RULE, problemOfResult, questionPart } from "./untrusted.ts"
 
@@ -97,7 +98,7 @@ function responded(call: Part, own: Part, { browserTools, isContinuation }: Cont
 }
 
 function withDecision(call: Part, own: Part): Part {
-  const { approved, reason } = Object(own.approval)
+  const { approved, reason } = membersOf(own.approval)
   if (typeof approved !== "boolean") return call
   const approval = { ...call.approval, approved, ...(typeof reason === "string" && { reason }) }
   return { ...call, state: "approval-responded", approval }

@@ -1,6 +1,6 @@
 // The blocks that the package adds to a stored answer. sdk/FORMAT.md specifies them.
 
-import { parseObject, toJson } from "../client/text.ts"
+import { parseObject, toJson } from "../core/text.ts"
 import { isEnding } from "./endings.ts"
 import { Splitter } from "./events.ts"
 

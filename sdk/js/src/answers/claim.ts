@@ -8,10 +8,10 @@
 //   not stopped until then, and its key may append. So the answer begins during the last read of
 //   the marker, and only its end waits for that read.
 
-import { AnswerError } from "../client/error.ts"
-import { GONE, create, find, type Incarnation } from "../client/lives.ts"
-import type { Stream } from "../client/request.ts"
-import { sleep } from "../client/time.ts"
+import type { Stream } from "../core/credentials.ts"
+import { Failure } from "../core/failure.ts"
+import { GONE, create, find, type Incarnation } from "../core/incarnation.ts"
+import { sleep } from "../core/time.ts"
 import { HEARTBEAT, noteBlock, type Note } from "./blocks.ts"
 import {
   decideClaim,
@@ -172,7 +172,7 @@ export class Claim {
         const action = decideClaim(state)
         if (action === "fail") {
           const message = `${stream.url}: other requests keep taking this name. Try again`
-          throw new AnswerError("replaced", message)
+          throw new Failure("replaced", message)
         }
         if (isFinal(action)) return { action, state }
         if (action === "deleteMarker" || (action === "readAnswer" && state.phase === "taking"))

@@ -162,7 +162,7 @@ export class Connection {
     if (status === 410 && ending) {
       this.explanation = await response.text()
       this.isGone = true
-      return disconnected(ending, incomplete(ending))
+      return disconnected(ending as ResumeErrorCode, incomplete(ending))
     }
     const message = `The resume route did not continue the answer (status ${status}).`
     if (isTemporary(status)) return new Error(message)

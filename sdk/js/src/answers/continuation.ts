@@ -7,9 +7,10 @@
 // A proxy may end a broken body normally. So unless the body shows whether it is whole, one request
 // to the resume route checks its end. If that request fails, the end counts, as it does with `fetch`.
 
-import { LONGEST_BACKOFF_MS, backoffMs, isHidden, onPresence } from "../client/reconnect.ts"
+import { LONGEST_BACKOFF_MS, backoffMs } from "../core/retry.ts"
 import { Connection, hasEvents, type Connect } from "./connection.ts"
 import { Position } from "./position.ts"
+import { isHidden, onPresence } from "./reconnect.ts"
 import { ResumeError, incomplete, unavailable } from "./resume-error.ts"
 
 export interface Limits {

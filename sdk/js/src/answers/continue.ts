@@ -1,12 +1,12 @@
 // Continues a response for `resumableFetch`, and only with the same answer.
 
-import { storedPages } from "../client/pages.ts"
-import type { Stream } from "../client/request.ts"
+import type { Stream } from "../core/credentials.ts"
 import { CatchUp, type Target } from "./catch-up.ts"
 import { MESSAGES, type Ending } from "./endings.ts"
 import { Splitter } from "./events.ts"
 import { NO_STORE } from "./http.ts"
 import type { Settings } from "./options.ts"
+import { storedPages } from "./pages.ts"
 import { HEADER, checksum } from "./position.ts"
 import { presenterFor, respond } from "./serve.ts"
 import { CONTENT_TYPE, hasEnded, open, whyGone, type Stored } from "./stored.ts"

@@ -1,9 +1,9 @@
 // Cuts the body of an application into the blocks that are stored. A reader never gets half an
 // event or half a line.
 
-import { AnswerError } from "../client/error.ts"
-import { byteLength, newDecoder } from "../client/text.ts"
+import { byteLength, newDecoder } from "../core/text.ts"
 import { wrap } from "./blocks.ts"
+import { AnswerError } from "./error.ts"
 import { Splitter, kindOf } from "./events.ts"
 
 /** Bytes of one event. It is held in memory until it is complete. */

@@ -1,6 +1,6 @@
 // The history of a chat in the application's database, behind the option `history`.
 
-import { AnswerError } from "../client/error.ts"
+import { AnswerError } from "./error.ts"
 import { changedTexts, textsOf } from "./history.ts"
 import type { AnswerName, HistoryStore } from "./types.ts"
 import { isSame } from "./unsaved.ts"

@@ -1,7 +1,7 @@
 // The syntax of server-sent events. A block is the lines between two empty lines, each with its
 // line feed.
 
-import { parseObject } from "../client/text.ts"
+import { parseObject } from "../core/text.ts"
 
 /**
  * No data, or the start of JSON. Words such as `END`, `[DONE]` or `[ERROR] no credit` count as

@@ -3,6 +3,7 @@
 // An application's own protocol may use the words of a provider, and recover from its errors. So
 // unless the format is given, an event counts only in the exact shape that the provider sends.
 
+import { membersOf } from "../core/text.ts"
 import { unwrap } from "./blocks.ts"
 import { detect } from "./endings.ts"
 import { Splitter, dataOf, kindOf } from "./events.ts"
@@ -98,7 +99,7 @@ const SHAPES: Partial<Record<Format, (data: Data) => boolean>> = {
     if (data.type === undefined)
       return hasMessage(data.error) && ("choices" in data || hasOnly(data, "error"))
     // The Responses API has the details at the top, or in `error`.
-    const details = Object(data.error ?? data)
+    const details = membersOf(data.error ?? data)
     return (
       data.type === "error" &&
       hasMessage(details) &&
@@ -108,10 +109,10 @@ const SHAPES: Partial<Record<Format, (data: Data) => boolean>> = {
   },
 }
 
-const hasMessage = (value: unknown) => typeof Object(value).message === "string"
+const hasMessage = (value: unknown) => typeof membersOf(value).message === "string"
 
 function typeOf(value: unknown) {
-  const { type } = Object(value)
+  const { type } = membersOf(value)
   return typeof type === "string" ? type : ""
 }
 

@@ -1,12 +1,14 @@
 // The messages of a chat, in the JSON stream NAME/history. A record keeps the first `from` messages
 // and replaces the others.
 
-import { AnswerError } from "../client/error.ts"
-import { GONE, Incarnation, find } from "../client/lives.ts"
-import { readPage, storedPages } from "../client/pages.ts"
-import { request, type Stream } from "../client/request.ts"
-import { toJson } from "../client/text.ts"
+import type { Stream } from "../core/credentials.ts"
+import { Failure } from "../core/failure.ts"
+import { GONE, Incarnation, find } from "../core/incarnation.ts"
+import { request } from "../core/request.ts"
+import { toJson } from "../core/text.ts"
+import { AnswerError } from "./error.ts"
 import { historyOf } from "./names.ts"
+import { readPage, storedPages } from "./pages.ts"
 import { isMissing } from "./stored.ts"
 
 const JSON_TYPE = { "Content-Type": "application/json" }
@@ -36,7 +38,7 @@ async function read(stream: Stream) {
 
 function records({ url }: Stream, text: string): { from: number; messages: unknown[] }[] {
   const foreign = () =>
-    new AnswerError("refused", `${url} is not the history of a chat. It was left as it is`)
+    new Failure("refused", `${url} is not the history of a chat. It was left as it is`)
   let values
   try {
     // An erased record may be null.
@@ -127,7 +129,7 @@ async function write(
     // The refusal may be due to an earlier attempt whose response was lost.
     if (reply.isRepeated && (await isStoredAt(stream, history.tail, body))) return { texts }
   }
-  throw new AnswerError(
+  throw new Failure(
     "refused",
     `${stream.url} was changed by other requests ${ROUNDS} times in a row. Nothing was saved`,
   )

@@ -1,6 +1,7 @@
 // The requests and responses of applications, as the web's classes or as those of Node.js.
 
-import { AnswerError } from "../client/error.ts"
+import { membersOf } from "../core/text.ts"
+import { AnswerError } from "./error.ts"
 import { isEventStream, kindOf } from "./events.ts"
 import { HEADER } from "./position.ts"
 import type { AnswerFormat, ClientRequest } from "./types.ts"
@@ -28,13 +29,13 @@ export const NO_STORE = { "Cache-Control": "no-store" }
  * @param name in lower case
  */
 export function headerOf(request: unknown, name: string) {
-  const { headers } = Object(request)
-  return String((typeof headers?.get === "function" ? headers.get(name) : headers?.[name]) ?? "")
+  const headers = membersOf(membersOf(request).headers)
+  return String((typeof headers.get === "function" ? headers.get(name) : headers[name]) ?? "")
 }
 
 export function positionOf(request?: ClientRequest | null): Position {
   if (!request) return {}
-  const { headers, url = "" } = Object(request)
+  const { headers, url = "" } = membersOf(request)
   if (typeof headers !== "object" || !headers) {
     throw new AnswerError(
       "invalid_option",
@@ -44,7 +45,10 @@ export function positionOf(request?: ClientRequest | null): Position {
   const header = headerOf(request, "last-event-id")
   // Browsers send an id as UTF-8, and a header has one character for each byte.
   const id = new TextDecoder().decode(Uint8Array.from(header, (byte) => byte.charCodeAt(0)))
-  return { id, sequence: new URLSearchParams(/\?[^#]*/.exec(url)?.[0]).get("starting_after") }
+  return {
+    id,
+    sequence: new URLSearchParams(/\?[^#]*/.exec(String(url))?.[0]).get("starting_after"),
+  }
 }
 
 /** Whether a response can be kept. */

@@ -20,9 +20,9 @@
 
 // Answers use only web APIs, so they run wherever `fetch` does.
 
-import type { Stream } from "../client/request.ts"
-import { drain } from "../client/running.ts"
+import type { Stream } from "../core/credentials.ts"
 import { clearIn, loadFrom } from "./database.ts"
+import { withAnswerErrors } from "./error.ts"
 import { deleteHistory, load } from "./history.ts"
 import { discardBody } from "./http.ts"
 import { keep } from "./keep.ts"
@@ -30,10 +30,11 @@ import { findMarker, stopMarked, untilUnmarked } from "./marker.ts"
 import { locate, locateAnswer, refuseDerived } from "./names.ts"
 import { check, keepOptions, milliseconds, settle, type Settings } from "./options.ts"
 import { resume } from "./resume.ts"
+import { drain } from "./running.ts"
 import { halt, open, statusOf } from "./stored.ts"
 import type { Answers, AnswersOptions } from "./types.ts"
 
-export { AnswerError, type AnswerErrorCode } from "../client/error.ts"
+export { AnswerError, type AnswerErrorCode } from "./error.ts"
 export { pipe, type NodeResponse } from "./http.ts"
 export {
   mergeAnswer,
@@ -53,7 +54,7 @@ export type * from "./types.ts"
 export function createAnswers(options: AnswersOptions = {}): Answers {
   const settings = settle(options)
   const { history } = settings
-  return {
+  return withAnswerErrors<Answers>({
     async keep(name, answer, options) {
       try {
         return await keep(locateAnswer(settings, name), settings, answer, {
@@ -66,7 +67,7 @@ export function createAnswers(options: AnswersOptions = {}): Answers {
       }
     },
     async resume(name, request, options) {
-      check(Object(options), { skipFinished: "boolean or function" })
+      check(options ?? {}, { skipFinished: "boolean or function" })
       return resume(locateAnswer(settings, name), settings, request, options)
     },
     async stop(name, options) {
@@ -97,7 +98,7 @@ export function createAnswers(options: AnswersOptions = {}): Answers {
       const stream = locate(settings, name)
       return (await (history ? loadFrom(history, name) : load(stream))) as never[]
     },
-  }
+  })
 }
 
 /** @param answer the id of the only answer to stop, or of one of its events */

@@ -1,12 +1,13 @@
 // Takes a question from its request to its running answer, and guards the history of its chat.
 
-import { AnswerError, isAbort } from "../client/error.ts"
-import { find, type Incarnation } from "../client/lives.ts"
-import type { Stream } from "../client/request.ts"
-import { deferred } from "../client/time.ts"
+import type { Stream } from "../core/credentials.ts"
+import { Failure } from "../core/failure.ts"
+import { find, type Incarnation } from "../core/incarnation.ts"
+import { deferred } from "../core/time.ts"
 import { OPENER } from "./blocks.ts"
 import { Claim } from "./claim.ts"
 import { alterationIn, saveIn, updateIn } from "./database.ts"
+import { AnswerError, isAbort, throwAnswerError } from "./error.ts"
 import { isEventStream } from "./events.ts"
 import { HISTORY_HEADER, fingerprint } from "./fingerprint.ts"
 import { save, tailOf, update } from "./history.ts"
@@ -55,7 +56,7 @@ class KeptAnswer {
     const isResumable = Boolean(headerOf(options.request, HEADER))
     this.#settings = { ...settings, exact, isIdFirst, isResumable }
     this.#lastEventId = positionOf(options.request).id
-    const text = () => storedText(this.#recording.incarnation, this.#start)
+    const text = () => storedText(this.#recording.incarnation, this.#start).catch(throwAnswerError)
     const recording: Recording = new Recording(settings, {
       name,
       notesFailure: true,
@@ -254,7 +255,7 @@ class KeptAnswer {
     const reason = await whyGone(incarnation)
     if (reason === "lost")
       this.#settings.onError(
-        new AnswerError(
+        new Failure(
           "refused",
           `${stream.url} was deleted or has expired, so the messages were not saved`,
         ),

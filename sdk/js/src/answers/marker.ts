@@ -1,9 +1,9 @@
 // The marker NAME/.next of a waiting question, as stops and readers see it. claim.ts writes it.
 
-import { AnswerError } from "../client/error.ts"
-import { find, type Incarnation } from "../client/lives.ts"
-import type { Stream } from "../client/request.ts"
-import { sleep } from "../client/time.ts"
+import type { Stream } from "../core/credentials.ts"
+import { Failure } from "../core/failure.ts"
+import { find, type Incarnation } from "../core/incarnation.ts"
+import { sleep } from "../core/time.ts"
 import { isEventStream } from "./events.ts"
 import { markerOf } from "./names.ts"
 import { CONTENT_TYPE, halt, open, type Stored } from "./stored.ts"
@@ -16,7 +16,7 @@ const WAIT_MS = 200
 
 /** Grants, quotas or the length of a name may allow an answer, but not its marker. */
 export const isMarkerRefused = (error: unknown) =>
-  error instanceof AnswerError && !["unavailable", "unauthorized"].includes(error.code)
+  error instanceof Failure && !["unavailable", "unauthorized"].includes(error.code)
 
 /**
  * Unlike a read, this does not keep the marker of a dead process alive.

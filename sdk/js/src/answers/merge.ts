@@ -2,8 +2,8 @@
 // its list can add messages, but a message that the list lacks does not count as removed. The page
 // names its removals in `removed`. Python's merge.py has the same rules. No I/O.
 
-import { AnswerError } from "../client/error.ts"
 import { accepted } from "./accept.ts"
+import { AnswerError } from "./error.ts"
 import { isSame, partsOf, withShown, type Message } from "./unsaved.ts"
 import { checkedTools, isUnverified } from "./untrusted.ts"
 

@@ -10,14 +10,15 @@
 //
 // `history` and `runs` are ordinary words, so `["agents", agent, "runs", id]` remains a valid name.
 
-import { AnswerError } from "../client/error.ts"
-import { GONE } from "../client/lives.ts"
-import { request, type Stream } from "../client/request.ts"
-import { byteLength } from "../client/text.ts"
+import type { Credentials, Stream } from "../core/credentials.ts"
+import { GONE } from "../core/incarnation.ts"
+import { request } from "../core/request.ts"
+import { byteLength } from "../core/text.ts"
+import { AnswerError } from "./error.ts"
 import { isEventStream } from "./events.ts"
 import type { AnswerName as Name } from "./types.ts"
 
-type Server = Pick<Stream, "url" | "headers" | "whyNoKey" | "isRoute"> & { startMs: number }
+type Server = Credentials & Pick<Stream, "url" | "isBackground"> & { startMs: number }
 
 const MARKER = ".next"
 const CHAT_LIST = ".chats"
@@ -51,7 +52,8 @@ export const chatListOf = (server: Server, owner: readonly string[]) =>
 export const spareOf = (list: Stream) => below(list, SPARE)
 
 /** The stream of a name, for the first requests of a call. */
-export function locate({ url, headers, whyNoKey, startMs, isRoute }: Server, name: Name): Stream {
+export function locate(server: Server, name: Name): Stream {
+  const { url, headers, fetch, whyNoKey, startMs, isBackground } = server
   const parts = typeof name === "string" ? name.split("/") : [name].flat()
   if (!parts.length || !parts.every(isPart)) {
     const rule =
@@ -61,7 +63,7 @@ export function locate({ url, headers, whyNoKey, startMs, isRoute }: Server, nam
   if (byteLength(parts.join("/")) > LONGEST_NAME)
     throw invalid(name, `it is longer than ${LONGEST_NAME} bytes`)
   const path = parts.map(encodeURIComponent).join("/")
-  return { url: `${url}/${path}`, headers, whyNoKey, retryMs: startMs, isRoute }
+  return { url: `${url}/${path}`, headers, fetch, whyNoKey, retryMs: startMs, isBackground }
 }
 
 /** The stream of an answer. Also refuses the names that are always derived. */

@@ -1,9 +1,10 @@
 // Checks the options, and defines their defaults.
 
-import { accessTo, defaultUrl } from "../client/environment.ts"
-import { AnswerError, guarded, guardedOnError } from "../client/error.ts"
+import { membersOf } from "../core/text.ts"
 import { FORMATS, MESSAGES, type Ending } from "./endings.ts"
-import type { AnswersOptions, HistoryStore, KeepOptions } from "./types.ts"
+import { accessTo, defaultUrl } from "./environment.ts"
+import { AnswerError, guarded, guardedOnError } from "./error.ts"
+import type { AnswersOptions, ClientRequest, HistoryStore, KeepOptions } from "./types.ts"
 
 export type Settings = ReturnType<typeof settle>
 
@@ -21,6 +22,7 @@ const OTHERS = {
   url: "",
   auth: "",
   headers: "",
+  fetch: "",
   format: "",
   onError: "function",
   onEnd: "function",
@@ -114,12 +116,13 @@ export function check(options: object, types: Record<string, string>) {
   }
 }
 
+const isRequest = (given: unknown): given is ClientRequest => "headers" in membersOf(given)
+
 /** The third argument of `keep`. */
-export function keepOptions(given: unknown): KeepOptions {
-  const object = Object(given)
+export function keepOptions(given: KeepOptions | ClientRequest | null | undefined): KeepOptions {
+  if (isRequest(given)) return { request: given }
   // A missing header is null.
-  const options =
-    "headers" in object ? { request: given } : { ...object, key: object.key ?? undefined }
+  const options = { ...given, key: given?.key ?? undefined }
   check(options, {
     request: "object",
     key: "string",
@@ -127,7 +130,7 @@ export function keepOptions(given: unknown): KeepOptions {
     onEnd: "function",
     exact: "boolean",
   })
-  if (options.key?.length > LONGEST_KEY)
+  if (options.key && options.key.length > LONGEST_KEY)
     throw invalid(`\`key\` must not be longer than ${LONGEST_KEY} characters`)
   return options
 }

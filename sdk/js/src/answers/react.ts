@@ -49,7 +49,7 @@ function chatOf({ setMessages, resumeStream, clearError }: UseChatResult): Attac
     clearError,
     get messages() {
       // The rendered list may be older than that of the SDK.
-      let messages = [] as any[]
+      let messages: unknown[] = []
       setMessages((current) => (messages = current))
       return messages
     },

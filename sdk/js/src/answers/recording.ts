@@ -1,19 +1,20 @@
 // The writing half of one answer. However it ends, the steps are the same: abort the model, store
 // what there is, run the hook, close the stream.
 
-import { AnswerError, isAbort } from "../client/error.ts"
-import { uniqueId, type Incarnation } from "../client/lives.ts"
-import { track } from "../client/running.ts"
-import { deferred, sleep, within } from "../client/time.ts"
-import { Writer, isFenced, isReplaced } from "../client/writer.ts"
+import { Failure, hasCode } from "../core/failure.ts"
+import { uniqueId, type Incarnation } from "../core/incarnation.ts"
+import { deferred, sleep, within } from "../core/time.ts"
 import { FAILURE, HEARTBEAT, OPENER, directive, parsed } from "./blocks.ts"
 import { Cutter } from "./cutters.ts"
 import { MESSAGES, detect, lastBlocks, type Ending } from "./endings.ts"
+import { AnswerError, answerErrorOf, isAbort, throwAnswerError } from "./error.ts"
 import { FailureFinder } from "./failures.ts"
 import { Lead } from "./lead.ts"
 import type { Settings } from "./options.ts"
+import { track } from "./running.ts"
 import { CONTENT_TYPE, end, join, open, outcomeOf, whyGone } from "./stored.ts"
 import type { EndReason as Reason } from "./types.ts"
+import { Writer, isFenced, isReplaced } from "./writer.ts"
 
 type Cause = { reason: Reason; error?: unknown }
 
@@ -64,7 +65,7 @@ export class Recording {
   #untrack
   #aborted = new AbortController()
   #state: "starting" | "running" | "ending" = "starting"
-  #ended = (deferred as typeof deferred<Reason>)()
+  #ended = deferred<Reason>()
   #writer: Writer | undefined
   /** The cause of the writer's failure, once it has failed. */
   #failure: Promise<Cause> | undefined
@@ -231,9 +232,9 @@ export class Recording {
     this.#ended.resolve("replaced")
   }
 
-  /** Runs a write after the earlier ones, and before the stream is closed. */
+  /** Runs a write for the application after the earlier ones, and before the stream is closed. */
   chore<T>(write: () => Promise<T>) {
-    const written = this.#chores.then(write)
+    const written = this.#chores.then(write).catch(throwAnswerError)
     // The caller may not wait for it.
     this.#chores = written.catch(this.#settings.onError)
     return written
@@ -360,7 +361,8 @@ export class Recording {
 
   async #runHook(onEnd: NonNullable<Options["onEnd"]>, cause: Cause) {
     const { endMs, onError } = this.#settings
-    if (await within(endMs, Promise.resolve(cause).then(onEnd).catch(onError))) return
+    const exposed = cause.error ? { ...cause, error: answerErrorOf(cause.error) } : cause
+    if (await within(endMs, Promise.resolve(exposed).then(onEnd).catch(onError))) return
     const message = `\`onEnd\` of ${JSON.stringify(this.#options.name)} takes longer than \`endTimeout\` (${endMs / 1000} s)`
     onError(new DOMException(`${message}. The answer ends without it`, "TimeoutError"))
   }
@@ -369,7 +371,7 @@ export class Recording {
 /** Finds out why an append was refused. Never rejects. */
 async function causeOf(incarnation: Incarnation, writer: Writer, error: unknown): Promise<Cause> {
   if (!isReplaced(error))
-    return { reason: Object(error).code === "unavailable" ? "unavailable" : "failed", error }
+    return { reason: hasCode(error, "unavailable") ? "unavailable" : "failed", error }
   try {
     const rest = await open(incarnation.stream, {}, writer.offset)
     const outcome = rest ? ((await outcomeOf(rest)) ?? "replaced") : await whyGone(incarnation)
@@ -380,7 +382,7 @@ async function causeOf(incarnation: Incarnation, writer: Writer, error: unknown)
     if (isIntended) return { reason }
     return {
       reason,
-      error: new AnswerError(
+      error: new Failure(
         "refused",
         `${incarnation.stream.url} has ended as ${reason} while it was written`,
         { cause: error },

@@ -3,10 +3,11 @@
 // The page receives only whole events. After a break, a GET of the resume route names the answer
 // and the page's position in it. The application confirms both, and sends the rest.
 
-import { MISSED_HEARTBEATS } from "../client/reconnect.ts"
+import { membersOf } from "../core/text.ts"
 import type { Connect } from "./connection.ts"
 import { Continuation, type Limits } from "./continuation.ts"
 import { HEADER, WHICH } from "./position.ts"
+import { MISSED_HEARTBEATS } from "./reconnect.ts"
 import { ResumeError, unavailable } from "./resume-error.ts"
 import { Watcher } from "./watcher.ts"
 
@@ -127,7 +128,8 @@ export function createResumable(resumeUrl: string | URL, options: ResumableFetch
 
   /** @param error of a body. With any other code, the page has all that there is */
   function onError(error: unknown) {
-    if (["unavailable", "refused"].includes(Object(error).code)) watcher.onFailure()
+    const { code } = membersOf(error)
+    if (code === "unavailable" || code === "refused") watcher.onFailure()
   }
 
   async function send(input: string | URL | Request, init?: RequestInit) {

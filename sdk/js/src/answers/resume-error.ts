@@ -24,7 +24,7 @@ export type ResumeErrorCode =
  * the tab.
  */
 export class ResumeError extends TypeError {
-  declare readonly code: ResumeErrorCode
+  readonly code: ResumeErrorCode
 
   constructor(code: ResumeErrorCode, message: string, options?: ErrorOptions) {
     super(message, options)
@@ -34,8 +34,8 @@ export class ResumeError extends TypeError {
 }
 
 /** The error for a connection that could not be replaced. */
-export const disconnected = (code: string, reason: string, options?: ErrorOptions) =>
-  new ResumeError(code as ResumeErrorCode, `${reason} The network connection was lost.`, options)
+export const disconnected = (code: ResumeErrorCode, reason: string, options?: ErrorOptions) =>
+  new ResumeError(code, `${reason} The network connection was lost.`, options)
 
 export const unavailable = (cause?: unknown) =>
   disconnected("unavailable", "The answer cannot be reached at the moment.", { cause })

@@ -1,8 +1,7 @@
 // Finds the answer that a client asks for, and the client's position in it.
 
-import { find, type Incarnation } from "../client/lives.ts"
-import { readPage, storedPages } from "../client/pages.ts"
-import type { Stream } from "../client/request.ts"
+import type { Stream } from "../core/credentials.ts"
+import { find, type Incarnation } from "../core/incarnation.ts"
 import { endingOf, parsed, unwrap } from "./blocks.ts"
 import { parseTarget } from "./catch-up.ts"
 import { continueAt } from "./continue.ts"
@@ -10,6 +9,7 @@ import { Splitter, dataOf, idOf, isEvent } from "./events.ts"
 import { NO_STORE, headerOf, positionOf, type Position } from "./http.ts"
 import { findMarker, isAnswered, untilUnmarked } from "./marker.ts"
 import type { Settings } from "./options.ts"
+import { readPage, storedPages } from "./pages.ts"
 import { HEADER, WHICH } from "./position.ts"
 import { END, eventId } from "./presenter.ts"
 import { respond, respondEnded, respondLater, type Next } from "./serve.ts"

@@ -1,6 +1,6 @@
 // The four routes of one chat, as a page calls them. Each request carries the page's login.
 
-import { parseObject } from "../client/text.ts"
+import { parseObject } from "../core/text.ts"
 import { Splitter, dataOf } from "./events.ts"
 import { HISTORY_HEADER } from "./fingerprint.ts"
 import { createResumable } from "./resumable.ts"

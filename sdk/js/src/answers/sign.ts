@@ -1,6 +1,6 @@
 // Signs URLs as `streamkeeper sign` does. docs/reference/security.md specifies the signed text.
 
-import { AnswerError } from "../client/error.ts"
+import { AnswerError } from "./error.ts"
 
 /** Parameters that only shape the response. The holder of a URL may change them. */
 const UNSIGNED = [

@@ -1,16 +1,17 @@
 // An answer as its stream has it: opens it, and ends it from outside of its writer.
 
-import { headersOf } from "../client/channel.ts"
-import { AnswerError, hasStatus } from "../client/error.ts"
-import { Feed } from "../client/feed.ts"
-import { GONE, Incarnation, find } from "../client/lives.ts"
-import { readPage, storedPages, type Page } from "../client/pages.ts"
-import type { Stream } from "../client/request.ts"
-import { sleep } from "../client/time.ts"
+import { headersOf } from "../core/batcher.ts"
+import type { Stream } from "../core/credentials.ts"
+import { hasProblem, hasStatus } from "../core/failure.ts"
+import { GONE, Incarnation, find } from "../core/incarnation.ts"
+import { sleep } from "../core/time.ts"
 import { directive, endingOf, noteOf, parseDirective, parsed, type Note } from "./blocks.ts"
 import { detect, lastBlocks, type Ending } from "./endings.ts"
+import { AnswerError } from "./error.ts"
 import { Splitter, isEventStream } from "./events.ts"
+import { Feed } from "./feed.ts"
 import { markerOf } from "./names.ts"
+import { readPage, storedPages, type Page } from "./pages.ts"
 import type { AnswerFormat as Format } from "./types.ts"
 
 export interface Stored {
@@ -72,7 +73,7 @@ function describeStart(text: string) {
 
 /** Whether a read has found no stream. Any other 404 comes from a wrong URL. */
 export const isMissing = (error: unknown) =>
-  hasStatus(error, ...GONE) && Object(error).problem !== "not_found"
+  hasStatus(error, ...GONE) && !hasProblem(error, "not_found")
 
 /** A name that is used by mistake must not close or delete other data. */
 export function expectAnswer({ stream, contentType }: Incarnation) {

@@ -20,9 +20,10 @@
 //   last while the regeneration replaces its answer. An answer does not name its question, so pages
 //   show the regenerated answer after the new question, and their next request stores it there.
 
-import { REFUSALS } from "../client/refusals.ts"
+import { membersOf } from "../core/text.ts"
 import { fingerprint } from "./fingerprint.ts"
 import { KnownMessages } from "./known.ts"
+import { REFUSALS } from "./refusals.ts"
 import { ResumeError, isTemporary } from "./resume-error.ts"
 import { Routes, type Chunks } from "./routes.ts"
 import type {
@@ -148,7 +149,7 @@ class Transport implements AnswerTransport {
       return this.#streamOf(this.#ownChunks(reply.chunks, sent, isCurrent), request)
     } catch (error) {
       if (!request.signal.aborted) this.#errors.request = asError(error)
-      if (REFUSALS.includes(Object(error).statusCode)) this.#known.onRefusal(sent)
+      if (REFUSALS.includes(statusOf(error))) this.#known.onRefusal(sent)
       request.abort()
       throw error
     }
@@ -295,7 +296,7 @@ class Transport implements AnswerTransport {
    * Removes the errors that another answer makes outdated. A refusal remains until the user acts.
    */
   #onNewAnswer(chat: Chat) {
-    const wasRefused = Object(this.#errors.request).statusCode
+    const wasRefused = statusOf(this.#errors.request) > 0
     // If the history contains the question, the request has arrived and only its response was lost.
     if (!wasRefused && !this.#known.hasUnsent) this.#errors.request = undefined
     chat.clearError()
@@ -380,8 +381,11 @@ function withoutRefs(chat: any): Chat {
 
 const asError = (error: unknown) => (error instanceof Error ? error : new Error(String(error)))
 
-const isRefusal = ({ code, statusCode }: any) =>
-  statusCode ? !isTemporary(statusCode) : code === "refused"
+/** The status with which a route has responded, or else 0. */
+const statusOf = (error: unknown) => Number(membersOf(error).statusCode ?? 0)
+
+const isRefusal = (error: unknown) =>
+  statusOf(error) ? !isTemporary(statusOf(error)) : membersOf(error).code === "refused"
 
 async function* prepend(first: Chunk, rest: Chunks): Chunks {
   yield first
@@ -417,8 +421,6 @@ export function answerTransport(id: string, options: AnswerTransportOptions = {}
  * sets it, and otherwise whether a part is still streaming.
  */
 export function isIncomplete(message: { metadata?: unknown; parts?: unknown }): boolean {
-  return (
-    Object(message.metadata).isPartial ??
-    partsOf(message).some(({ state }) => state === "streaming")
-  )
+  const { isPartial } = membersOf(message.metadata)
+  return Boolean(isPartial ?? partsOf(message).some(({ state }) => state === "streaming"))
 }

@@ -17,7 +17,8 @@ export interface AnswersOptions {
   /**
    * Base URL of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`.
    *
-   * Requests use the proxy and the certificate authority that you have configured for `fetch`.
+   * On Node.js, requests use the proxy and the certificates of the global agent of `node:http` or
+   * `node:https`.
    */
   url?: string
   /**
@@ -27,6 +28,12 @@ export interface AnswersOptions {
   auth?: string
   /** Further headers of each request to the server. */
   headers?: Record<string, string>
+  /**
+   * Sends each request to the server, for example with your own dispatcher or a client certificate.
+   * Only answers with the same function share requests. Default: `node:http` on Node.js, and the
+   * global `fetch` elsewhere.
+   */
+  fetch?: (url: string, init: RequestInit) => Promise<Response>
   /**
    * Default: detected from the first event. With `ai-sdk-tools`, `useChat` sends nothing by itself
    * after a stop.

@@ -2,7 +2,8 @@
 // its user: never for the application, the model, or a tool that runs on the server. Python's
 // untrusted.py has the same rules. No I/O.
 
-import { AnswerError } from "../client/error.ts"
+import { membersOf } from "../core/text.ts"
+import { AnswerError } from "./error.ts"
 
 type Members = Record<string, any>
 
@@ -20,7 +21,8 @@ const isFileUrl = (url: string) =>
  * @param stored the history, whose questions may have links of any scheme
  */
 export function questionPart(part: unknown, stored: readonly Members[]): Members | undefined {
-  const { type, text, url, mediaType, filename = null, id = null, data = null } = Object(part)
+  const members: Members = membersOf(part)
+  const { type, text, url, mediaType, filename = null, id = null, data = null } = members
   if (type === "text" && areTexts(text)) return { type, text }
   const isFile = type === "file" && areTexts(url, mediaType, filename ?? "")
   if (isFile && (isFileUrl(url) || stored.some((message) => hasLink(message, url))))

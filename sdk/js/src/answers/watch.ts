@@ -3,8 +3,9 @@
 // Only a reader notices a dead writer, after `deadAfter` of silence. If a client reconnects more
 // often, each of its readers would begin that time again, and none would reach its end.
 
-import type { Incarnation } from "../client/lives.ts"
-import { canShare } from "../client/transport.ts"
+import { identityOf } from "../core/credentials.ts"
+import type { Incarnation } from "../core/incarnation.ts"
+import { canShare } from "../core/runtime.ts"
 
 /** The answers that have such a reader. One is enough, however many clients leave. */
 const watched = new Set()
@@ -17,7 +18,7 @@ export class Watch {
 
   /** @param left aborted when the client leaves */
   constructor({ id, stream }: Incarnation, left: AbortSignal) {
-    const key = JSON.stringify([id, stream.url, stream.headers])
+    const key = `${id} ${stream.url} ${identityOf(stream)}`
     const onLeave = () => {
       if (!canShare || watched.has(key)) return this.end()
       this.#key = key

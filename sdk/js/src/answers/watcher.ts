@@ -6,8 +6,8 @@
 // includes the page's own answer: the route may have put its question after turns that the page
 // lacks.
 
-import { isHidden, onPresence } from "../client/reconnect.ts"
 import { HEADER } from "./position.ts"
+import { isHidden, onPresence } from "./reconnect.ts"
 import { ResumeError, isTemporary } from "./resume-error.ts"
 
 /** The chat's newest answer, as `watch` reports it. */

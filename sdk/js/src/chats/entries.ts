@@ -1,6 +1,6 @@
 // What turns derive from each earlier message. It is computed once, at its first use.
 
-import { byteLength } from "../client/text.ts"
+import { byteLength } from "../core/text.ts"
 import { isEqual } from "./json.ts"
 import { withQuotes } from "./quotes.ts"
 import type { Format } from "./records.ts"

@@ -22,7 +22,8 @@
 // Chats whose history is an append-only log, for any number of tabs and workers. Only web APIs are
 // used. FORMAT.md describes the stored data and the requests.
 
-import { toJson } from "../client/text.ts"
+import { withAnswerErrors } from "../answers/error.ts"
+import { toJson } from "../core/text.ts"
 import { parseMessages, parseTitle } from "./requests.ts"
 import { eraseOwner } from "./server/erase.ts"
 import { readList } from "./server/list.ts"
@@ -49,7 +50,7 @@ export function createChats<Message = PartsMessage>(
   options: ChatsOptions<Message> = {},
 ): Chats<Message> {
   const settings = settingsOf(options)
-  return {
+  return withAnswerErrors<Chats<Message>>({
     handle: (name, request, handlers) => handle(settings, name, request, handlers),
     async write(job, answer) {
       if (!/^[\w-]+$/.test(job?.run ?? "") || typeof answer !== "function")
@@ -76,7 +77,7 @@ export function createChats<Message = PartsMessage>(
       return add(addressOf(settings, name), checked, row)
     },
     erase: async (owner) => eraseOwner(settings, owner),
-  }
+  })
 }
 
 function checkedTime(at: number) {

@@ -1,8 +1,8 @@
 // Records in an answer's metadata how it has ended, for pages and for later prompts.
 
+import { AnswerError } from "../answers/error.ts"
 import { CUT, VAGUE } from "../chats/formats/ai-sdk-marks.ts"
 import { merge } from "../chats/json.ts"
-import { AnswerError } from "../client/error.ts"
 import { isRefusal, statusOf } from "./errors.ts"
 
 /** The metadata of an answer. */

@@ -1,8 +1,8 @@
 // Finds the cause in a provider's error. Python's convert/_errors.py has the same rules, and
 // sdk/cases/provider-errors.json contains their cases.
 
+import { REFUSALS } from "../answers/refusals.ts"
 import { isObject, type Members } from "../chats/json.ts"
-import { REFUSALS } from "../client/refusals.ts"
 
 /** The error of the AI SDK for content that a provider cannot read, such as a type of file. */
 const UNSUPPORTED = "AI_UnsupportedFunctionalityError"

@@ -1,10 +1,10 @@
 // Selects the turns of a history that a model receives. Python's convert/_turns.py has the same
 // rules, and sdk/cases/prompts.json contains their cases.
 
+import { AnswerError } from "../answers/error.ts"
 import { isRefused, isUnexplained } from "../chats/formats/ai-sdk-marks.ts"
 import { isObject, type Members as Message } from "../chats/json.ts"
 import { withQuotes } from "../chats/quotes.ts"
-import { AnswerError } from "../client/error.ts"
 import {
   concluded,
   joinAnswers,

@@ -1,10 +1,11 @@
 // Reads a stream that `producer.ts` writes.
 
-import { AnswerError } from "../client/error.ts"
-import { follow as followStream } from "../client/follow.ts"
-import type { Incarnation } from "../client/lives.ts"
-import { Outlet } from "../client/outlet.ts"
-import { readPage, type Page } from "../client/pages.ts"
+import { answerErrorOf } from "../answers/error.ts"
+import { follow as followStream } from "../answers/follow.ts"
+import { Outlet } from "../answers/outlet.ts"
+import { readPage, type Page } from "../answers/pages.ts"
+import { Failure } from "../core/failure.ts"
+import type { Incarnation } from "../core/incarnation.ts"
 
 /** A producer is taken for dead after this number of missing heartbeats. */
 const MISSED_HEARTBEATS = 3
@@ -29,7 +30,7 @@ export function follow(
   function checkPage({ text, headers }: Page) {
     const named = text && incarnationOf(headers.get("content-type"))
     if (named && named !== incarnationOf(incarnation.contentType))
-      throw new AnswerError("replaced", `${url} was replaced`)
+      throw new Failure("replaced", `${url} was replaced`)
   }
 
   function onText(page: string) {
@@ -61,6 +62,6 @@ export function follow(
     })
     outlet.close()
   }
-  run().catch((error) => outlet.fail(error))
+  run().catch((error) => outlet.fail(answerErrorOf(error)))
   return outlet.body
 }

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { accessTo, defaultUrl } from "../client/environment.ts"
-import { guardedOnError } from "../client/error.ts"
-import { create, find, replace, uniqueId } from "../client/lives.ts"
+import { accessTo, defaultUrl } from "../answers/environment.ts"
+import { guardedOnError, withAnswerErrors } from "../answers/error.ts"
+import { create, find, replace, uniqueId } from "../core/incarnation.ts"
 import { follow } from "./follower.ts"
 import { produce } from "./producer.ts"
 
@@ -20,6 +20,8 @@ export interface CreateResumableStreamContextOptions {
   url?: string
   /** Headers of each request, such as `Authorization`. */
   headers?: Record<string, string>
+  /** Sends each request. Default: `node:http` on Node.js, and the global `fetch` elsewhere. */
+  fetch?: (url: string, init: RequestInit) => Promise<Response>
   /** First part of the streams' names. Default: `resumable-stream`. */
   keyPrefix?: string
   /**
@@ -92,7 +94,8 @@ export function createResumableStreamContext({
     )
   }
   // `url` may name any server of the protocol, so only STREAM_URL shows whose the key is.
-  const access = accessTo(url, { headers: options.headers, auth: defaultUrl() ? undefined : "" })
+  const { headers, fetch } = options
+  const access = accessTo(url, { headers, fetch, auth: defaultUrl() ? undefined : "" })
   const heartbeatMs = options.heartbeatMs ?? 10_000
   const onError = guardedOnError(options.onError ?? console.error)
   const waitUntil = options.waitUntil ?? (() => {})
@@ -132,7 +135,7 @@ export function createResumableStreamContext({
     )
   }
 
-  return {
+  return withAnswerErrors<ResumableStreamContext>({
     resumeExistingStream,
     createNewResumableStream: (id, makeStream) => start(replace, id, makeStream),
     async resumableStream(id, makeStream, skipCharacters) {
@@ -147,7 +150,7 @@ export function createResumableStreamContext({
       if (!incarnation) return null
       return incarnation.isClosed ? "DONE" : true
     },
-  }
+  })
 }
 
 /** Whether a URL drops this segment, and so names another stream. */

@@ -3,10 +3,10 @@
 // Each piece is a JSON string in a JSON stream, so readers get the pieces as they were written. An
 // empty string is a sign of life, and an object is the error with which the source has ended.
 
-import type { Incarnation } from "../client/lives.ts"
-import { track } from "../client/running.ts"
-import { toJson } from "../client/text.ts"
-import { Writer } from "../client/writer.ts"
+import { track } from "../answers/running.ts"
+import { Writer } from "../answers/writer.ts"
+import type { Incarnation } from "../core/incarnation.ts"
+import { toJson } from "../core/text.ts"
 
 const HEARTBEAT = toJson("")
 

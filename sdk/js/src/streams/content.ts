@@ -1,9 +1,9 @@
 // Turns the data of a stream into messages, text or bytes.
 
-import { newDecoder } from "../client/text.ts"
-import type { Content as PublicContent } from "./types.ts"
+import { newDecoder } from "../core/text.ts"
+import type { Batch } from "./types.ts"
 
-export type Data = PublicContent<any> & { json?: string }
+export type Data = Pick<Batch<any>, "messages" | "text" | "bytes"> & { json?: string }
 
 export const NO_BYTES = new Uint8Array()
 const utf8 = new TextDecoder()

@@ -1,6 +1,8 @@
 // The error of the functions for streams, and what the server's refusals mean for them.
 
-import type { NotFromServer, Reply } from "../client/exchange.ts"
+import { Failure, hasStatus } from "../core/failure.ts"
+import type { Reply } from "../core/reply.ts"
+import { MISSING } from "../core/responses.ts"
 
 /**
  * The reason for a {@link StreamError}. Later versions may add codes.
@@ -30,86 +32,61 @@ export type StreamErrorCode =
   | "superseded"
   | "too_large"
 
-/** The refusals that concern the stream, by the server's error code. */
-const CODES: Map<unknown, StreamErrorCode> = new Map([
-  ["stream_not_found", "not_found"],
-  ["stream_gone", "not_found"],
-  ["offset_stale", "replaced"],
-  ["offset_trimmed", "trimmed"],
-])
-
-/** The longest part of a response that a message quotes. */
-const QUOTED_CHARACTERS = 300
+/** Inside this folder, every error is a failure. Only the application receives a `StreamError`. */
+export type StreamFailure = Failure<StreamErrorCode>
 
 export const QUERY_ADVICE = "Check that each proxy forwards the query unchanged"
 
 /** A stream cannot be read or written. The message names the URL without its query, and the cause. */
 export class StreamError extends Error {
   /** The kind of failure. It is stable, unlike the message. */
-  declare code: StreamErrorCode
+  readonly code: StreamErrorCode
   /** The HTTP status of the response, if there was one. */
-  declare readonly status?: number
+  readonly status?: number
   /** With the code `trimmed`: the oldest offset that remains. */
-  declare readonly earliestOffset?: string
+  readonly earliestOffset?: string
 
   /** @internal */
-  constructor(
-    code: StreamErrorCode,
-    message: string,
-    {
-      status,
-      earliestOffset,
-      ...options
-    }: { status?: number; earliestOffset?: string; cause?: unknown } = {},
-  ) {
-    super(message, options)
+  constructor(failure: StreamFailure) {
+    super(failure.message, "cause" in failure ? { cause: streamErrorOf(failure.cause) } : {})
     this.name = "StreamError"
-    this.code = code
-    this.status = status
-    this.earliestOffset = earliestOffset
+    this.code = failure.code
+    this.status = failure.status
+    this.earliestOffset = earliestOffsetOf(failure)
   }
 }
+
+/** The error that the application receives in place of a failure. Others remain as they are. */
+export const streamErrorOf = (error: unknown): unknown =>
+  error instanceof Failure ? new StreamError(error) : error
+
+export const earliestOffsetOf = ({ details }: Failure<string>) =>
+  details.reply?.headers.get("stream-earliest-offset") ?? undefined
 
 /** Ends a request without a report or a pause, because another kind of request must follow. */
 export class Detour extends Error {}
 
-/** Describes a response that has passed the rule of `client/responses.ts`, and is no success. */
-export function errorOf(reply: Reply) {
-  const { status, headers, problem, text } = reply
-  const earliestOffset = headers.get("stream-earliest-offset") ?? undefined
-  // Other servers of the protocol send no code.
-  const code = codeOf(status, problem ?? (earliestOffset ? "offset_trimmed" : "stream_not_found"))
-  const detail = problem ? `${problem}: ${reply.json()?.detail}` : JSON.stringify(text)
-  const message = `${status} ${adviceFor(reply) ?? detail.slice(0, QUOTED_CHARACTERS)}`
-  return new StreamError(code, message, { status, earliestOffset })
-}
+/** The failure of a request, with the code and the advice that apply to any stream. */
+export const explained = (failure: Failure, subject: string): StreamFailure =>
+  failure.as(codeOf(failure)).about(subject, adviceFor(failure.details.reply))
 
-/**
- * Describes a response that has failed that rule. A page or a listing in place of events is the
- * server's answer to a request without its query, so no retry helps.
- */
-export function errorOfUnexpected(cause: NotFromServer) {
-  const { ok, status, headers } = cause.reply
-  if (ok && (headers.has("stream-next-offset") || headers.has("stream-extensions"))) {
-    const message = `the response is a page or a listing that was not requested. ${QUERY_ADVICE}`
-    return new StreamError("refused", message, { status })
-  }
-  return new StreamError("unavailable", cause.message, { status, cause })
+function codeOf(failure: Failure): StreamErrorCode {
+  const { code, details } = failure
+  if (code === "invalid_name") return "refused"
+  if (code !== "refused" || !hasStatus(failure, ...MISSING)) return code
+  if (details.problem === "offset_stale") return "replaced"
+  // Other servers of the protocol send no code.
+  const isTrimmed = details.problem
+    ? details.problem === "offset_trimmed"
+    : earliestOffsetOf(failure)
+  return isTrimmed ? "trimmed" : "not_found"
 }
 
 /** The cure for a status that no retry changes, whoever has sent it. */
-function adviceFor({ status, headers }: Reply) {
-  if (status === 301) return `moved to ${headers.get("location")?.split("?")[0]}. Use that URL`
-  if (status === 414 || status === 431)
-    return "the URL or the headers are too long. For many streams, use a prefix"
+function adviceFor(reply: Reply | undefined) {
+  if (reply?.status === 301)
+    return `301 moved to ${reply.headers.get("location")?.split("?")[0]}. Use that URL`
+  if (reply?.status === 414 || reply?.status === 431)
+    return `${reply.status} the URL or the headers are too long. For many streams, use a prefix`
   return undefined
-}
-
-/** @param problem the server's error code */
-function codeOf(status: number, problem: string): StreamErrorCode {
-  if (status === 404 || status === 410) return CODES.get(problem) ?? "unavailable"
-  if (status === 401) return "unauthorized"
-  if (status === 403) return "forbidden"
-  // A redirect that is left has exceeded the limit, as while the nodes of a cluster disagree.
-  return status >= 500 || [307, 308, 408, 429].includes(status) ? "unavailable" : "refused"
 }

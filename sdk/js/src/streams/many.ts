@@ -1,7 +1,8 @@
 // The reader of many streams on one connection.
 
-import type { ServerEvent } from "../client/events.ts"
-import { join } from "../client/text.ts"
+import type { ServerEvent } from "../core/events.ts"
+import { Failure } from "../core/failure.ts"
+import { join } from "../core/text.ts"
 import {
   Content,
   NO_BYTES,
@@ -11,8 +12,8 @@ import {
   wholeLength,
   withoutBlanks,
 } from "./content.ts"
-import { QUERY_ADVICE, StreamError } from "./error.ts"
-import type { Failure, Plan, Verdict } from "./read.ts"
+import { Detour, QUERY_ADVICE } from "./error.ts"
+import type { Plan, Setback, Verdict } from "./read.ts"
 import type { FollowManyOptions, Update, Updates } from "./types.ts"
 
 type SentUpdate = Pick<Update<any>, "stream" | "offset" | "status"> & {
@@ -109,7 +110,7 @@ export class ManyStreams {
     if (!id || !Array.isArray(sent)) throw new Error("an event has no id or no updates")
     const names = [...sent.map(({ stream }) => stream), ...(deleted?.except ?? [])]
     if (!names.every((stream) => this.#selection.has(stream)))
-      throw new StreamError("refused", `the response contains other streams. ${QUERY_ADVICE}`)
+      throw new Failure("refused", `the response contains other streams. ${QUERY_ADVICE}`)
     const updates = deleted ? this.#deleteAllExcept(deleted.except) : []
     let marked: { messages: unknown[] }[] | undefined
     for (const [at, update] of sent.entries()) {
@@ -125,14 +126,12 @@ export class ManyStreams {
     return { updates, json: data, offset: this.offset, upToDate, deletedExcept: deleted?.except }
   }
 
-  end(failure: Failure): Verdict {
+  end(failure: Setback): Verdict {
     this.#mayBeBuffered ||= !this.#hasEvent && performance.now() > this.#lateAt
     // Without the query, the URL of a folder is that of a stream.
-    if (failure instanceof StreamError && failure.code === "not_found") {
-      failure.code = "refused"
-      failure.message += `. The URL must be that of a server or a folder. ${QUERY_ADVICE}`
-    }
-    return { failure }
+    if (failure instanceof Detour || failure?.code !== "not_found") return { failure }
+    const message = `${failure.message}. The URL must be that of a server or a folder. ${QUERY_ADVICE}`
+    return { failure: new Failure("refused", message, failure.details) }
   }
 
   /** The server cannot name the streams that were deleted between two connections. */

@@ -1,12 +1,13 @@
 // The reader of one stream. It catches up with pages, and then listens to server-sent events. Where
 // events do not arrive, it long-polls.
 
-import type { ServerEvent } from "../client/events.ts"
-import type { Reply } from "../client/exchange.ts"
-import { join } from "../client/text.ts"
+import type { ServerEvent } from "../core/events.ts"
+import { Failure } from "../core/failure.ts"
+import type { Reply } from "../core/reply.ts"
+import { join } from "../core/text.ts"
 import { Content, fromBase64, isEmpty, type Data } from "./content.ts"
-import { Detour, QUERY_ADVICE, StreamError } from "./error.ts"
-import type { Failure, Plan, Verdict } from "./read.ts"
+import { Detour, QUERY_ADVICE, type StreamFailure } from "./error.ts"
+import type { Plan, Setback, Verdict } from "./read.ts"
 import type { Batch, FollowOptions } from "./types.ts"
 
 type Position = { offset: string; cursor?: string | null; isUpToDate: boolean; isClosed: boolean }
@@ -120,12 +121,12 @@ export class OneStream {
       isUpToDate: headers.get("stream-up-to-date") === "true",
       isClosed: headers.get("stream-closed") === "true",
     }
-    const data = this.#decode(bytes, position)
+    const data = this.#decode(content, bytes, position)
     const hasData = content.isJson ? !isEmpty(data) : bytes.length > 0
     // The server names the start of a page only if it has read from the beginning.
     const isFromEarlier = headers.has("stream-earliest-offset") && this.offset !== "-1"
     if (hasData && (position.offset === this.offset || isFromEarlier))
-      throw new StreamError("refused", `the response repeats earlier data. ${QUERY_ADVICE}`)
+      throw new Failure("refused", `the response repeats earlier data. ${QUERY_ADVICE}`)
     const batch = this.#advance(data, position)
     if (!position.isUpToDate) this.#pageBytes = Math.min(2 * this.#pageBytes, PAGE_BYTES.most)
     return batch
@@ -144,14 +145,16 @@ export class OneStream {
       isClosed: control.streamClosed === true,
     }
     const pending = this.#pending.splice(0)
-    const decoded = this.#content?.isJson
-      ? this.#content.fromArrays(pending)
-      : this.#decode(join(pending.map(fromBase64)), position)
+    const content = this.#content
+    if (!content) throw new Error("an event has come before the first page")
+    const decoded = content.isJson
+      ? content.fromArrays(pending)
+      : this.#decode(content, join(pending.map(fromBase64)), position)
     return this.#advance(decoded, position)
   }
 
-  end(failure: Failure, hasResponse: boolean, isInsideEvent: boolean): Verdict {
-    const error = failure instanceof StreamError ? failure : undefined
+  end(failure: Setback, hasResponse: boolean, isInsideEvent: boolean): Verdict {
+    const error = failure instanceof Detour ? undefined : failure
     if (this.#mode === "look-back" && [400, 410].includes(error?.status ?? 0)) {
       this.#lookBack = "past"
       return { failure: new Detour() }
@@ -173,13 +176,12 @@ export class OneStream {
 
   /** A proxy may drop the filter, and other servers ignore it. */
   #checkFilter(headers: Reply["headers"]) {
-    if (this.#hasFilter && !headers.has("stream-filtered"))
-      throw new StreamError("refused", UNFILTERED)
+    if (this.#hasFilter && !headers.has("stream-filtered")) throw new Failure("refused", UNFILTERED)
   }
 
-  #missing(error: StreamError) {
-    if (!RELATIVE_OFFSET.test(this.offset)) error.code = "deleted"
-    else if (this.#waitsForStream) {
+  #missing(error: StreamFailure): Verdict {
+    if (!RELATIVE_OFFSET.test(this.offset)) return { failure: error.as("deleted") }
+    if (this.#waitsForStream) {
       // All messages of the future stream are new.
       if (this.offset.startsWith("now")) this.offset = "-1"
       return { failure: error, mayRetry: true }
@@ -187,8 +189,7 @@ export class OneStream {
     return { failure: error }
   }
 
-  #decode(bytes: Uint8Array, { isClosed }: Position) {
-    const content = this.#content as Content
+  #decode(content: Content, bytes: Uint8Array, { isClosed }: Position) {
     if (this.#lookBack === "possible" && bytes.length) {
       const isDue = content.beginsInsideCharacter(bytes) && !RELATIVE_OFFSET.test(this.offset)
       this.#lookBack = isDue ? "due" : "past"
@@ -201,7 +202,7 @@ export class OneStream {
   #advance(data: Data, { offset, cursor, isUpToDate, isClosed }: Position) {
     // Other servers do not refuse the offsets of an earlier stream, but report an earlier end.
     if (offset < this.#received)
-      throw new StreamError("replaced", `the stream now ends before offset ${this.offset}`)
+      throw new Failure("replaced", `the stream now ends before offset ${this.offset}`)
     const upToDate = isUpToDate || isClosed
     // A page without progress must not be requested again at once.
     this.#isBehind = !upToDate && offset !== this.offset

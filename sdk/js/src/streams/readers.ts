@@ -1,13 +1,23 @@
-// Readers that continue where they left off, for browsers and servers. They use only web APIs.
+// Readers that continue where they left off, for browsers and servers.
 //
 // `one.ts` and `many.ts` decide what to request, and turn responses into batches. They do no I/O.
 // `read.ts` sends their requests, one after the other, and repeats those that fail. A reader moves
 // its offset only together with the data before it, so a connection may break at any byte.
 
+import { streamAt } from "../core/credentials.ts"
+import { streamErrorOf } from "./error.ts"
 import { ManyStreams } from "./many.ts"
 import { OneStream } from "./one.ts"
-import { read } from "./read.ts"
-import type { Batch, FollowManyOptions, FollowOptions, Renewable, Updates } from "./types.ts"
+import { read, type Reader } from "./read.ts"
+import { statusReporter } from "./status.ts"
+import type {
+  Batch,
+  FollowManyOptions,
+  FollowOptions,
+  ReadOptions,
+  Renewable,
+  Updates,
+} from "./types.ts"
 
 export { StreamError } from "./error.ts"
 
@@ -29,7 +39,7 @@ export function follow<Message = unknown>(
   url: Renewable<string | URL>,
   options: FollowOptions = {},
 ): AsyncGenerator<Batch<Message>, void, undefined> {
-  return read(new OneStream(options), url, options)
+  return batchesOf(new OneStream(options), url, options)
 }
 
 /**
@@ -46,5 +56,23 @@ export function followMany<Message = unknown>(
   url: Renewable<string | URL>,
   options: FollowManyOptions = {},
 ): AsyncGenerator<Updates<Message>, void, undefined> {
-  return read(new ManyStreams(options), url, options)
+  return batchesOf(new ManyStreams(options), url, options)
+}
+
+/** It is no generator itself, so that a wrong argument fails at once. */
+function batchesOf<Batch>(
+  reader: Reader<Batch>,
+  url: Renewable<string | URL>,
+  options: ReadOptions,
+) {
+  const report = statusReporter(options.onStatus)
+  return withStreamErrors(read(reader, streamAt(url, options), options, report))
+}
+
+async function* withStreamErrors<Batch>(batches: AsyncGenerator<Batch, void, undefined>) {
+  try {
+    yield* batches
+  } catch (error) {
+    throw streamErrorOf(error)
+  }
 }

@@ -26,6 +26,14 @@ export interface ReadOptions {
   headers?: Renewable<Record<string, string> | Headers | undefined>
   /** As for `fetch`. To send cookies to another origin, pass `"include"`. */
   credentials?: "omit" | "same-origin" | "include"
+  /**
+   * Sends each request, for example with your own dispatcher or a client certificate, or as a mock.
+   * It must pass on the `signal` of `init`, and replace connections that have gone silent.
+   *
+   * By default, Node.js uses `node:http` or `node:https`, with the proxy and the certificates of
+   * their global agent. Other runtimes use the global `fetch`.
+   */
+  fetch?: (url: string, init: RequestInit) => Promise<Response>
   /** Closes the connection, and makes the loop throw the signal's `reason`, as `fetch` does. */
   signal?: AbortSignal
   /**

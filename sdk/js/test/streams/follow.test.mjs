@@ -292,17 +292,21 @@ test("a proxy that drops the filter only from live reads causes an error", async
   await assert.rejects(batches.next(), { code: "refused", message: /not filtered/ })
 })
 
-test("a `fetch` without `body` and a signal without methods work", async (context) => {
+test("a `fetch` without `body` and a signal without methods work", async () => {
   const stream = await newStream("application/json", "[1,2]")
-  const original = fetch
-  context.mock.method(globalThis, "fetch", async (...given) => {
-    const response = await original(...given)
+  async function withoutBody(...given) {
+    const response = await fetch(...given)
     const whole = await response.arrayBuffer()
     const { ok, status, headers } = response
     return { ok, status, headers, text() {}, arrayBuffer: async () => whole }
-  })
+  }
   const signal = Object.assign(new EventTarget(), { aborted: false })
-  const batches = follow(stream.url, { signal, idleTimeout: 500, onStatus() {} })
+  const batches = follow(stream.url, {
+    signal,
+    fetch: withoutBody,
+    idleTimeout: 500,
+    onStatus() {},
+  })
   assert.deepEqual((await next(batches)).messages, [1, 2])
   const later = next(batches)
   await stream.append("3")
@@ -314,7 +318,9 @@ test("a `fetch` without `body` and a signal without methods work", async (contex
 test("an exception with which Next.js controls a page is passed on", async (context) => {
   const control = Object.assign(new Error("Dynamic server usage"), { digest: "DYNAMIC" })
   const fail = () => Promise.reject(control)
-  context.mock.method(globalThis, "fetch", fail)
+  const original = fetch
+  globalThis.fetch = Object.assign(fail, { __nextPatched: true })
+  context.after(() => void (globalThis.fetch = original))
   for (const options of [{}, { headers: fail }])
     await assert.rejects(follow(server.url, options).next(), (error) => error === control)
 })
@@ -360,18 +366,16 @@ test("only 307 and 308 are followed, and `headers` reach no other origin", async
   assert.equal(other.requests[0].headers["x-api-key"], undefined)
 })
 
-test("a browser follows a hidden redirect only without `headers`", async (context) => {
+test("a browser follows a hidden redirect only without `headers`", async () => {
   const stream = await newStream("text/plain", "a")
   await stream.close()
-  const original = fetch
-  context.mock.method(globalThis, "fetch", async (url, init) =>
-    init.redirect === "manual" ? { type: "opaqueredirect" } : original(url, init),
-  )
-  assert.equal(await textOf(follow(stream.url)), "a")
+  const hiding = async (url, init) =>
+    init.redirect === "manual" ? { type: "opaqueredirect" } : fetch(url, init)
+  assert.equal(await textOf(follow(stream.url, { fetch: hiding })), "a")
   const aborter = new AbortController()
   const onStatus = ({ error }) => aborter.abort(error)
   const options = { headers: { "x-api-key": "secret" }, onStatus, signal: aborter.signal }
-  await assert.rejects(all(follow(stream.url, options)), /Use the final URL/)
+  await assert.rejects(all(follow(stream.url, { ...options, fetch: hiding })), /Use the final URL/)
 })
 
 test("signed URLs work for pages, events and long-polls", async (context) => {

@@ -1,7 +1,8 @@
 // The requests of a tab to the route of its chat.
 
-import { EventParser } from "../../client/events.ts"
-import { MISSED_HEARTBEATS, backoffMs } from "../../client/reconnect.ts"
+import { MISSED_HEARTBEATS } from "../../answers/reconnect.ts"
+import { EventParser } from "../../core/events.ts"
+import { backoffMs } from "../../core/retry.ts"
 import { ChatError, errorOfProblem } from "../error.ts"
 import type { ConnectOptions } from "./types.ts"
 import type { Frame } from "./view.ts"

@@ -1,6 +1,7 @@
 // Keeps a tab's view up to date while it has listeners, and sends the tab's requests in order.
 
-import { backoffMs, isHidden, onPresence } from "../../client/reconnect.ts"
+import { isHidden, onPresence } from "../../answers/reconnect.ts"
+import { backoffMs } from "../../core/retry.ts"
 import { errorOfProblem } from "../error.ts"
 import { runOf, type Format } from "../records.ts"
 import type { TurnKind } from "../types.ts"

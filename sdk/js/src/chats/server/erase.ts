@@ -2,7 +2,8 @@
 
 import { stopMarked, untilUnmarked } from "../../answers/marker.ts"
 import { locate } from "../../answers/names.ts"
-import { AnswerError } from "../../client/error.ts"
+import { Failure } from "../../core/failure.ts"
+import { isObject } from "../json.ts"
 import { allOf, eraseAll, eraseDeleted, eraseFolder, untilDecided } from "./log.ts"
 import { addressOf, partsOf, type Settings } from "./options.ts"
 import { isListed, isRunName, judgeAnswer, judgeChat, judgeList, type Judged } from "./ownership.ts"
@@ -69,7 +70,7 @@ class Eraser {
     } catch (cause) {
       if (!isListingRefused(cause)) throw cause
       const message = `\`erase\` cannot list the owner's streams. ${cause.message}`
-      throw new AnswerError("forbidden", message, { cause })
+      throw new Failure("forbidden", message, { cause })
     }
   }
 
@@ -125,7 +126,7 @@ class Eraser {
     try {
       return addressOf(this.#settings, [...this.#owner, ...name.split("/")])
     } catch (error) {
-      if (error instanceof AnswerError && error.code === "invalid_name") return undefined
+      if (isObject(error) && error.code === "invalid_name") return undefined
       throw error
     }
   }

@@ -1,12 +1,12 @@
 // The response to a GET. The log does not change during a run, so the response follows either the
 // log or the run, never both.
 
+import { follow } from "../../answers/follow.ts"
+import { Outlet } from "../../answers/outlet.ts"
+import { afterDrain } from "../../answers/running.ts"
 import { isMissing } from "../../answers/stored.ts"
-import { AnswerError } from "../../client/error.ts"
-import { follow } from "../../client/follow.ts"
-import { find } from "../../client/lives.ts"
-import { Outlet } from "../../client/outlet.ts"
-import { afterDrain } from "../../client/running.ts"
+import { hasCode } from "../../core/failure.ts"
+import { find } from "../../core/incarnation.ts"
 import { clip, forTab } from "../deltas.ts"
 import { omit } from "../json.ts"
 import { EMPTY, isTurn, type LogRecord, type Turn } from "../records.ts"
@@ -88,9 +88,7 @@ export class Feed {
     })
     this.#serve(first, (frame) => outlet.write(`data: ${JSON.stringify(frame)}\n\n`))
       // The tab connects again, and that request reports a server that is still unreachable.
-      .catch(
-        (error) => (error instanceof AnswerError && error.code === "unavailable") || onError(error),
-      )
+      .catch((error) => hasCode(error, "unavailable") || onError(error))
       .finally(() => {
         clearTimeout(timer)
         clearInterval(checks)

@@ -1,9 +1,9 @@
 // The state of a chat at the end of its log. A cache keeps reads short, and checkpoints keep the
 // log at about twice the size of its messages.
 
-import { AnswerError, hasStatus } from "../../client/error.ts"
-import type { Stream } from "../../client/request.ts"
-import { byteLength } from "../../client/text.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { Failure, hasStatus } from "../../core/failure.ts"
+import { byteLength } from "../../core/text.ts"
 import { withOverlap } from "../deltas.ts"
 import { isCheckpoint, replay, type Chat, type LogRecord } from "../records.ts"
 import { checkpointOf } from "../rules.ts"
@@ -22,7 +22,7 @@ const SLACK = 32_000
 /** Factor by which a log grows between two measurements of its messages. */
 const GROWTH = 17 / 16
 
-export class HistoryGap extends AnswerError {
+export class HistoryGap extends Failure {
   constructor(url: string, index: number) {
     super(
       "refused",
@@ -98,7 +98,7 @@ export async function commit(chat: Address, log: History | LogEnd, record: LogRe
       return await appendCheckpoint(chat, log, withOverlap(checkpoint, known))
     } catch (error) {
       // The record itself is smaller, so the server may still accept it.
-      if (!(error instanceof AnswerError)) throw error
+      if (!(error instanceof Failure)) throw error
       if (hasStatus(error, 413)) chat.cache.refusedBytes = size
     }
   }

@@ -1,7 +1,8 @@
 // Reads requests of the web and of Node.js, and makes the JSON responses of a chat's route.
 
-import { AnswerError } from "../../client/error.ts"
-import { toJson } from "../../client/text.ts"
+import { AnswerError } from "../../answers/error.ts"
+import { Failure } from "../../core/failure.ts"
+import { toJson } from "../../core/text.ts"
 import {
   ChatError,
   invalid,
@@ -71,7 +72,8 @@ export async function readJson(request: any, maxBody: number): Promise<unknown> 
 
 /** The response for an error. Faults of the application are thrown again. */
 export function problem(error: unknown, onError: (error: unknown) => void) {
-  const isOfStorage = error instanceof AnswerError && error.code !== "invalid_option"
+  const isKnown = error instanceof Failure || error instanceof AnswerError
+  const isOfStorage = isKnown && error.code !== "invalid_option"
   if (!isOfStorage && !(error instanceof ChatError)) throw error
   if (isOfStorage && error.code !== "invalid_name") onError(error)
   const body = problemOf(error)

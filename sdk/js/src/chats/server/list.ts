@@ -2,9 +2,9 @@
 // shows only stored turns, and a refused row blocks no turn.
 
 import { spareOf } from "../../answers/names.ts"
-import { hasStatus } from "../../client/error.ts"
-import { find } from "../../client/lives.ts"
-import type { Stream } from "../../client/request.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { hasStatus } from "../../core/failure.ts"
+import { find } from "../../core/incarnation.ts"
 import { filterValueOf, pageOf } from "../order.ts"
 import { titleOf } from "../rules.ts"
 import type { ChatMessage as Message } from "../types.ts"

@@ -1,11 +1,12 @@
 // Reads the log of a chat, and appends to it if it has not changed.
 
+import { readPage, storedPages } from "../../answers/pages.ts"
 import { isMissing } from "../../answers/stored.ts"
-import { AnswerError } from "../../client/error.ts"
-import { GONE, Incarnation, create } from "../../client/lives.ts"
-import { readPage, storedPages } from "../../client/pages.ts"
-import { request, type Stream } from "../../client/request.ts"
-import { byteLength, toJson } from "../../client/text.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { Failure } from "../../core/failure.ts"
+import { GONE, Incarnation, create } from "../../core/incarnation.ts"
+import { request } from "../../core/request.ts"
+import { byteLength, toJson } from "../../core/text.ts"
 import { isEqual } from "../json.ts"
 import { EMPTY, type LogRecord } from "../records.ts"
 
@@ -28,7 +29,7 @@ const ROUNDS = 20
 /** Time for the server to rewrite the files that have an erased message. */
 const ERASE_MS = 120_000
 
-export class ForeignLog extends AnswerError {
+export class ForeignLog extends Failure {
   constructor({ url }: Stream) {
     super("refused", `${url} is not the history of a chat. It was not changed`)
   }
@@ -172,7 +173,7 @@ export async function untilDecided<T>(stream: Stream, step: () => Promise<T | un
 }
 
 const contended = ({ url }: Stream) =>
-  new AnswerError("unavailable", `${url} was changed by other requests ${ROUNDS} times in a row`)
+  new Failure("unavailable", `${url} was changed by other requests ${ROUNDS} times in a row`)
 
 /** Waits for all requests, so that none is still in flight when the caller undoes them. */
 export async function allOf(requests: unknown[]) {

@@ -1,7 +1,7 @@
 // The functions by which the application reads and changes a chat without a turn.
 
-import { AnswerError, hasStatus } from "../../client/error.ts"
-import { find } from "../../client/lives.ts"
+import { Failure, hasStatus } from "../../core/failure.ts"
+import { find } from "../../core/incarnation.ts"
 import { withOverlap } from "../deltas.ts"
 import { withAnswers } from "../pending.ts"
 import { draftOf, isTurn, replay, runOf, type LogRecord } from "../records.ts"
@@ -104,7 +104,7 @@ async function deleteIfOwn(chat: Address, { incarnation, verdict }: Judged) {
   if (verdict === "own") await incarnation.delete()
   if (verdict !== "doubtful") return
   const message = `${incarnation.stream.url} may not belong to the deleted chat. It was not changed`
-  chat.answers.onError(new AnswerError("refused", message))
+  chat.answers.onError(new Failure("refused", message))
 }
 
 /**

@@ -1,9 +1,9 @@
 // Tabs whose chat has no log yet. A GET creates nothing, so they poll. A claim in this process wakes
 // them.
 
-import type { Stream } from "../../client/request.ts"
-import { sleep } from "../../client/time.ts"
-import { canShare } from "../../client/transport.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { canShare } from "../../core/runtime.ts"
+import { sleep } from "../../core/time.ts"
 
 const POLL_MS = 1000
 

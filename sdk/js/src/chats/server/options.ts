@@ -1,8 +1,8 @@
 // Checks the options of `createChats`, and finds the streams of a chat.
 
+import { AnswerError, guardedOnError } from "../../answers/error.ts"
 import { chatListOf, historyOf, locate, runStreamOf } from "../../answers/names.ts"
 import { settle } from "../../answers/options.ts"
-import { AnswerError, guardedOnError } from "../../client/error.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
 import { pick } from "../json.ts"
 import type { Format } from "../records.ts"
@@ -17,6 +17,7 @@ const SHARED = [
   "url",
   "auth",
   "headers",
+  "fetch",
   "heartbeat",
   "deadAfter",
   "startTimeout",

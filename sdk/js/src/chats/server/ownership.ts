@@ -2,10 +2,11 @@
 // and users choose the ids of chats, so a name alone never decides. FORMAT.md lists the rules.
 
 import { isEventStream } from "../../answers/events.ts"
+import { readPage } from "../../answers/pages.ts"
 import { isMissing } from "../../answers/stored.ts"
-import { GONE, find, type Incarnation } from "../../client/lives.ts"
-import { readPage } from "../../client/pages.ts"
-import { request, type Stream } from "../../client/request.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { GONE, find, type Incarnation } from "../../core/incarnation.ts"
+import { request } from "../../core/request.ts"
 import { EMPTY, namesRun, replay, runOf, type LogRecord } from "../records.ts"
 import { ForeignLog, isJson, readAll, readLast, readLog } from "./log.ts"
 import type { Address } from "./options.ts"

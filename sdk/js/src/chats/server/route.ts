@@ -1,8 +1,8 @@
 // The one route of a chat: GET follows it, and POST takes a turn or stops one.
 
+import { track } from "../../answers/running.ts"
 import { checkedTools } from "../../answers/untrusted.ts"
-import { track } from "../../client/running.ts"
-import { toJson } from "../../client/text.ts"
+import { toJson } from "../../core/text.ts"
 import { ChatError } from "../error.ts"
 import { copyOf, isObject } from "../json.ts"
 import { parsePosition, parseRequest, type TurnRequest } from "../requests.ts"
@@ -52,7 +52,7 @@ export async function handle(
     throw invalidOption("`handle` takes a Request, or the request of Node.js, Express or Fastify")
   let chat
   try {
-    const answers = { ...settings.answers, isRoute: true }
+    const answers = { ...settings.answers, isBackground: true }
     chat = addressOf({ ...settings, answers }, name)
     return await respond(chat, request, handlers)
   } catch (error) {

@@ -3,9 +3,9 @@
 import { OPENER, endingOf } from "../../answers/blocks.ts"
 import { Splitter } from "../../answers/events.ts"
 import { CONTENT_TYPE, end, join } from "../../answers/stored.ts"
-import { AnswerError } from "../../client/error.ts"
-import { GONE, create, find, type Incarnation } from "../../client/lives.ts"
-import { attempt, request } from "../../client/request.ts"
+import { Failure } from "../../core/failure.ts"
+import { GONE, create, find, type Incarnation } from "../../core/incarnation.ts"
+import { attempt, request } from "../../core/request.ts"
 import type { Turn } from "../records.ts"
 import type { ChatEnding as Ending } from "../types.ts"
 import { readAll } from "./log.ts"
@@ -98,7 +98,7 @@ export async function closeRun(incarnation: Incarnation, how: EarlyEnding, tail?
   try {
     return void (await end(incarnation, how, "plain", tail))
   } catch (error) {
-    if (error instanceof AnswerError) return error
+    if (error instanceof Failure) return error
     throw error
   }
 }

@@ -1,10 +1,11 @@
 // Moves the answer of an ended run into the log. Any worker may do it. If the server refuses the
 // end record, readers use that record without storing it, so no read depends on a write.
 
+import { AnswerError } from "../../answers/error.ts"
+import { track } from "../../answers/running.ts"
 import { end } from "../../answers/stored.ts"
-import { AnswerError, hasStatus } from "../../client/error.ts"
-import { track } from "../../client/running.ts"
-import { within } from "../../client/time.ts"
+import { Failure, hasStatus } from "../../core/failure.ts"
+import { within } from "../../core/time.ts"
 import { metadataOf } from "../metadata.ts"
 import { isTurn, type End, type LogRecord, type Turn } from "../records.ts"
 import { decideEnd } from "../rules.ts"
@@ -25,7 +26,7 @@ interface Settled {
   record: End
   /** False if the log had changed, or if the server has refused. */
   isAppended: boolean
-  refusal?: AnswerError
+  refusal?: Failure
 }
 
 /** Time for which the tab that has asked can still receive the events of an ended run. */
@@ -99,7 +100,7 @@ async function storeEnd(
     try {
       return { record, isAppended: await commit(chat, log, record) }
     } catch (refusal) {
-      if (!(refusal instanceof AnswerError)) throw refusal
+      if (!(refusal instanceof Failure)) throw refusal
       return { record, isAppended: false, refusal }
     }
   }

@@ -4,10 +4,11 @@
 //
 // The order only shortens reads. A table without it is read whole.
 
-import { GONE } from "../../client/lives.ts"
-import { request, type Stream } from "../../client/request.ts"
-import { byteLength } from "../../client/text.ts"
-import { canShare } from "../../client/transport.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { GONE } from "../../core/incarnation.ts"
+import { request } from "../../core/request.ts"
+import { canShare } from "../../core/runtime.ts"
+import { byteLength } from "../../core/text.ts"
 import {
   STRIDE,
   chatsAfter,

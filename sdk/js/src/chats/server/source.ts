@@ -1,9 +1,10 @@
 // Turns the result of the application's function into the blocks of a run: one line of JSON each.
 
 import { HEARTBEAT } from "../../answers/blocks.ts"
+import { AnswerError } from "../../answers/error.ts"
 import { isEventStream, values } from "../../answers/events.ts"
 import { CONTENT_TYPE } from "../../answers/stored.ts"
-import { AnswerError } from "../../client/error.ts"
+import { Failure } from "../../core/failure.ts"
 import { metadataOf } from "../metadata.ts"
 import type { Format } from "../records.ts"
 
@@ -66,7 +67,7 @@ export function sourceOf(result: any, format: Format): { response: Response; fra
   if (!result.ok) {
     result.body.cancel().catch(() => {})
     const { status } = result
-    throw new AnswerError("refused", `the answer is a response with status ${status}`, { status })
+    throw new Failure("refused", `the answer is a response with status ${status}`, { status })
   }
   if (isEventStream(result.headers.get("content-type")))
     return { response: result, framing: new Framing(Boolean(format.eventsAreText)) }

@@ -1,7 +1,8 @@
 // Finds streams by the server's listing, which needs the grant `list`.
 
-import { AnswerError, hasStatus } from "../../client/error.ts"
-import { request, type Stream } from "../../client/request.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { Failure, hasProblem, hasStatus } from "../../core/failure.ts"
+import { request } from "../../core/request.ts"
 
 type Listing = { prefix: string; streams: { name: string }[]; next?: string }
 
@@ -18,8 +19,8 @@ export async function namesBelow(parent: Stream) {
 }
 
 /** Whether the key may not list a folder, or the server has no listing. */
-export const isListingRefused = (error: unknown): error is AnswerError =>
-  hasStatus(error, 403) || (error instanceof AnswerError && error.problem === "not_found")
+export const isListingRefused = (error: unknown): error is Failure =>
+  hasStatus(error, 403) || hasProblem(error, "not_found")
 
 /**
  * Without its query, the request would read the stream with the folder's name, or repeat a page.
@@ -31,7 +32,7 @@ async function readPage(folder: Stream, after: string | undefined) {
   const page = reply.json() as Listing | undefined
   const isList = page?.prefix === "" && !reply.headers.has("stream-next-offset")
   if (isList && (after === undefined || page.next !== after)) return page
-  throw new AnswerError(
+  throw new Failure(
     "refused",
     `GET ${folder.url}: the response is not the list of this folder. ` +
       "Check that each proxy forwards the query unchanged",

@@ -5,10 +5,11 @@
 // before the trim. Readers add the spare rows, so a worker that dies midway loses none.
 
 import { spareOf } from "../../answers/names.ts"
-import { AnswerError, hasStatus } from "../../client/error.ts"
-import { GONE } from "../../client/lives.ts"
-import { request, type Stream } from "../../client/request.ts"
-import { byteLength, toJson } from "../../client/text.ts"
+import type { Stream } from "../../core/credentials.ts"
+import { hasProblem, hasStatus } from "../../core/failure.ts"
+import { GONE } from "../../core/incarnation.ts"
+import { request } from "../../core/request.ts"
+import { byteLength, toJson } from "../../core/text.ts"
 import { sortedRows, type Row } from "../order.ts"
 import { JSON_TYPE, readAll, trim, untilDecided } from "./log.ts"
 
@@ -106,7 +107,7 @@ function replacing(saved: (Row | null)[], rows: Row[]) {
 }
 
 const isAtLimit = (error: unknown) =>
-  error instanceof AnswerError && error.status === 507 && error.problem === "stream_limit_reached"
+  hasStatus(error, 507) && hasProblem(error, "stream_limit_reached")
 
 export async function measure(table: Stream): Promise<Size> {
   const { headers } = await request(table, { method: "HEAD", accept: GONE })

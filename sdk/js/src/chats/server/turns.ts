@@ -1,12 +1,11 @@
 // Claims and stops turns, and stores pending answers. The rules decide, and a conditional append
 // makes the decision hold across workers.
 
-import { hasStatus } from "../../client/error.ts"
-import { find, uniqueId, type Incarnation } from "../../client/lives.ts"
-import { toJson } from "../../client/text.ts"
+import { Failure, hasStatus, mayBeApplied } from "../../core/failure.ts"
+import { find, uniqueId, type Incarnation } from "../../core/incarnation.ts"
+import { toJson } from "../../core/text.ts"
 import { withOverlap } from "../deltas.ts"
 import { ChatError } from "../error.ts"
-import { isObject } from "../json.ts"
 import { withAnswers } from "../pending.ts"
 import { promptOf, replay, runOf, type Chat, type LogRecord, type Turn } from "../records.ts"
 import type { AnswersRequest, TurnRequest } from "../requests.ts"
@@ -149,7 +148,7 @@ export class Claim {
       if (!history) return await createLog(this.#chat.log, turn)
       return await append(history, withOverlap(turn, { from: 0, messages: history.messages }))
     } catch (error) {
-      this.#mayBeStored = isObject(error) && error.code === "unavailable" && !hasStatus(error, 429)
+      this.#mayBeStored = error instanceof Failure && mayBeApplied(error)
       throw error
     }
   }

@@ -16,6 +16,7 @@ type Shared =
   | "url"
   | "auth"
   | "headers"
+  | "fetch"
   | "heartbeat"
   | "deadAfter"
   | "startTimeout"

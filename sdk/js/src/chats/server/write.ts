@@ -1,8 +1,8 @@
 // Takes a claimed run, calls the application's model, and stores its answer.
 
 import { Recording } from "../../answers/recording.ts"
-import { hasStatus } from "../../client/error.ts"
-import { find, type Incarnation } from "../../client/lives.ts"
+import { hasStatus } from "../../core/failure.ts"
+import { find, type Incarnation } from "../../core/incarnation.ts"
 import { copyOf, isEqual } from "../json.ts"
 import { metadataOf } from "../metadata.ts"
 import { isTurn, markUnexplained, promptOf, type Turn } from "../records.ts"

@@ -1,12 +1,13 @@
 // The work under one lease: reads each stream, calls the handler, and queues each acknowledgement.
 
-import { sleep } from "../../client/time.ts"
+import { Failure } from "../../core/failure.ts"
+import { sleep } from "../../core/time.ts"
 import { isEmpty } from "../content.ts"
-import { StreamError } from "../error.ts"
+import { earliestOffsetOf, streamErrorOf, type StreamFailure } from "../error.ts"
 import { OneStream } from "../one.ts"
 import type { Settings } from "./index.ts"
 import type { Lease } from "./lease.ts"
-import { retryAfterOf, type Item, type Subscription } from "./subscription.ts"
+import type { Item, Subscription } from "./subscription.ts"
 import type { WorkBatch } from "./types.ts"
 import type { Unfinished } from "./unfinished.ts"
 
@@ -46,10 +47,10 @@ export class Claim {
     this.#unfinished.confirm(stream, offset)
   }
 
-  refused(stream: string, error: StreamError) {
+  refused(stream: string, error: StreamFailure) {
     this.#refused.add(stream)
     const failure = this.#unfinished.refuse(stream, performance.now())
-    this.#settings.onEvent({ type: "failed", stream, error, ...failure })
+    this.#settings.onEvent({ type: "failed", stream, error: streamErrorOf(error), ...failure })
   }
 
   /** Resolves when no handler is running any more. */
@@ -92,8 +93,8 @@ export class Claim {
     for (let isAtEnd = false; !isAtEnd && !this.#isOver;) {
       const page = await this.#read(path, reader, signal)
       if (this.#isOver || this.#refused.has(path)) return
-      if (page instanceof StreamError) {
-        const offset = page.code === "trimmed" && page.earliestOffset
+      if (page instanceof Failure) {
+        const offset = page.code === "trimmed" && earliestOffsetOf(page)
         if (!offset) return this.#unreadable(item, cursor, page)
         // Removed data is acknowledged, or it would remain pending.
         this.#settings.onEvent({ type: "skipped", stream: path, startOffset: cursor, offset })
@@ -133,15 +134,15 @@ export class Claim {
     for (;;) {
       try {
         return await this.#subscription.read(path, reader, signal)
-      } catch (thrown) {
-        const error = thrown as StreamError
+      } catch (error) {
+        if (!(error instanceof Failure)) throw error
         if (error.status !== 429) return error
-        await sleep(Math.max(retryAfterOf(error), this.#lease.retryMs), signal)
+        await sleep(Math.max(error.details.retryAfterMs ?? 0, this.#lease.retryMs), signal)
       }
     }
   }
 
-  #unreadable({ path, tail_offset: offset }: Item, cursor: string, error: StreamError) {
+  #unreadable({ path, tail_offset: offset }: Item, cursor: string, error: StreamFailure) {
     this.#isOffline ||= !error.status
     if (!["deleted", "replaced"].includes(error.code) || this.#unfinished.hasFailed(path))
       return this.#fail(path, cursor, error)
@@ -159,6 +160,6 @@ export class Claim {
 
   #fail(stream: string, cursor: string, error: unknown) {
     const failure = this.#unfinished.fail(stream, cursor, performance.now())
-    this.#settings.onEvent({ type: "failed", stream, error, ...failure })
+    this.#settings.onEvent({ type: "failed", stream, error: streamErrorOf(error), ...failure })
   }
 }

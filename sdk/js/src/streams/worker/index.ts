@@ -12,7 +12,7 @@
 // No handler starts without a lease, and data is never acknowledged before it was handled or
 // reported as skipped.
 
-import { statusReporter } from "../status.ts"
+import { statusReporter, type Report } from "../status.ts"
 import { Run } from "./run.ts"
 import { Subscription } from "./subscription.ts"
 import type { WorkEvent, WorkHandler, WorkOptions } from "./types.ts"
@@ -25,7 +25,7 @@ export interface Settings {
   retryPause: number
   signal: AbortSignal
   onEvent: (event: WorkEvent) => void
-  report: ReturnType<typeof statusReporter>
+  report: Report
 }
 
 function warnOfEvent(event: WorkEvent) {

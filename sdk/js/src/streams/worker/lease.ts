@@ -1,8 +1,9 @@
 // Keeps a lease. One request at a time carries the acknowledgements of all streams, and each extends
 // the lease. Without acknowledgements, an empty request does that three times in a period.
 
-import { sleep } from "../../client/time.ts"
-import { StreamError } from "../error.ts"
+import { Failure } from "../../core/failure.ts"
+import { sleep } from "../../core/time.ts"
+import type { StreamFailure } from "../error.ts"
 import type { Claimed, Subscription } from "./subscription.ts"
 
 /** With the longest names, these still fit into the server's limit for a body. */
@@ -13,7 +14,7 @@ const GATHER_MS = 20
 
 export interface Listener {
   confirmed: (stream: string, offset: string) => void
-  refused: (stream: string, error: StreamError) => void
+  refused: (stream: string, error: StreamFailure) => void
 }
 
 export class Lease {
@@ -95,7 +96,7 @@ export class Lease {
         await sleep(Math.max(Math.min(this.retryMs, this.leftMs), 0))
       } else {
         // An error may concern only this lease. The next claim reveals a permanent one.
-        throw new StreamError("unavailable", `the lease has ended. ${error.message}`, {
+        throw new Failure("unavailable", `the lease has ended. ${error.message}`, {
           cause: error,
         })
       }
@@ -115,10 +116,7 @@ export class Lease {
 
   async #send(acks: [string, string][], done: boolean) {
     if (this.leftMs <= 0)
-      throw new StreamError(
-        "unavailable",
-        `the lease of ${this.#ttlMs} ms was not extended in time`,
-      )
+      throw new Failure("unavailable", `the lease of ${this.#ttlMs} ms was not extended in time`)
     const request = (this.#request = new AbortController())
     // This leaves time for another attempt if the request hangs.
     const timer = setTimeout(() => request.abort(), Math.min(this.#ttlMs / 3, this.leftMs))

@@ -1,12 +1,13 @@
 // The loop of a worker: waits for a wake, claims, works, and ends the lease.
 
-import { sleep } from "../../client/time.ts"
-import { StreamError } from "../error.ts"
-import { Retries } from "../retries.ts"
+import { Failure } from "../../core/failure.ts"
+import { ENDLESS, retry, type Retries } from "../../core/retry.ts"
+import { sleep } from "../../core/time.ts"
+import { streamErrorOf, type StreamFailure } from "../error.ts"
 import { Claim } from "./claim.ts"
 import type { Settings } from "./index.ts"
 import { Lease } from "./lease.ts"
-import { retryAfterOf, type Item, type Subscription } from "./subscription.ts"
+import type { Item, Subscription } from "./subscription.ts"
 import { Unfinished } from "./unfinished.ts"
 
 /**
@@ -37,7 +38,6 @@ export class Run {
   #subscription
   #settings
   #unfinished
-  #retries = new Retries()
   /** The subscription to create. A subscription that is deleted later stays deleted. */
   #toCreate
   #holdMs = HOLD_MS.first
@@ -51,39 +51,37 @@ export class Run {
 
   async untilStopped() {
     const { signal, report } = this.#settings
-    while (!signal.aborted) {
-      try {
-        await this.#followWakes()
-      } catch (failure) {
-        if (signal.aborted) return
-        if (!(failure instanceof StreamError)) throw failure
-        const retryAfterMs = retryAfterOf(failure)
-        const outcome = { failure, hasAdvanced: false, lastedMs: 0, retryAfterMs }
-        const { pauseMs, error } = this.#retries.after(outcome)
-        if (error) report(error)
-        await sleep(pauseMs, signal)
-      }
+    try {
+      await retry(ENDLESS, (retries) => this.#untilFailure(retries), { signal, onRetry: report })
+    } catch (error) {
+      if (!signal.aborted) throw streamErrorOf(error)
+    }
+  }
+
+  async #untilFailure(retries: Retries): Promise<StreamFailure | void> {
+    try {
+      await this.#followWakes(retries)
+    } catch (error) {
+      if (error instanceof Failure) return error
+      throw error
     }
   }
 
   /** Claims work after each wake. */
-  async #followWakes() {
+  async #followWakes(retries: Retries) {
     const { signal, report } = this.#settings
     if (this.#toCreate) await this.#subscription.create(this.#toCreate, signal)
     this.#toCreate = undefined
     // The first batch is empty, so no wake after the first claim is missed. That claim finds the
     // work of earlier wakes.
-    const wakes = this.#subscription.wakes(signal, ({ error }) =>
-      report(error as StreamError | undefined),
-    )
-    for await (const _ of wakes) {
-      while (!signal.aborted && (await this.#claimAndWork()));
-      this.#retries = new Retries()
+    for await (const _ of this.#subscription.wakes(signal, report)) {
+      while (!signal.aborted && (await this.#claimAndWork(retries)));
+      retries.reset()
     }
   }
 
   /** Returns whether to claim again at once. */
-  async #claimAndWork() {
+  async #claimAndWork(retries: Retries) {
     const claimedAt = performance.now()
     const late = new AbortController()
     // A claim that is cut off would block other workers until its lease ends.
@@ -102,13 +100,14 @@ export class Run {
       ended.signal,
     )
     const kept = lease.keep(claim)
-    kept.catch((error) => ended.abort(error))
+    kept.catch((error) => ended.abort(streamErrorOf(error)))
     const { signal } = this.#settings
     await listening(
       signal,
       () => ended.abort(signal.reason),
       () => this.#workOrHold(claim, claimed.streams, ended.signal),
     )
+    if (claim.hasProgressed) retries.reset()
     lease.finish()
     return this.#patiently(
       () => lease.abandon(),
@@ -120,7 +119,6 @@ export class Run {
     await claim.work(items)
     if (claim.hasProgressed) {
       this.#holdMs = HOLD_MS.first
-      this.#retries = new Retries()
       return
     }
     // The server wakes all workers as soon as the lease ends, so they would spin.

@@ -1,13 +1,15 @@
 // The requests of a worker. Each is sent once: a hidden retry would leave the start of a lease
 // unknown, or let one stream delay the others.
 
-import type { Reply } from "../../client/exchange.ts"
-import { attempt, type Init } from "../../client/request.ts"
-import { parseUrl } from "../arguments.ts"
-import { Detour, StreamError, errorOf } from "../error.ts"
-import type { OneStream } from "../one.ts"
-import { follow } from "../readers.ts"
-import type { ReadOptions } from "../types.ts"
+import { parseUrl, streamAt, type Stream } from "../../core/credentials.ts"
+import { Failure, hasCode, hasProblem } from "../../core/failure.ts"
+import type { Reply } from "../../core/reply.ts"
+import { attempt, type Init } from "../../core/request.ts"
+import { membersOf } from "../../core/text.ts"
+import { Detour, explained, type StreamFailure } from "../error.ts"
+import { OneStream } from "../one.ts"
+import { read } from "../read.ts"
+import type { Report } from "../status.ts"
 import type { Subscription as Configuration, WorkOptions } from "./types.ts"
 
 export type Item = { path: string; acked_offset: string; tail_offset: string; has_pending: boolean }
@@ -22,7 +24,7 @@ export type Claimed = {
 /** `refusal` is the protocol's code, such as `FENCED`. */
 type Outcome =
   | { reply: Reply; error?: undefined; refusal?: undefined }
-  | { reply?: undefined; error: StreamError; refusal?: string }
+  | { reply?: undefined; error: StreamFailure; refusal?: unknown }
 
 const SUBSCRIPTION_URL = /^(.+?)\/__ds\/subscriptions\/[^/?#]+$/
 const JSON_TYPE = { "content-type": "application/json" }
@@ -35,27 +37,19 @@ const NO_SUBSCRIPTIONS =
   "404 the server offers no subscriptions here. A key with a tenant cannot use them, so give the " +
   "worker a key without a tenant. Otherwise check the URL"
 
-/** The time that the server has asked a failed request to wait. */
-export const retryAfterOf = (error: StreamError) => 1000 * (Object(error.cause).retryAfter || 0)
-
 export class Subscription {
   #url
   #base
-  #access
-  #options
+  /** The subscription, whose credentials apply to all requests. */
+  #access: Stream
 
-  constructor(url: string | URL, { headers, credentials }: WorkOptions) {
-    const [whole, base] = SUBSCRIPTION_URL.exec(parseUrl(url).href) ?? []
+  constructor(url: string | URL, options: WorkOptions) {
+    const [whole, base] = SUBSCRIPTION_URL.exec(parseUrl(url)) ?? []
     if (!whole || /[?#]/.test(whole))
       throw new TypeError("`url` must end with /__ds/subscriptions/ID, and have no query")
     this.#url = whole
     this.#base = base
-    this.#options = { headers, credentials }
-    const given =
-      typeof headers === "function"
-        ? { headers: {}, renew: async () => ({ headers: await headers() }) }
-        : { headers: Object.fromEntries(new Headers(headers)) }
-    this.#access = { ...given, credentials, retryMs: 0 }
+    this.#access = { ...streamAt(whole, options), isBackground: true }
   }
 
   async create({ pattern, streams, wakeStream, lease }: Configuration, signal: AbortSignal) {
@@ -85,26 +79,26 @@ export class Subscription {
     }
     if (found.error) throw found.error
     if (!found.reply.headers.get("content-type")?.startsWith("application/json"))
-      throw new StreamError("refused", `the wake stream ${url} must be a JSON stream`)
+      throw new Failure("refused", `the wake stream ${url} must be a JSON stream`)
   }
 
   /** Yields at once, and then after each wake. It ends only with an error. */
-  async *wakes(signal: AbortSignal, onStatus: ReadOptions["onStatus"]) {
+  async *wakes(signal: AbortSignal, report: Report) {
     const query = { limit: "1" }
     const found = await this.#send(this.#url, { method: "GET", query, result: "id", signal })
     if (found.error) throw found.error
     const name = found.reply.json()?.wake_stream
     if (typeof name !== "string")
-      throw new StreamError("refused", `${this.#url} delivers by webhook, so it has no workers`)
+      throw new Failure("refused", `${this.#url} delivers by webhook, so it has no workers`)
+    const stream = { ...this.#access, url: this.#urlOf(name) }
     try {
-      yield* follow(this.#urlOf(name), { ...this.#options, offset: "now", signal, onStatus })
-    } catch (cause) {
-      if (!(cause instanceof StreamError && ["trimmed", "replaced"].includes(cause.code)))
-        throw cause
+      yield* read(new OneStream({ offset: "now" }), stream, { signal }, report)
+    } catch (error) {
+      const hasLostWakes = error instanceof Failure && hasCode(error, "trimmed", "replaced")
       // The next claim finds the work of all lost wakes.
-      throw new StreamError("unavailable", cause.message, { cause })
+      throw hasLostWakes ? error.as("unavailable") : error
     }
-    throw new StreamError("closed", `the wake stream ${this.#urlOf(name)} was closed`)
+    throw new Failure("closed", `the wake stream ${this.#urlOf(name)} was closed`)
   }
 
   /**
@@ -146,10 +140,10 @@ export class Subscription {
         const batch = reader.takePage(reply.headers, reply.bytes)
         if (batch) return batch
       } catch (cause) {
-        const isKnown = cause instanceof StreamError || cause instanceof Detour
+        const isKnown = cause instanceof Failure || cause instanceof Detour
         const thrown = isKnown ? cause : malformed(url, cause)
         const { failure } = reader.end(thrown, true, false)
-        if (failure instanceof StreamError) throw failure
+        if (failure instanceof Failure) throw failure
       }
     }
     return undefined
@@ -160,22 +154,17 @@ export class Subscription {
   }
 
   async #send(url: string, init: Init): Promise<Outcome> {
-    const cause = await attempt({ ...this.#access, url }, { ...init, isEndless: true })
-    if (!(cause instanceof Error)) return { reply: cause }
-    const { reply } = cause
-    if (!reply) return { error: new StreamError("unavailable", cause.message, { cause }) }
-    const error = errorOf(reply)
-    error.message = `${init.method} ${url}: ${error.message}`
-    error.cause = cause
-    const refusal = Object(reply.json()?.error).code
-    if (refusal === "SUBSCRIPTION_NOT_FOUND") error.code = "not_found"
-    if (url === this.#url && reply.problem === "not_found") {
-      error.code = "refused"
-      error.message = `${init.method} ${url}: ${NO_SUBSCRIPTIONS}`
-    }
+    const outcome = await attempt({ ...this.#access, url }, init)
+    if (!(outcome instanceof Failure)) return { reply: outcome }
+    const subject = `${init.method} ${url}`
+    const error = explained(outcome, subject)
+    const refusal = membersOf(outcome.details.reply?.json()?.error).code
+    if (refusal === "SUBSCRIPTION_NOT_FOUND") return { error: error.as("not_found"), refusal }
+    if (url === this.#url && hasProblem(error, "not_found"))
+      return { error: error.as("refused").about(subject, NO_SUBSCRIPTIONS) }
     return { error, refusal }
   }
 }
 
 const malformed = (url: string, cause: unknown) =>
-  new StreamError("unavailable", `GET ${url}: the response is malformed`, { status: 200, cause })
+  new Failure("unavailable", `GET ${url}: the response is malformed`, { status: 200, cause })

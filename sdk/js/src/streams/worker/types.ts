@@ -61,7 +61,10 @@ export type WorkEvent =
     }
 
 /** The options of {@link work}. */
-export interface WorkOptions extends Pick<ReadOptions, "headers" | "credentials" | "onStatus"> {
+export interface WorkOptions extends Pick<
+  ReadOptions,
+  "headers" | "credentials" | "fetch" | "onStatus"
+> {
   /**
    * Creates the subscription, or confirms that it exists with this configuration. A subscription
    * does not deliver the data that existed before it.

@@ -1,7 +1,7 @@
 // Finds or creates the stream of a writer, and starts the epoch of its producer.
 
-import type { Reply } from "../../client/exchange.ts"
-import { ASK_FOR_BATCH, Incarnation, creation } from "../../client/lives.ts"
+import { ASK_FOR_BATCH, Incarnation, creation } from "../../core/incarnation.ts"
+import type { Reply } from "../../core/reply.ts"
 import type { Link } from "./link.ts"
 
 type Settings = { name?: string; replay?: boolean; contentType: string; ttl?: number }
@@ -113,12 +113,11 @@ class Claimant {
 
   #bind({ headers }: Reply) {
     this.#incarnation = new Incarnation(this.#link.stream, headers)
-    this.#link.hasErrorCodes = Boolean(this.#incarnation.id)
   }
 
   #checkReplay(count: number | null) {
     if (count !== null || !this.#settings.replay) return
-    throw this.#link.error(
+    throw this.#link.failure(
       "refused",
       "`replay` needs the count of this `name`, which is unknown: the server does not count, " +
         "or another client has written with that name",

@@ -1,6 +1,6 @@
 // Turns the messages of a writer into the bodies of appends.
 
-import { byteLength, join } from "../../client/text.ts"
+import { byteLength, join } from "../../core/text.ts"
 import { Content } from "../content.ts"
 
 export type Data = string | Uint8Array

@@ -5,13 +5,13 @@
 // what a failure means. An append carries the count of all messages so far as its note, so the next
 // claim learns exactly what is stored.
 
-import { StreamError } from "../error.ts"
+import { StreamError, streamErrorOf } from "../error.ts"
 import type { Renewable } from "../types.ts"
 import { claim } from "./claim.ts"
 import { formatOf, type Format } from "./format.ts"
 import { Link } from "./link.ts"
 import { Sender } from "./sender.ts"
-import type { Writer as PublicWriter, WriterOptions as Options } from "./types.ts"
+import type { Writer, WriterOptions } from "./types.ts"
 
 export { StreamError } from "../error.ts"
 
@@ -21,7 +21,7 @@ const HEADER_VALUE = /^[!-~]([ -~]*[!-~])?$/
 const isHeaderValue = (value: unknown) => typeof value === "string" && HEADER_VALUE.test(value)
 
 /** Refuses the mistakes that no retry can correct. */
-function settingsOf({ name, replay, contentType = "application/json", ttl }: Options) {
+function settingsOf({ name, replay, contentType = "application/json", ttl }: WriterOptions) {
   if (name !== undefined && !isHeaderValue(name))
     throw new TypeError("`name` must be printable ASCII, without spaces at its ends")
   if (replay && !name) throw new TypeError("`replay` needs a `name`, whose appends are counted")
@@ -36,7 +36,7 @@ function settingsOf({ name, replay, contentType = "application/json", ttl }: Opt
 const reasonOf = (signal: AbortSignal | undefined) =>
   signal?.reason ?? Object.assign(new Error("The writer was aborted."), { name: "AbortError" })
 
-class Writer {
+class OpenWriter implements Writer {
   #sender
   #encode
   #toSkip
@@ -116,8 +116,8 @@ class Writer {
  */
 export async function openWriter<Message = unknown>(
   url: Renewable<string | URL>,
-  options: Options = {},
-): Promise<PublicWriter<Message>> {
+  options: WriterOptions = {},
+): Promise<Writer<Message>> {
   const { signal } = options
   const settings = settingsOf(options)
   const format = formatOf(settings.contentType)
@@ -125,7 +125,7 @@ export async function openWriter<Message = unknown>(
   let sender: Sender | undefined
   const stop = () => (sender ? sender.stop(reasonOf(signal)) : link.abort(reasonOf(signal)))
   signal?.addEventListener("abort", stop)
-  link.init.signal.addEventListener("abort", () => signal?.removeEventListener("abort", stop))
+  link.signal.addEventListener("abort", () => signal?.removeEventListener("abort", stop))
   try {
     if (signal?.aborted) throw reasonOf(signal)
     const claimed = await claim(link, settings)
@@ -133,11 +133,11 @@ export async function openWriter<Message = unknown>(
     sender = new Sender(link, claimed, format)
   } catch (error) {
     link.abort()
-    throw error
+    throw streamErrorOf(error)
   }
-  return new Writer(sender, {
+  return new OpenWriter(sender, {
     encode: format.encode,
     toSkip: settings.replay ? Number(sender.count) : 0,
-    refusal: () => link.error("closed", "this writer has ended"),
+    refusal: () => new StreamError(link.failure("closed", "this writer has ended")),
   })
 }

@@ -1,15 +1,13 @@
 // A writer's way to its stream: the current credentials, and what follows a failed request.
 
-import type { Failure } from "../../client/error.ts"
-import type { Reply } from "../../client/exchange.ts"
-import { isControlFlow } from "../../client/foreign.ts"
-import { attempt, type Init, type Stream } from "../../client/request.ts"
-import { sleep } from "../../client/time.ts"
-import { parseUrl, renew } from "../arguments.ts"
-import { StreamError, errorOf, type StreamErrorCode } from "../error.ts"
-import { Retries, retryAfterMs } from "../retries.ts"
+import { identityOf, nameOf, parseUrl, streamAt, type Stream } from "../../core/credentials.ts"
+import { Failure } from "../../core/failure.ts"
+import type { Reply } from "../../core/reply.ts"
+import { refusal, request, type Init } from "../../core/request.ts"
+import { Retries } from "../../core/retry.ts"
+import { explained, type StreamErrorCode, type StreamFailure } from "../error.ts"
 import { statusReporter } from "../status.ts"
-import type { ReadOptions, Renewable } from "../types.ts"
+import type { Renewable } from "../types.ts"
 import type { WriterOptions } from "./types.ts"
 
 const REQUEST_MS = 30_000
@@ -18,9 +16,6 @@ const LONGEST_REQUEST_MS = 2e9
 
 /** Time for which shared requests reuse the results of the functions `url` and `headers`. */
 export const FRESH_MS = 1000
-
-/** Statuses that other servers of the protocol send in plain text, but so may a proxy. */
-const AMBIGUOUS = [400, 409, 412]
 
 /**
  * The meaning of a refusal for a writer, if it differs from that for a reader. Other servers send
@@ -35,50 +30,39 @@ function codeOf({ status, headers, problem }: Reply): StreamErrorCode | undefine
   return status === 413 ? "too_large" : undefined
 }
 
-const normalized = (headers: ReadOptions["headers"]) =>
-  Object.fromEntries(new Headers(headers as Headers))
-
 /**
  * A query may be a credential. Without a parameter it is rather the end of a name, and writers of
  * different names would share a stream.
  */
 function streamUrl(url: string | URL) {
-  const { href } = parseUrl(url)
+  const href = parseUrl(url)
   if (/^[^?]*\?[^=]*$/.test(href))
     throw new TypeError("the query of `url` has no `name=value`. In a name, write `?` as `%3F`")
   return href
 }
 
 export class Link {
-  #url
-  #headers
+  #renew
   #report
-  #retries = new Retries()
+  #retries
   #renewedAt = -Infinity
   #aborter = new AbortController()
-  /** The settings of each single request. */
-  init = { isEndless: true, signal: this.#aborter.signal }
-  /** Whether the server is known to be Streamkeeper, whose refusals all have an error code. */
-  hasErrorCodes = false
+  /** Aborted when the writer ends. */
+  signal = this.#aborter.signal
   /** It is replaced when the address or the credentials change. */
   stream: Stream
 
-  constructor(
-    url: Renewable<string | URL>,
-    { headers, credentials, onStatus, requestTimeout = REQUEST_MS }: WriterOptions,
-  ) {
+  constructor(url: Renewable<string | URL>, options: WriterOptions) {
+    const { onStatus, requestTimeout = REQUEST_MS } = options
     if (!(requestTimeout > 0)) throw new TypeError("`requestTimeout` must be milliseconds above 0")
-    this.#url = url
-    this.#headers = headers
+    const given = streamAt(url, options, streamUrl)
+    this.#renew = given.renew
     this.#report = statusReporter(onStatus)
-    const isFixed = typeof url !== "function" && typeof headers !== "function"
+    this.#retries = new Retries(given)
     this.stream = {
-      url: typeof url === "function" ? "the stream" : streamUrl(url),
-      headers: typeof headers === "function" ? {} : normalized(headers),
-      credentials,
-      retryMs: Infinity,
+      ...given,
       limitMs: Math.min(requestTimeout, LONGEST_REQUEST_MS),
-      renew: isFixed ? undefined : () => this.renew(),
+      renew: given.renew && (() => this.renew()),
     }
   }
 
@@ -89,11 +73,10 @@ export class Link {
 
   /** Calls the functions `url` and `headers`. */
   async renew() {
-    const url = streamUrl(await renew(this.#url))
-    const headers = normalized(await renew(this.#headers))
-    const { stream } = this
-    if (url !== stream.url || JSON.stringify(headers) !== JSON.stringify(stream.headers))
-      this.stream = { ...stream, url, headers }
+    const changes = await this.#renew?.()
+    const old = this.stream
+    const stream = { ...old, ...changes }
+    if (stream.url !== old.url || identityOf(stream) !== identityOf(old)) this.stream = stream
     this.#renewedAt = performance.now()
     return this.stream
   }
@@ -102,72 +85,50 @@ export class Link {
    * Repeats a request until it succeeds, or the server sends a status of `accept`. Throws any other
    * refusal.
    */
-  async request({ accept, ...init }: Init) {
-    const { signal } = this.#aborter
-    for (;;) {
-      const outcome = await attempt(this.stream, { ...init, ...this.init })
-      if (signal.aborted) throw signal.reason
-      if (!(outcome instanceof Error)) return this.succeed(outcome)
-      if (isControlFlow(outcome.cause)) throw outcome.cause
-      const { reply } = outcome
-      const error = this.explain(outcome)
-      if (reply && error.code !== "unavailable" && accept?.includes(reply.status))
-        return this.succeed(reply)
-      await sleep(this.pauseAfter(error, outcome), signal)
+  async request(init: Init) {
+    const report = (failure: Failure) => this.#report(this.explain(failure))
+    try {
+      const reply = await request(this.stream, { ...init, signal: this.signal }, report)
+      this.succeed()
+      return reply
+    } catch (error) {
+      throw error instanceof Failure ? this.explain(error) : error
     }
   }
 
   /** Notes that the server has answered. */
-  succeed<Answer>(answer: Answer) {
-    this.#retries.after({ hasAdvanced: true, lastedMs: 0, retryAfterMs: 0 })
+  succeed() {
+    this.#retries.reset()
     this.#report()
-    return answer
   }
 
-  /**
-   * Returns the pause before the next attempt, or throws the error if it is final.
-   * @param failure its origin
-   */
-  pauseAfter(error: StreamError, { reply, retryAfter }: Failure) {
+  /** Returns the pause before the next attempt of an append, or nothing if the failure is final. */
+  pauseAfter(failure: StreamFailure) {
     this.#renewedAt = -Infinity
-    const header = reply?.headers.get("retry-after") ?? String(retryAfter)
-    const next = this.#retries.after({
-      failure: error,
-      hasAdvanced: false,
-      lastedMs: 0,
-      retryAfterMs: retryAfterMs(header, Date.now()),
-    })
-    if (next.error) this.#report(next.error)
-    return next.pauseMs
+    const pauseMs = this.#retries.after(failure)
+    if (pauseMs !== undefined) this.#report(failure)
+    return pauseMs
   }
 
-  explain({ reply, message, status, cause }: Failure) {
-    if (!reply || this.#isFromProxy(reply) || reply.status >= 500)
-      return this.error("unavailable", message, { status, cause })
-    return this.refusal(reply)
+  /** What the failure of a request means for a writer. */
+  explain(failure: Failure): StreamFailure {
+    const general = explained(failure, this.#subject)
+    const { reply } = failure.details
+    if (!reply || general.code === "unavailable") return general
+    return general.as(codeOf(reply) ?? (general.code === "not_found" ? "deleted" : general.code))
   }
 
+  /** The failure for a response of `accept` that the writer cannot use. */
   refusal(reply: Reply) {
-    const { code, message, status } = errorOf(reply)
-    return this.error(codeOf(reply) ?? (code === "not_found" ? "deleted" : code), message, {
-      status,
-    })
+    return this.explain(refusal(this.stream, "POST", reply))
   }
 
-  error(...[code, message, details]: ConstructorParameters<typeof StreamError>) {
-    // The query may contain a credential.
-    return new StreamError(
-      code,
-      `Cannot write ${this.stream.url.split("?")[0]}: ${message}`,
-      details,
-    )
+  failure(code: StreamErrorCode, reason: string) {
+    return new Failure(code, reason).about(this.#subject)
   }
 
-  #isFromProxy({ status, headers, problem }: Reply) {
-    if (!AMBIGUOUS.includes(status)) return false
-    const type = headers.get("content-type") ?? ""
-    if (problem && type.startsWith("application/problem+json")) return false
-    return this.hasErrorCodes || type.startsWith("text/html")
+  get #subject() {
+    return `Cannot write ${nameOf(this.stream)}`
   }
 
   /** Ends the current request, unless it is shared. */

@@ -1,10 +1,11 @@
 // Sends the messages of a writer, and decides what each refusal of an append means.
 
-import type { Entry, Result } from "../../client/channel.ts"
-import type { Failure } from "../../client/error.ts"
-import { Producer, type Batch } from "../../client/producer.ts"
-import { within } from "../../client/time.ts"
-import type { StreamError } from "../error.ts"
+import type { Entry, Result } from "../../core/batcher.ts"
+import type { Failure } from "../../core/failure.ts"
+import { Producer, type Batch } from "../../core/producer.ts"
+import { membersOf } from "../../core/text.ts"
+import { within } from "../../core/time.ts"
+import { streamErrorOf, type StreamFailure } from "../error.ts"
 import { epochOf, guessAbove, type Claim } from "./claim.ts"
 import { sizeOf, type Data, type Format } from "./format.ts"
 import { FRESH_MS, type Link } from "./link.ts"
@@ -30,14 +31,14 @@ export class Sender extends Producer<Data> {
   #batchBytes = BATCH_BYTES
   #batch: Batch<Data> = { messages: [], sizes: [], size: 0 }
   /** The refusal of a batch that was then split, although an earlier attempt may have stored it. */
-  #doubtedSplit: StreamError | undefined
+  #doubtedSplit: StreamFailure | undefined
   #isClosed
   /** The calls that wait for an append. */
   #waiters = 0
   #failure: { error: unknown } | undefined
 
   constructor(link: Link, claim: Claim, format: Format) {
-    super(claim.incarnation, claim.id, link.init)
+    super(claim.incarnation, claim.id, link.signal)
     this.epoch = claim.epoch
     this.seq = claim.seq
     this.#link = link
@@ -68,7 +69,7 @@ export class Sender extends Producer<Data> {
   }
 
   add(data: Data) {
-    if (this.#isClosed) this.stop(this.#link.error("closed", "the stream is closed"))
+    if (this.#isClosed) this.stop(this.#link.failure("closed", "the stream is closed"))
     this.check()
     // An append needs data or a note.
     if (!data.length && !this.#hasNotes) return void this.#unsent++
@@ -100,7 +101,7 @@ export class Sender extends Producer<Data> {
   /** Ends the writer with an error, which the application has caused or is about to receive. */
   stop(error: unknown) {
     if (this.isEnded) return
-    this.#failure = { error }
+    this.#failure = { error: streamErrorOf(error) }
     this.abandon()
     unwatch(this)
   }
@@ -111,16 +112,15 @@ export class Sender extends Producer<Data> {
   }
 
   describeLoss() {
-    const { message } = Object(
-      this.#failure?.error ?? this.#link.error("closed", "the program ends"),
-    )
+    const error = this.#failure?.error ?? this.#link.failure("closed", "the program ends")
+    const { message } = membersOf(error)
     return `${message}. Messages that are not confirmed: ${this.#added - this.#stored}`
   }
 
   async #until(isDone: () => boolean) {
     this.#waiters++
     while (!this.isEnded && !isDone()) {
-      this.channel.hurry()
+      this.batcher.hurry()
       await this.progress()
     }
     this.#waiters--
@@ -133,7 +133,7 @@ export class Sender extends Producer<Data> {
     this.send()
   }
 
-  /** A shared request has the credentials of its channel, so they are renewed before it. */
+  /** A shared request has the credentials of its batcher, so they are renewed before it. */
   send() {
     if (this.#link.isFresh) return this.#sendShared()
     // A single request calls the function again, and reports its failure.
@@ -165,7 +165,7 @@ export class Sender extends Producer<Data> {
     // A repetition could be that of the whole batch or of its half.
     if (this.#doubtedSplit && status !== 200) return this.#fail(this.#doubtedSplit)
     this.#doubtedSplit = undefined
-    this.#link.succeed(undefined)
+    this.#link.succeed()
     this.#stored += this.#batch.messages.length
     this.#unstoredBytes -= this.#batch.size
     this.#isClosed = Boolean(close)
@@ -175,7 +175,7 @@ export class Sender extends Producer<Data> {
   }
 
   onFailure(failure: Failure) {
-    const { reply } = failure
+    const { reply } = failure.details
     // The result of an entry says less than the response to a single request.
     if (!reply && failure.code !== "unavailable") return this.sendAlone()
     const error = this.#link.explain(failure)
@@ -184,11 +184,9 @@ export class Sender extends Producer<Data> {
     if (error.code === "too_large" && length > 1) return this.#split(error)
     if (error.code === "superseded" && reply && this.#mayChangeEpoch)
       return this.#changeEpoch(epochOf(reply))
-    try {
-      this.sendAfter(this.#link.pauseAfter(error, failure))
-    } catch {
-      this.#fail(error)
-    }
+    const pauseMs = this.#link.pauseAfter(error)
+    if (pauseMs === undefined) this.#fail(error)
+    else this.sendAfter(pauseMs)
   }
 
   /** Another client has closed the stream, as this one wanted to. */
@@ -198,7 +196,7 @@ export class Sender extends Producer<Data> {
     this.abandon()
   }
 
-  #split(error: StreamError) {
+  #split(error: StreamFailure) {
     if (this.hasDoubt) this.#doubtedSplit = error
     this.#batchBytes = this.#batch.size / 2
     this.#sendAnew()
@@ -225,8 +223,8 @@ export class Sender extends Producer<Data> {
     this.send()
   }
 
-  #fail(error: StreamError) {
-    this.#failure = { error }
+  #fail(error: StreamFailure) {
+    this.#failure = { error: streamErrorOf(error) }
     this.abandon()
     // The application may never call the writer again.
     reportUnlessSeen(this)

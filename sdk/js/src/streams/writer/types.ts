@@ -3,7 +3,7 @@
 import type { ReadOptions } from "../types.ts"
 
 /** The options of {@link openWriter}. */
-export interface WriterOptions extends Pick<ReadOptions, "credentials"> {
+export interface WriterOptions extends Pick<ReadOptions, "credentials" | "fetch"> {
   /**
    * A stable name of the job, in printable ASCII. A newer writer of that name supersedes this one,
    * and learns its {@link Writer.count}. Without a name, any number of writers share the stream.
@@ -19,8 +19,9 @@ export interface WriterOptions extends Pick<ReadOptions, "credentials"> {
   /** Seconds without a read or write after which the stream expires, if this call creates it. */
   ttl?: number
   /**
-   * The headers of each request, such as `Authorization`. Writers with equal headers share requests.
-   * For a shared request, the result of a function is reused for up to a second.
+   * The headers of each request, such as `Authorization`. Writers with equal headers and the same
+   * `fetch` share requests. For a shared request, the result of a function is reused for up to a
+   * second.
    */
   headers?: ReadOptions["headers"]
   /**

@@ -17,6 +17,10 @@ export function parseObject(text: string): Record<string, unknown> | undefined {
   }
 }
 
+/** The members of a value whose type is unknown. Anything but an object has none. */
+export const membersOf = (value: unknown): Record<string, unknown> =>
+  typeof value === "object" && value !== null ? (value as Record<string, unknown>) : {}
+
 const encoder = new TextEncoder()
 
 export const byteLength = (text: string) =>

@@ -1,8 +1,8 @@
 // The core of all writers: appends to one incarnation of a stream, in order and exactly once.
 
-import { Channel, sendAlone, type Entry, type Job, type Result, type Outcome } from "./channel.ts"
-import type { Failure } from "./error.ts"
-import type { Incarnation } from "./lives.ts"
+import { Batcher, sendAlone, type Entry, type Job, type Outcome, type Result } from "./batcher.ts"
+import { Failure, mayBeApplied } from "./failure.ts"
+import type { Incarnation } from "./incarnation.ts"
 import { deferred } from "./time.ts"
 
 export type Batch<Message> = { messages: Message[]; sizes: number[]; size: number }
@@ -59,7 +59,7 @@ export abstract class Producer<Message> {
   failures = 0
   /** Whether one of these attempts may have been stored, or may still be. */
   hasDoubt = false
-  channel
+  batcher
   #id
   #job: Job
   #entry: Entry | undefined
@@ -68,12 +68,12 @@ export abstract class Producer<Message> {
   /** Set while the next attempt waits for its time. */
   #cancelPause: (() => void) | undefined
 
-  constructor(incarnation: Incarnation, id: string, init?: Job["init"]) {
+  constructor(incarnation: Incarnation, id: string, signal?: AbortSignal) {
     this.#id = id
-    this.channel = Channel.join(incarnation)
+    this.batcher = Batcher.join(incarnation)
     this.#job = {
       incarnation,
-      init,
+      signal,
       take: (now) => this.#take(now),
       settle: (outcome) => this.#settle(outcome),
       doubt: () => void (this.hasDoubt = true),
@@ -104,8 +104,8 @@ export abstract class Producer<Message> {
 
   /** Continues with other credentials or another address. */
   rebind(incarnation: Incarnation) {
-    const old = this.channel
-    this.channel = Channel.join(incarnation)
+    const old = this.batcher
+    this.batcher = Batcher.join(incarnation)
     this.#job.incarnation = incarnation
     old.leave()
   }
@@ -115,7 +115,7 @@ export abstract class Producer<Message> {
     this.#cancelPause = undefined
     // Some attempts go alone, in case that only the batch route fails.
     if (this.failures && this.failures % 4 === 0) this.sendAlone()
-    else this.channel.send(this.#job, !this.failures && this.isUrgent)
+    else this.batcher.send(this.#job, !this.failures && this.isUrgent)
   }
 
   sendAlone() {
@@ -128,7 +128,7 @@ export abstract class Producer<Message> {
   }
 
   sendAfterLazyPeriod() {
-    this.#cancelPause = this.channel.afterLazyPeriod(() => this.send())
+    this.#cancelPause = this.batcher.afterLazyPeriod(() => this.send())
   }
 
   /** Forgets the append that the server has refused, so that `nextAppend` makes another one. */
@@ -148,7 +148,7 @@ export abstract class Producer<Message> {
     this.isBusy = false
     this.queue = new Queue()
     this.#cancelPause?.()
-    this.channel.leave()
+    this.batcher.leave()
     this.#progress?.resolve()
   }
 
@@ -165,9 +165,9 @@ export abstract class Producer<Message> {
   #settle(outcome: Outcome) {
     const entry = this.#entry
     if (this.isEnded || !entry) return
-    if (outcome instanceof Error) {
+    if (outcome instanceof Failure) {
       this.failures++
-      this.hasDoubt ||= outcome.code === "unavailable" && outcome.status !== 429
+      this.hasDoubt ||= mayBeApplied(outcome)
       return this.onFailure(outcome)
     }
     this.#entry = undefined

@@ -1,7 +1,7 @@
 // The body of a response, written without a promise or a timer for each piece.
 
-import { deferred, sleep } from "./time.ts"
-import { canShare, soon } from "./transport.ts"
+import { canShare, soon } from "../core/runtime.ts"
+import { deferred, sleep } from "../core/time.ts"
 
 /** Bytes that may wait for a slow client. */
 const FULL = 1 << 16

@@ -1,9 +1,10 @@
 // Gives the acknowledged appends of a writer to the readers in its process, so that they need not
 // read them back.
 
-import type { Incarnation } from "./lives.ts"
-import { byteLength } from "./text.ts"
-import { canShare } from "./transport.ts"
+import { identityOf } from "../core/credentials.ts"
+import type { Incarnation } from "../core/incarnation.ts"
+import { canShare } from "../core/runtime.ts"
+import { byteLength } from "../core/text.ts"
 
 interface Listener {
   offset: string
@@ -15,7 +16,7 @@ interface Listener {
 const feeds: Map<string, Feed> = new Map()
 
 /** A reader with other credentials stays with the server, which ends it if they expire. */
-const keyOf = ({ id, stream }: Incarnation) => JSON.stringify([id, stream.url, stream.headers])
+const keyOf = ({ id, stream }: Incarnation) => `${id} ${stream.url} ${identityOf(stream)}`
 
 /** The second half of an offset of Streamkeeper counts bytes. `Number` is slow for 16 digits. */
 function position(offset: string) {

@@ -1,9 +1,10 @@
 // Creates and replaces streams. A name is used again, so each write names the incarnation of the
 // stream that it is meant for.
 
-import { AnswerError } from "./error.ts"
-import type { Reply } from "./exchange.ts"
-import { refusal, request, type Init, type Stream } from "./request.ts"
+import type { Stream } from "./credentials.ts"
+import { Failure } from "./failure.ts"
+import type { Reply } from "./reply.ts"
+import { refusal, request, type Init } from "./request.ts"
 
 /** `ttl` is in seconds. */
 type Settings = { contentType: string; ttl?: number; body?: string }
@@ -125,7 +126,7 @@ export async function replace(stream: Stream, settings: Settings) {
     const old = await find(stream)
     await old?.delete()
   }
-  throw new AnswerError(
+  throw new Failure(
     "replaced",
     `${stream.url} was created by other requests ${ROUNDS} times in a row`,
   )

@@ -1,13 +1,12 @@
 // The only writer of an answer's stream. It paces its appends, sends heartbeats, and notices when
 // another client ends the stream.
 
-import { LAZY_MS, type Entry, type Result } from "./channel.ts"
-import { AnswerError, hasStatus, type Failure } from "./error.ts"
+import { LAZY_MS, type Entry, type Result } from "../core/batcher.ts"
+import { Failure, hasCode, hasProblem, hasStatus } from "../core/failure.ts"
+import { GONE, uniqueId, type Incarnation } from "../core/incarnation.ts"
+import { Producer } from "../core/producer.ts"
+import { Retries } from "../core/retry.ts"
 import { Feed } from "./feed.ts"
-import { GONE, uniqueId, type Incarnation } from "./lives.ts"
-import { Producer } from "./producer.ts"
-import { pauseAfter } from "./request.ts"
-import { Backoff } from "./time.ts"
 
 /** Characters that may wait for an append before the source should pause. */
 const FULL = 1 << 20
@@ -58,7 +57,8 @@ export class Writer extends Producer<string> {
   #isLazy = false
   /** Whether a message has followed a silence. Only the first such message is hurried. */
   #hasThought = false
-  #backoff: Backoff | undefined
+  /** Set while the server is away. */
+  #retries: Retries | undefined
   /** Set during the first append. */
   #opening: { ifMatch?: string; error?: unknown } | undefined
   #sentAt = 0
@@ -68,7 +68,7 @@ export class Writer extends Producer<string> {
   constructor(incarnation: Incarnation, options: Options) {
     super(incarnation, options.producer ?? uniqueId())
     this.#options = options
-    if (options.remembersProof) this.channel.rememberProof()
+    if (options.remembersProof) this.batcher.rememberProof()
     this.feed = new Feed(incarnation, () => this.add(options.heartbeat))
   }
 
@@ -102,7 +102,7 @@ export class Writer extends Producer<string> {
 
   /** Whether the server was away during the last append. */
   get wasAway() {
-    return this.#backoff !== undefined
+    return this.#retries !== undefined
   }
 
   /**
@@ -122,7 +122,7 @@ export class Writer extends Producer<string> {
 
   /** Notes for other writers that these credentials may append and read. */
   prove() {
-    this.channel.isProven = true
+    this.batcher.isProven = true
   }
 
   /**
@@ -130,7 +130,7 @@ export class Writer extends Producer<string> {
    * the first tick.
    */
   openIfProven(message: string) {
-    if (!this.channel.isProven) return false
+    if (!this.batcher.isProven) return false
     this.queue.push(message, message.length + 1)
     this.#start()
     return true
@@ -227,7 +227,7 @@ export class Writer extends Producer<string> {
   }
 
   onStored({ text = "", close = false }: Entry, result: Result) {
-    this.#backoff = undefined
+    this.#retries = undefined
     // A repeated append gets 204 with the present end, which may be that of another client.
     this.feed.publish(text, result.status === 200 || !text ? result.offset : undefined, close)
     if (close) this.abandon()
@@ -235,12 +235,10 @@ export class Writer extends Producer<string> {
   }
 
   onFailure(error: Failure) {
-    this.channel.isProven = false
+    this.batcher.isProven = false
     if (error.code === "unavailable") {
-      this.#backoff ??= new Backoff(
-        this.#opening ? this.incarnation.stream.retryMs : this.#options.retryMs,
-      )
-      const pause = pauseAfter(error, this.#backoff)
+      this.#retries ??= new Retries(this.#opening ? this.incarnation.stream : this.#options)
+      const pause = this.#retries.after(error)
       if (pause !== undefined) return this.sendAfter(pause)
       this.feed.detach(error)
     }
@@ -277,13 +275,13 @@ export class Writer extends Producer<string> {
     const incarnation = this.incarnation
     const { seq } = this
     this.#lookedAt = Infinity
-    this.channel.send({
+    this.batcher.send({
       incarnation,
       take: () => ({ stream: incarnation.batch?.name, incarnation: incarnation.id, head: true }),
       settle: (outcome) => {
         this.#lookedAt = performance.now()
         const hasChanged =
-          outcome instanceof Error || outcome.closed || outcome.offset !== this.offset
+          outcome instanceof Failure || outcome.closed || outcome.offset !== this.offset
         if (hasChanged && seq === this.seq && !this.isBusy) this.add(this.#options.heartbeat)
       },
     })
@@ -292,24 +290,22 @@ export class Writer extends Producer<string> {
 
 /** Distinguishes an end by another client from a failure. */
 function explain(incarnation: Incarnation, error: Failure) {
-  const { status, problem } = error
+  const { status, problem } = error.details
   const start = `POST ${incarnation.stream.url}: ${status}`
   if (incarnation.id && problem === "sequence_gap") {
-    return new AnswerError("refused", `${start} the server has lost appends, as after a restore`, {
+    return new Failure("refused", `${start} the server has lost appends, as after a restore`, {
       status,
       problem,
     })
   }
   if (!hasStatus(error, 409, ...GONE) && !isFenced(error)) return error
-  return new AnswerError(
+  return new Failure(
     "replaced",
     `${start} another client has closed, deleted or replaced the stream`,
     { status, problem },
   )
 }
 
-export const isReplaced = (error: unknown) =>
-  error instanceof AnswerError && error.code === "replaced"
+export const isReplaced = (error: unknown) => hasCode(error, "replaced")
 
-export const isFenced = (error: unknown) =>
-  error instanceof AnswerError && error.problem === "stale_epoch"
+export const isFenced = (error: unknown) => hasProblem(error, "stale_epoch")

@@ -1,7 +1,8 @@
 // Reads a stream page by page. Long-polls pass every proxy, and a slow reader holds only one page.
 
-import type { ReplyHeaders } from "./exchange.ts"
-import { request, type Stream } from "./request.ts"
+import type { Stream } from "../core/credentials.ts"
+import type { ReplyHeaders } from "../core/reply.ts"
+import { request } from "../core/request.ts"
 
 export interface Page {
   text: string

@@ -1,10 +1,11 @@
 // Sends the appends of all writers that have the same server and the same credentials in shared
 // requests.
 
-import type { Failure } from "./error.ts"
-import type { Incarnation } from "./lives.ts"
-import { ForeignResponse, attempt, describe, type Init } from "./request.ts"
-import { canShare, soon } from "./transport.ts"
+import { identityOf, nameOf } from "./credentials.ts"
+import { Failure, refused } from "./failure.ts"
+import type { Incarnation } from "./incarnation.ts"
+import { attempt } from "./request.ts"
+import { canShare, soon } from "./runtime.ts"
 
 /** An append, or with `head` a look at the stream, as the batch route takes it. */
 export interface Entry {
@@ -30,8 +31,8 @@ export interface Job {
   /** Is called when the request leaves, so the entry has all that waits by then. */
   take: (now: number) => Entry | undefined
   settle: (outcome: Outcome) => void
-  /** Further settings of a single request. */
-  init?: Partial<Init>
+  /** Ends a single request, but not a shared one. */
+  signal?: AbortSignal
   /** Is called if the entry is repeated, although it may be stored. */
   doubt?: () => void
 }
@@ -69,12 +70,12 @@ const PROOF_MS = 60_000
 /** Credentials whose proof is remembered. Each user may have their own. */
 const MAX_PROOFS = 1000
 
-/** The times at which proven channels have ended. */
+/** The times at which proven batchers have ended. */
 const proofs: Map<string, number> = new Map()
 
-const channels: Map<string, Channel> = new Map()
+const batchers: Map<string, Batcher> = new Map()
 
-export class Channel {
+export class Batcher {
   #key
   #route
   #writers = 0
@@ -97,23 +98,23 @@ export class Channel {
 
   constructor(key: string, { batch, stream }: Incarnation) {
     this.#key = key
-    // The channel belongs to no writer, so it keeps the credentials of its key.
-    this.#route = { ...stream, url: batch?.url ?? "", renew: undefined }
+    // The batcher belongs to no writer, so it keeps the credentials of its key. If the route is
+    // refused, single requests follow.
+    this.#route = { ...stream, url: batch?.url ?? "", renew: undefined, isEndless: false }
     this.#singleUntil = batch ? -Infinity : Infinity
   }
 
-  /** The channel for one more writer, which calls `leave` at its end. */
+  /** The batcher for one more writer, which calls `leave` at its end. */
   static join(incarnation: Incarnation) {
     const { batch, stream } = incarnation
-    const { headers, credentials, limitMs } = stream
-    const key = canShare && batch ? JSON.stringify([batch.url, headers, credentials, limitMs]) : ""
-    const channel = channels.get(key) ?? new Channel(key, incarnation)
-    if (key) channels.set(key, channel)
-    channel.#writers++
-    return channel
+    const key = canShare && batch ? `${batch.url} ${stream.limitMs} ${identityOf(stream)}` : ""
+    const batcher = batchers.get(key) ?? new Batcher(key, incarnation)
+    if (key) batchers.set(key, batcher)
+    batcher.#writers++
+    return batcher
   }
 
-  /** Accepts the proof of a channel that has ended, and keeps this one's for the next. */
+  /** Accepts the proof of a batcher that has ended, and keeps this one's for the next. */
   rememberProof() {
     this.#remembersProof = true
     this.isProven ||= performance.now() - (proofs.get(this.#key) ?? -Infinity) < PROOF_MS
@@ -123,7 +124,7 @@ export class Channel {
   leave() {
     if (--this.#writers > 0) return
     clearTimeout(this.#lazyTimer)
-    channels.delete(this.#key)
+    batchers.delete(this.#key)
     if (proofs.size >= MAX_PROOFS) proofs.clear()
     if (this.#key && this.#remembersProof && this.isProven) proofs.set(this.#key, performance.now())
   }
@@ -219,23 +220,17 @@ export class Channel {
   async #post(jobs: Job[], body: string) {
     this.#inFlight++
     const headers = { "Content-Type": "application/json" }
-    const init = { method: "POST", headers, body, result: "results", isFrequent: true }
+    const init = { method: "POST", headers, body, result: "results", isBackground: true }
     const reply = await attempt(this.#route, init)
     this.#inFlight--
-    const results = reply instanceof Error ? undefined : reply.json()?.results
+    const results = reply instanceof Failure ? undefined : reply.json()?.results
     if (
       Array.isArray(results) &&
       results.length === jobs.length &&
       results.every((result) => result?.status >= 200)
     ) {
-      jobs.forEach(({ incarnation, settle }, at) =>
-        settle(
-          results[at].status < 300
-            ? results[at]
-            : describe(incarnation.stream, "POST", results[at]),
-        ),
-      )
-    } else if (isOutage(reply)) {
+      jobs.forEach(({ incarnation, settle }, at) => settle(outcomeOf(incarnation, results[at])))
+    } else if (reply instanceof Failure && isOutage(reply)) {
       for (const job of jobs) job.settle(reply)
     } else {
       if (reply.status === 413) this.#longest = Math.min(this.#longest, body.length / 2)
@@ -255,23 +250,32 @@ function withBase64(entry: Entry, bytes: Uint8Array) {
   return { ...entry, bytes: undefined, base64 }
 }
 
+/** What the batch route reports for an entry. `retryAfter` is in seconds. */
+type EntryResult = Result & { code?: string; detail?: string; retryAfter?: number }
+
+function outcomeOf({ stream }: Incarnation, result: EntryResult): Outcome {
+  if (result.status < 300) return result
+  const { status, code, detail = "", retryAfter = 0 } = result
+  const details = { status, problem: code, detail, retryAfterMs: 1000 * retryAfter }
+  return refused(details, stream).about(`POST ${nameOf(stream)}`)
+}
+
 /** A gateway may lack only the batch route, so a foreign response is no outage here. */
-const isOutage = (reply: unknown): reply is Failure & { code: "unavailable" } =>
-  Object(reply).code === "unavailable" && !(reply instanceof ForeignResponse)
+const isOutage = ({ code, details }: Failure) => code === "unavailable" && !details.foreign
 
 /** Sends an entry as the request that every server of the protocol knows. Never rejects. */
-export async function sendAlone({ incarnation, take, settle, init: own }: Job) {
+export async function sendAlone({ incarnation, take, settle, signal }: Job) {
   const entry = take(performance.now())
   if (!entry) return
   const init = {
     method: entry.head ? "HEAD" : "POST",
     headers: headersOf(entry),
     body: entry.text ?? entry.bytes,
-    isFrequent: true,
-    ...own,
+    isBackground: true,
+    signal,
   }
   const reply = await attempt(incarnation.stream, incarnation.bound(init))
-  if (reply instanceof Error) return settle(reply)
+  if (reply instanceof Failure) return settle(reply)
   const { status, headers } = reply
   settle({
     status,

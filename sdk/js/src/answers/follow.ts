@@ -2,14 +2,13 @@
 // server-sent events, or long-polls. The first two only carry data. Whenever they end, a long-poll
 // finds out why.
 
-import { wayFor } from "./dispatcher.ts"
-import { EventParser } from "./events.ts"
-import { Exchange } from "./exchange.ts"
+import { EventParser } from "../core/events.ts"
+import { Exchange } from "../core/exchange.ts"
+import type { Incarnation } from "../core/incarnation.ts"
+import { parseObject } from "../core/text.ts"
+import { deferred } from "../core/time.ts"
 import { Feed } from "./feed.ts"
-import type { Incarnation } from "./lives.ts"
 import { readPage, type Page } from "./pages.ts"
-import { parseObject } from "./text.ts"
-import { deferred } from "./time.ts"
 
 export type Start = Pick<Page, "text" | "offset" | "isClosed" | "isUpToDate">
 
@@ -133,7 +132,7 @@ class Follower {
 
   async #listen(feed: Feed | undefined) {
     const { signal } = this.#options
-    const ended = (deferred as typeof deferred<unknown>)()
+    const ended = deferred<unknown>()
     let leave = () => void feed?.listeners.delete(this)
     const abort = () => this.detach()
     this.detach = (error) => {
@@ -189,15 +188,9 @@ class Follower {
   }
 
   async #readEvents(exchange: Exchange, events: Events) {
-    const { url, headers: configured } = this.#incarnation.stream
-    const query = new URLSearchParams({ offset: this.offset, live: "sse" })
-    const { ok, headers } = await exchange.send(`${url}?${query}`, {
-      method: "GET",
-      configured,
-      headers: { "accept-encoding": "identity" },
-      isLive: true,
-      ...wayFor(true),
-    })
+    const query = { offset: this.offset, live: "sse" }
+    const outgoing = { method: "GET", query, isLive: true, isBackground: true }
+    const { ok, headers } = await exchange.send(this.#incarnation.stream, outgoing)
     if (!ok || headers.has("stream-sse-data-encoding")) return
     await exchange.forward((bytes) => events.push(bytes))
   }

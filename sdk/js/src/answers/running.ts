@@ -1,6 +1,6 @@
 // The answers that this process writes, so that it can wait for them before it exits.
 
-import { deferred, sleep, within } from "./time.ts"
+import { deferred, sleep, within } from "../core/time.ts"
 
 /** Time for an interrupted answer to store its ending, besides the time of its hook. */
 const ENDING_MS = 3000
@@ -8,15 +8,18 @@ const ENDING_MS = 3000
 /** Time for the last events to leave the process. */
 const FLUSH_MS = 200
 
-/** A bundler may copy this module for each route. */
-const KEY = Symbol.for("streamkeeper.running.1")
+/** A set that all copies of this module share. A bundler may make one for each route. */
+function shared<Member>(name: string) {
+  const key = Symbol.for(`streamkeeper.${name}.1`)
+  const sets: typeof globalThis & { [key]?: Set<Member> } = globalThis
+  return (sets[key] ??= new Set())
+}
 
-const running: Set<{ interrupt?: () => unknown; hookMs: number; ended: Promise<void> }> = (Object(
-  globalThis,
-)[KEY] ??= new Set())
+const running = shared<{ interrupt?: () => unknown; hookMs: number; ended: Promise<void> }>(
+  "running",
+)
 
-const closers: Set<() => void> = (Object(globalThis)[Symbol.for("streamkeeper.closers.1")] ??=
-  new Set())
+const closers = shared<() => void>("closers")
 
 /**
  * Registers a response that stays open until the answers have ended. Returns the function to call
@@ -31,7 +34,7 @@ export function afterDrain(close: () => void) {
  * Registers an answer, and returns the function to call at its end.
  * @param interrupt none for other work, which is only waited for
  */
-export function track(interrupt?: () => unknown, hookMs: number = 0) {
+export function track(interrupt?: () => unknown, hookMs = 0) {
   const { promise, resolve } = deferred()
   const answer = { interrupt, hookMs, ended: promise }
   running.add(answer)

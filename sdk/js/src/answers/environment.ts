@@ -1,30 +1,32 @@
 // The address of the server and its key, as all entry points read them from the environment.
 
+import type { Credentials } from "../core/credentials.ts"
+import { host } from "../core/runtime.ts"
 import { AnswerError } from "./error.ts"
-import type { Stream } from "./request.ts"
 
 const NOT_SENT =
   "STREAM_AUTH was not sent, because it belongs to the server of STREAM_URL, which is another " +
   "one. Pass this server's key in the options"
 
-const variable = (name: "STREAM_URL" | "STREAM_AUTH") =>
-  globalThis.process?.env?.[name] || undefined
+const variable = (name: "STREAM_URL" | "STREAM_AUTH") => host.process?.env?.[name] || undefined
 
 export const defaultUrl = () => variable("STREAM_URL")
 
 /**
- * The headers of each request to a server. If STREAM_URL is set, only its scheme, host and port
+ * The credentials of each request to a server. If STREAM_URL is set, only its scheme, host and port
  * receive STREAM_AUTH. sdk/cases/keys.json has the cases.
  */
 export function accessTo(
   url: string,
-  { auth, headers: given }: { auth?: string; headers?: Record<string, string> },
-): Pick<Stream, "headers" | "whyNoKey"> {
+  { auth, headers: given, fetch }: Partial<Credentials> & { auth?: string },
+): Credentials {
+  if (fetch !== undefined && typeof fetch !== "function")
+    throw new AnswerError("invalid_option", "`fetch` must be a function")
   const key = variable("STREAM_AUTH")
   const isOwn = URL.parse(defaultUrl() ?? url)?.origin === URL.parse(url)?.origin
   const headers = allHeaders(auth ?? (isOwn ? key : undefined), given)
   const isWithheld = key && !isOwn && !headers.authorization
-  return { headers, whyNoKey: isWithheld ? NOT_SENT : undefined }
+  return { headers, fetch, whyNoKey: isWithheld ? NOT_SENT : "the key is missing or wrong" }
 }
 
 function allHeaders(auth: string | undefined, given?: Record<string, string>) {

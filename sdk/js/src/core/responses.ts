@@ -3,8 +3,8 @@
 // no state; sdk/cases/responses.json has its cases.
 
 import { hasEvents } from "./events.ts"
-import type { Reply } from "./exchange.ts"
 import { saysMissing } from "./foreign.ts"
+import type { Reply } from "./reply.ts"
 
 /** What the rule needs to know of a request. */
 export interface Question {
@@ -15,6 +15,8 @@ export interface Question {
   isLive?: boolean
   /** Whether it is repeated without a limit. Its caller then waits out a proxy's 401 or 403 too. */
   isEndless?: boolean
+  /** Whether it names an incarnation. The server is then Streamkeeper, which marks its refusals. */
+  isBound?: boolean
 }
 
 /** Statuses of a stream that does not exist. */
@@ -24,13 +26,14 @@ export const MISSING = [404, 410]
 const MISSING_CODE = /^(stream_|offset_|subscription_|not_found$)/
 
 /** Statuses that no retry changes, whoever has sent them. */
-const FINAL = [301, 400, 413, 414, 431]
+const FINAL = [301, 413, 414, 431]
 
 /** Whether a response has a header of the protocol. Each response of Streamkeeper has one. */
 const isMarked = (headers: Reply["headers"]) =>
   [...headers.keys()].some((name) => /^(stream|producer)-/.test(name))
 
-export function isFromServer({ method, result, isLive, isEndless }: Question, reply: Reply) {
+export function isFromServer(question: Question, reply: Reply) {
+  const { method, result, isLive, isEndless, isBound } = question
   const { ok, status, headers } = reply
   if (ok && isLive) return status === 204 ? isMarked(headers) : hasEvents(headers)
   if (headers.has("stream-next-offset") || headers.has("producer-epoch")) return true
@@ -41,8 +44,9 @@ export function isFromServer({ method, result, isLive, isEndless }: Question, re
   const problem = type.startsWith("application/problem+json") ? reply.problem : undefined
   if (MISSING.includes(status)) return MISSING_CODE.test(problem ?? "") || saysMissing(reply.text)
   if (problem) return true
-  // Other servers report conflicts in plain text.
-  if (status === 409 || status === 412) return !type.startsWith("text/html")
+  // Other servers send these in plain text, but so may a proxy.
+  if (status === 409 || status === 412 || (status === 400 && isEndless))
+    return !isBound && !type.startsWith("text/html")
   return isEndless ? FINAL.includes(status) : status !== 302 && status !== 303
 }
 
