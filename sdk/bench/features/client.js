@@ -125,7 +125,7 @@ const functions = {
   },
 
   async follow() {
-    const { follow } = load("./streams")
+    const { follow } = load("streamkeeper/streams")
     let count = 0
     await timed(async () => {
       for await (const { messages } of follow(`${STREAM_URL}/log`)) count += messages.length
@@ -136,7 +136,7 @@ const functions = {
   fetch: () => timed(async () => assert.equal((await fetchJson("log")).length, N)),
 
   async seed() {
-    const chats = load("./chats").createChats()
+    const chats = load("streamkeeper/chats").createChats()
     const turn = (/** @type {number} */ n) => [
       chatMessage(`q${n}`, "user", 40),
       chatMessage(`a${n}`, "assistant", 400),
@@ -145,7 +145,7 @@ const functions = {
   },
 
   async load() {
-    const chats = load("./chats").createChats()
+    const chats = load("streamkeeper/chats").createChats()
     await chats.load([NEW, "missing"])
     await timed(async () => assert.equal((await chats.load([NEW, "chat"])).length, 2 * N))
   },
@@ -157,7 +157,7 @@ const functions = {
 
   async turns() {
     let onEnd = Function()
-    const chats = load("./chats").createChats({ onEnd: () => onEnd() })
+    const chats = load("streamkeeper/chats").createChats({ onEnd: () => onEnd() })
     async function ask(/** @type {string} */ id) {
       const ended = new Promise((resolve) => (onEnd = resolve))
       const body = JSON.stringify({ kind: "ask", tab: "t", message: chatMessage(id, "user", 40) })
@@ -173,7 +173,7 @@ const functions = {
   },
 
   async write() {
-    const writer = await load("./streams").openWriter(`${STREAM_URL}/${NEW}`)
+    const writer = await load("streamkeeper/streams").openWriter(`${STREAM_URL}/${NEW}`)
     await timed(async () => {
       for (let n = 0; n < N; n++) await writer.append(message(n))
       await writer.close()
@@ -182,7 +182,7 @@ const functions = {
   },
 
   async jobs() {
-    const { openWriter } = load("./streams")
+    const { openWriter } = load("streamkeeper/streams")
     const writers = await Promise.all(range(N).map((n) => openWriter(`${STREAM_URL}/${NEW}/${n}`)))
     await timed(async () => {
       await runJobs((job, n) => writers[job].append(message(n)))
@@ -200,7 +200,7 @@ const functions = {
   },
 
   async work() {
-    const { work } = load("./streams")
+    const { work } = load("streamkeeper/streams")
     const stop = new AbortController()
     let left = N * MESSAGES_PER_STREAM
     /** @type {(stream: string, batch: { messages: unknown[] }) => unknown} */
