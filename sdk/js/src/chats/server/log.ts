@@ -78,8 +78,12 @@ export async function eraseFolder(parent: Stream) {
 }
 
 /** Erases the deleted streams of a name. JetStream cannot, and answers 501. */
-export const eraseDeleted = (stream: Stream) =>
-  request(stream, { ...erasure("deleted"), accept: [501] })
+export function eraseDeleted(stream: Stream) {
+  if (!stream.url.endsWith("*")) return request(stream, { ...erasure("deleted"), accept: [501] })
+  // The server refuses a name that looks like a pattern. Its folder includes it.
+  const folder = { ...stream, url: stream.url.replace(/[^/]+$/, "") }
+  return request(folder, { ...erasure("deleted-below"), accept: [501] })
+}
 
 /** All pages after an offset, unless the stream or that offset is gone. */
 export async function readAll(stream: Stream, offset: string = "-1", wait?: Wait) {
