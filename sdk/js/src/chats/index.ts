@@ -57,7 +57,7 @@ export function createChats<Message = PartsMessage>(
         throw invalidOption("`write` takes the job that `enqueue` got, and a function")
       return tracked(writeJob(addressOf(settings, job.name), job, answer))
     },
-    load: async (name) => structuredClone(await load(addressOf(settings, name))) as never[],
+    load: async (name) => structuredClone(await load(addressOf(settings, name))) as Message[],
     list: async (owner, page = {}) => readList(listOf(settings, owner), page),
     stop: async (name) => stop(addressOf(settings, name)),
     delete: async (name) => deleteChat(addressOf(settings, name)),
