@@ -11,7 +11,7 @@ import { dirname, join } from "node:path"
 
 process.chdir(join(import.meta.dirname, ".."))
 
-const INPUTS = ["src/**/*.ts", "scripts/*.mjs", "package-lock.json", "tsconfig.json"]
+const INPUTS = ["src/**/*.ts", "scripts/*.mjs", "package*.json", "tsconfig.json"]
 const STAMP = "dist/.source-hash"
 const TSC = "node_modules/typescript/bin/tsc"
 
