@@ -142,9 +142,9 @@ test("wrong arguments are refused", () => {
     assert.throws(() => resumableFetch(...given), { code: "invalid_option" })
 })
 
-test("the module takes the 5.9 kB that the manual states", () => {
+test("the module takes the 5.2 kB that the manual states", () => {
   const { length } = gzipSync(readFileSync(new URL("../answers/client.mjs", import.meta.url)))
-  assert.ok(length < 5950, `${length} bytes`)
+  assert.ok(length < 5250, `${length} bytes`)
 })
 
 test("the mark of an exact last event is removed, but only from events", async () => {
