@@ -290,7 +290,7 @@ test("the first reader gets everything when the server refuses, and the applicat
   writer.close()
   assert.deepEqual(await read(stream), [])
   assert.equal(errors.length, 1)
-  assert.match(errors[0].message, /^POST .*\/resumable-stream\/a: 403 Injected error/)
+  assert.match(errors[0].message, /^POST .*\/resumable-stream\/a: 403 "Injected error/)
   await assert.rejects(context.hasExistingStream("a"), /403/)
   await assert.rejects(context.hasExistingStream(".."), TypeError)
   await server.stop()
