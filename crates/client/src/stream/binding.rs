@@ -70,6 +70,7 @@ impl Stream {
     pub(crate) fn bound(&self, mut call: Call) -> Result<Call, RequestError> {
         if let Some(incarnation) = &self.incarnation {
             call.header(STREAM_INCARNATION, incarnation)?;
+            call.expected.is_bound = true;
         }
         Ok(call)
     }

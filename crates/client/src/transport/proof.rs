@@ -35,6 +35,9 @@ pub(crate) struct Expected {
     /// Whether the request is a follower's or a running writer's, which outlasts a proxy's 401, 403
     /// or 405 too.
     pub(crate) is_endless: bool,
+    /// Whether the request names an incarnation. The server is then Streamkeeper, which marks its
+    /// refusals.
+    pub(crate) is_bound: bool,
     /// The URL of the subscription that the request changes, if its success has no body.
     pub(crate) subscription: Option<String>,
 }
@@ -96,8 +99,10 @@ impl Expected {
                 code.is_some_and(|code| begins_with_any(code.as_bytes(), &MISSING_CODES))
                     || begins_with_any(body, &SAYS_MISSING)
             }
-            301 | 307 | 308 | 400 | 413 | 414 | 431 => true,
-            409 | 412 => !has_type(headers, "text/html"),
+            400 if !self.is_endless => true,
+            301 | 307 | 308 | 413 | 414 | 431 => true,
+            // Other servers send these in plain text, but so may a proxy.
+            400 | 409 | 412 => code.is_some() || !(self.is_bound || has_type(headers, "text/html")),
             ..=399 | 408 => false,
             _ => !self.is_endless || code.is_some(),
         };
@@ -141,6 +146,8 @@ mod tests {
         is_live: bool,
         #[serde(default)]
         is_endless: bool,
+        #[serde(default)]
+        is_bound: bool,
         status: u16,
         headers: HashMap<String, String>,
         body: String,
@@ -156,6 +163,7 @@ mod tests {
                 member: case.result.clone().map(|member| &*member.leak()),
                 is_live: case.is_live,
                 is_endless: case.is_endless,
+                is_bound: case.is_bound,
                 subscription: None,
             };
             let method = case.method.parse().unwrap();
