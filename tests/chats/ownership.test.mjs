@@ -4,13 +4,20 @@
 import assert from "node:assert/strict"
 import { spawnSync } from "node:child_process"
 import { randomBytes } from "node:crypto"
+import { join } from "node:path"
 import { test } from "node:test"
 import { createAnswers } from "streamkeeper/answers"
-import { IS_LONG, checkCases, eventually } from "../../sdk/js/test/kit/index.mjs"
+import {
+  IS_LONG,
+  Program,
+  checkCases,
+  eventually,
+  newFolder,
+} from "../../sdk/js/test/kit/index.mjs"
 import { ANSWER, BESIDE_A_CHAT, EVENTS, FOREIGN, putForeign } from "./kit/foreign.mjs"
 import { answered, running } from "./kit/kept.mjs"
 import { app } from "./kit/shared.mjs"
-import { put, question, say } from "./kit/app.mjs"
+import { WORKER, put, question, say } from "./kit/app.mjs"
 
 const RUN_TTL = { ...EVENTS, "Stream-TTL": String(30 * 86_400) }
 const newRun = (chat) => `${chat.stream}/runs/${randomBytes(16).toString("hex")}`
@@ -18,6 +25,11 @@ const asked = (chat) => chat.turn("q", "one", { body: { events: say("yes") } })
 const saved = { from: 0, messages: [question("q", "one")] }
 const turnOf = (run) => ({ ...saved, run, reply: "a", kind: "ask", key: `ask ${run}`, place: 1 })
 const endOf = (end) => ({ from: 1, messages: [], end, reply: "a", how: "done" })
+
+function isOnDisk(text, server = app.server) {
+  const { status } = spawnSync("grep", ["-raq", text, server.data])
+  return status !== 1
+}
 
 async function erased(chat) {
   await asked(chat)
@@ -140,7 +152,7 @@ test("`erase` destroys the answers of `keep` at any name below the owner, and no
   await checkForeign()
   assert.equal((await namesOf("patient")).length, 3)
   assert.deepEqual(await namesOf("patient2"), ["users/patient2/c1"])
-  assert.equal(spawnSync("grep", ["-raq", secret, app.server.data]).status, 1)
+  assert.ok(!isOnDisk(secret))
 })
 
 test("`remove` erases the earlier answers of `keep` in a chat whose id ends with a star", async () => {
@@ -161,19 +173,124 @@ test("`erase` ends a running answer of `keep`", async () => {
   assert.deepEqual(await namesOf("talker"), [])
 })
 
-test("`erase` stops a question of `keep` that waits for its model", async () => {
-  const chat = app.chat("waiter")
-  await answered(chat)
-  const model = Promise.withResolvers()
-  const response = createAnswers({ url: app.streams, onError() {} }).keep(
-    chat.name,
-    () => model.promise,
+for (const [user, depth, place] of [
+  ["waiter", 2, "below the owner"],
+  ["waiter2", 3, "at the owner's name"],
+]) {
+  test(`\`erase\` stops a question of \`keep\` that waits for its model ${place}`, async () => {
+    const chat = app.chat(user)
+    await answered(chat)
+    const model = Promise.withResolvers()
+    const response = createAnswers({ url: app.streams, onError() {} }).keep(
+      chat.name,
+      () => model.promise,
+    )
+    await eventually("the marker", async () => (await namesOf(user)).length === 2)
+    const erasure = await app.call("erase", [chat.name.slice(0, depth)])
+    model.resolve(new Response("data: late\n\n", { headers: EVENTS }))
+    assert.doesNotMatch(await (await response).text(), /late/)
+    assert.deepEqual([erasure, await namesOf(user)], [{ chats: 0, notErased: [] }, []])
+  })
+}
+
+async function keepText(name, text) {
+  const answer = () => new Response(`data: ${text}\n\n`, { headers: EVENTS })
+  await (await createAnswers({ url: app.streams }).keep(name, answer)).text()
+}
+
+test("`erase` destroys the answers that have had the owner's name, and none beside it", async () => {
+  await keepText("users/single/self2", "text-of-a-neighbour")
+  for (const id of ["self", "self*"]) {
+    const name = ["users", "single", id]
+    await keepText(name, "replaced-text-of-the-single")
+    await keepText(name, "newest-text-of-the-single")
+    assert.deepEqual(await app.call("erase", [name]), { chats: 0, notErased: [] })
+    assert.deepEqual(await namesOf("single"), ["users/single/self2"])
+    assert.ok(!isOnDisk("text-of-the-single"))
+  }
+})
+
+test("`erase` destroys a chat with the owner's name, its title and the chats below it", async () => {
+  const secret = "text-of-the-namesake"
+  const chat = app.chat("namesake")
+  const neighbour = app.chat("namesake", `${chat.id}2`)
+  await asked(neighbour)
+  await chat.turn("q", secret)
+  await chat.call("rename", secret)
+  await app.call("add", [[...chat.name, "nested"], [question("q", secret)]])
+  assert.deepEqual(await chat.call("erase"), { chats: 2, notErased: [] })
+  assert.deepEqual([await chat.streams(), isOnDisk(secret)], [[], false])
+  const { chats } = await app.call("list", [["users", "namesake"]])
+  assert.deepEqual(
+    chats.map(({ id }) => id),
+    [neighbour.id],
   )
-  await eventually("the marker", async () => (await namesOf("waiter")).length === 2)
-  assert.deepEqual(await app.call("erase", [["users", "waiter"]]), { chats: 0, notErased: [] })
-  model.resolve(new Response("data: late\n\n", { headers: EVENTS }))
-  assert.doesNotMatch(await (await response).text(), /late/)
-  assert.deepEqual(await namesOf("waiter"), [])
+  await neighbour.shows([], ["one", "yes"])
+})
+
+test("`erase` erases a deleted chat with the owner's name, and its title", async () => {
+  const secret = "text-of-the-leaver"
+  for (const name of [["users", "leaver", "chat"], ["leaver"]]) {
+    await app.call("add", [name, [question("q", secret)]])
+    // A call that fails after this deletion leaves the chat's row in the list.
+    await fetch(`${app.streams}/${name.join("/")}/history`, { method: "DELETE" })
+    assert.deepEqual(await app.call("erase", [name]), { chats: 0, notErased: [] })
+    assert.ok(!isOnDisk(secret))
+  }
+})
+
+test("`erase` leaves the application's streams at the owner's name", async () => {
+  const profile = { path: "", body: [{ name: "Ada" }] }
+  const notices = { path: "", body: "data: notice\n\n", headers: EVENTS }
+  const history = { path: "/history", body: "paid", headers: { "Content-Type": "text/plain" } }
+  for (const [index, streams] of [[profile, history], [notices]].entries()) {
+    const chat = app.chat(`holder${index}`)
+    const owner = chat.name.slice(0, -1)
+    await asked(chat)
+    const checkForeign = await putForeign(`${app.streams}/${owner.join("/")}`, streams)
+    assert.deepEqual(await app.call("erase", [owner]), { chats: 1, notErased: [] })
+    await checkForeign()
+  }
+})
+
+test("`erase` reports a fork that reads an answer with the owner's name", async () => {
+  await keepText("users/forked", "text-of-the-forked")
+  const headers = { ...EVENTS, "Stream-Forked-From": "/v1/stream/users/forked" }
+  assert.equal((await put(`${app.streams}/copies/forked`, "", headers)).status, 201)
+  assert.deepEqual((await app.call("erase", ["users/forked"])).notErased, ["kept_for_forks"])
+})
+
+test("`erase` needs no grant outside the owner's folder", async (t) => {
+  const keys = ["--keys", join(newFolder(), "keys.json")]
+  const all = "create,append,close,read,delete,list"
+  const grants = {
+    folder: [`${all}:users/folder/`],
+    reader: [`${all}:users/reader/`, "read:*"],
+    prefix: [`${all}:users/prefix*`],
+  }
+  const keyOf = (list) =>
+    Program.run("key", "create", ...keys, ...list.flatMap((it) => ["--grant", it])).trim()
+  const users = Object.entries(grants).map(([user, list]) => [user, keyOf(list)])
+  const server = await Program.server(...keys).start()
+  t.after(() => server.kill())
+  const storage = new URL(server.url).origin
+  for (const [user, auth] of users) {
+    const worker = await app.worker(WORKER, { storage, auth })
+    t.after(() => worker.kill())
+    const owner = ["users", user]
+    const secret = `text-of-the-${user}`
+    await app.call("add", [[...owner, "chat"], [question("q", secret)]], worker)
+    // If this may be a chat's history, `erase` looks for its row in a list outside the folder.
+    const history = `${storage}/v1/stream/users/${user}/history`
+    await put(history, [{ invoice: 1 }], { Authorization: `Bearer ${auth}` })
+    const doubts = user === "folder" ? {} : { doubtful: [`users/${user}/history`] }
+    assert.deepEqual(await app.call("erase", [owner], worker), {
+      chats: 1,
+      notErased: [],
+      ...doubts,
+    })
+    assert.ok(!isOnDisk(secret, server))
+  }
 })
 
 test("`erase` reports a stream that may be an answer of `keep` without its beginning", async () => {

@@ -278,10 +278,11 @@ class Chats:
         return await manage.add(self._address(name), checked, title, _checked_time(at))
 
     async def erase(self, owner: Name) -> Erasure:
-        """Deletes all chats and answers of `keep` below an owner, at any depth, and erases them
-        from the disk.
+        """Deletes all chats and answers of `keep` at an owner's name and below it, at any depth,
+        and erases them from the disk.
 
-        Needs the grant `list`.
+        Needs the grant `list`. If the key's grants cover only the folder below the name, a chat or
+        an answer with exactly that name remains.
         """
         return await erase_owner(self._settings, owner)
 

@@ -3,7 +3,7 @@
 import { readPage, storedPages } from "../../answers/pages.ts"
 import { isMissing } from "../../answers/stored.ts"
 import type { Stream } from "../../core/credentials.ts"
-import { Failure } from "../../core/failure.ts"
+import { Failure, hasStatus } from "../../core/failure.ts"
 import { GONE, Incarnation, create } from "../../core/incarnation.ts"
 import { request } from "../../core/request.ts"
 import { byteLength, toJson } from "../../core/text.ts"
@@ -78,11 +78,15 @@ export async function eraseFolder(parent: Stream) {
 }
 
 /** Erases the deleted streams of a name. JetStream cannot, and answers 501. */
-export function eraseDeleted(stream: Stream) {
-  if (!stream.url.endsWith("*")) return request(stream, { ...erasure("deleted"), accept: [501] })
+export const eraseDeleted = (stream: Stream) => tryEraseDeleted(stream, [])
+
+/** `eraseDeleted` for a caller that handles these statuses itself. */
+export function tryEraseDeleted(stream: Stream, refusals: number[]) {
+  const accept = [501, ...refusals]
+  if (!stream.url.endsWith("*")) return request(stream, { ...erasure("deleted"), accept })
   // The server refuses a name that looks like a pattern. Its folder includes it.
   const folder = { ...stream, url: stream.url.replace(/[^/]+$/, "") }
-  return request(folder, { ...erasure("deleted-below"), accept: [501] })
+  return request(folder, { ...erasure("deleted-below"), accept })
 }
 
 /** All pages after an offset, unless the stream or that offset is gone. */
@@ -178,6 +182,16 @@ export async function untilDecided<T>(stream: Stream, step: () => Promise<T | un
 
 const contended = ({ url }: Stream) =>
   new Failure("unavailable", `${url} was changed by other requests ${ROUNDS} times in a row`)
+
+/** Resolves to undefined if the key lacks a grant for these requests. */
+export async function unlessForbidden<T>(requests: Promise<T>) {
+  try {
+    return await requests
+  } catch (error) {
+    if (hasStatus(error, 403)) return undefined
+    throw error
+  }
+}
 
 /** Waits for all requests, so that none is still in flight when the caller undoes them. */
 export async function allOf(requests: unknown[]) {

@@ -8,7 +8,7 @@ import type { Stream } from "../../core/credentials.ts"
 import { GONE, find, type Incarnation } from "../../core/incarnation.ts"
 import { request } from "../../core/request.ts"
 import { EMPTY, namesRun, replay, runOf, type LogRecord } from "../records.ts"
-import { ForeignLog, isJson, readAll, readLast, readLog } from "./log.ts"
+import { ForeignLog, isJson, readAll, readLast, readLog, unlessForbidden } from "./log.ts"
 import type { Address } from "./options.ts"
 import { changesOf, fold } from "./table.ts"
 
@@ -45,8 +45,9 @@ export async function judgeList(stream: Stream): Promise<(Judged & { ids: string
   return { ...judged(incarnation, isOwn), ids: rows.map(({ key }) => key) }
 }
 
+/** The list of a chat with the name that `erase` receives may be outside the key's grants. */
 export const isListed = async (chat: Address) =>
-  Boolean((await judgeList(chat.list))?.ids.includes(chat.id))
+  Boolean((await unlessForbidden(judgeList(chat.list)))?.ids.includes(chat.id))
 
 /**
  * Whether a record is one that the package writes. An application's own may also have `from` and

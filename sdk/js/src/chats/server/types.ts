@@ -275,8 +275,9 @@ export interface Chats<Message> {
     options?: { title?: string; at?: number },
   ): Promise<number>
   /**
-   * Deletes all chats and answers of `keep` below an owner, at any depth, and erases them from the
-   * disk. It needs the grant `list`.
+   * Deletes all chats and answers of `keep` at an owner's name and below it, at any depth, and
+   * erases them from the disk. It needs the grant `list`. If the key's grants cover only the folder
+   * below the name, a chat or an answer with exactly that name remains.
    */
   erase(this: void, owner: ChatName): Promise<Erasure>
 }

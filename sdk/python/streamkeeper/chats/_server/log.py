@@ -182,14 +182,16 @@ async def erase_folder(parent: Stream) -> int:
     return (await _erase(parent.below(""), "deleted-below", accept=(409, 501))).status
 
 
-async def erase_deleted(stream: Stream) -> None:
-    """Erases the deleted streams of a name. JetStream cannot, and answers 501."""
-    if stream.url.endswith(("*", "%2A")):
-        # The server refuses a name that looks like a pattern. Its folder includes it.
-        folder = Stream(stream.options, stream.url.rpartition("/")[0]).below("")
-        await _erase(folder, "deleted-below", accept=(501,))
-    else:
-        await _erase(stream, "deleted", accept=(501,))
+async def erase_deleted(stream: Stream, refusals: tuple[int, ...] = ()) -> int:
+    """Erases the deleted streams of a name. Returns the server's status, which may be one of
+    `refusals`. JetStream cannot, and answers 501.
+    """
+    accept = (501, *refusals)
+    if not stream.url.endswith(("*", "%2A")):
+        return (await _erase(stream, "deleted", accept=accept)).status
+    # The server refuses a name that looks like a pattern. Its folder includes it.
+    folder = Stream(stream.options, stream.url.rpartition("/")[0]).below("")
+    return (await _erase(folder, "deleted-below", accept=accept)).status
 
 
 async def until_decided(stream: Stream, step: Callable[[], Awaitable[T | None]]) -> T:
@@ -198,6 +200,16 @@ async def until_decided(stream: Stream, step: Callable[[], Awaitable[T | None]])
         if (result := await step()) is not None:
             return result
     raise _contended(stream)
+
+
+async def unless_forbidden(requests: Awaitable[T]) -> T | None:
+    """Returns `None` if the key lacks a grant for these requests."""
+    try:
+        return await requests
+    except AnswerError as error:
+        if error.status != 403:
+            raise
+        return None
 
 
 async def all_of(*requests: Awaitable[object]) -> None:

@@ -17,7 +17,7 @@ from ..._answers.store.stream import MISSING, START, Incarnation, Stream
 from .._json import member
 from .._records import EMPTY, Record, names_run, replay, run_of
 from .address import Address
-from .log import LAST, ForeignLog, find, is_json, read_all, read_log, request
+from .log import LAST, ForeignLog, find, is_json, read_all, read_log, request, unless_forbidden
 from .table import fold
 
 _RUN_ID = re.compile(r"[0-9a-z]{20,24}|[0-9a-f]{32}")
@@ -102,7 +102,8 @@ async def judge_list(stream: Stream) -> Judged | None:
 
 async def is_listed(chat: Address) -> bool:
     """Whether the owner's list has a row of the chat."""
-    found = await judge_list(chat.rows)
+    # The list of a chat with the name that `erase` receives may be outside the key's grants.
+    found = await unless_forbidden(judge_list(chat.rows))
     return found is not None and chat.id in found.ids
 
 
