@@ -133,7 +133,7 @@ def test_signing_refuses_what_cannot_work():
             streamkeeper.sign(*arguments)
 
 
-@pytest.mark.parametrize("shaping", ["page-size=9", "page-end=epoch"])
+@pytest.mark.parametrize("shaping", ["page-size=9", "epochs=true"])
 def test_a_parameter_that_only_shapes_the_response_is_not_signed(shaping):
     expires = datetime(2100, 1, 1, tzinfo=UTC)
     signature = streamkeeper.sign(URL, KEY, expires).partition("ds-signature=")[2]

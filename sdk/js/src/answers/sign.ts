@@ -12,7 +12,7 @@ const UNSIGNED = [
   "closed",
   "keep-alive",
   "page-size",
-  "page-end",
+  "epochs",
   "message-offsets",
   "view",
 ]

@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 from .errors import AnswerError
 
 _KEY = re.compile(r"sk_([0-9a-fA-F]{12})_[!-~]{43}")
-_SHAPING = ("missing", "closed", "keep-alive", "page-size", "page-end", "message-offsets", "view")
+_SHAPING = ("missing", "closed", "keep-alive", "page-size", "epochs", "message-offsets", "view")
 _UNSIGNED = ("offset", "live", "cursor", "timeout", *_SHAPING)
 _OURS = ("ds-key", "ds-expires", "ds-v", "ds-live", "ds-signature")
 
