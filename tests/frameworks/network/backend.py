@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import json
 import os
+import random
 import re
 import selectors
 import sys
@@ -17,6 +18,7 @@ from streamkeeper._client import connections, responses
 
 now = 1.0
 time.monotonic = lambda: now
+random.seed(0)
 numbers = itertools.count()
 unsent = []
 replies = {}

@@ -2,6 +2,7 @@
 // and the Python process are both idle. So the packages keep their default times.
 
 import { setImmediate as turn } from "node:timers/promises"
+import { randomOf } from "../../../sdk/js/test/kit/index.mjs"
 
 /** Timers are rounded up to this period, so that many share one step. */
 const TICK_MS = 100
@@ -31,6 +32,9 @@ export function install() {
   const startedAt = Date.now()
   Date.now = () => startedAt + now
   performance.now = () => now
+  // Pauses between attempts are random, and a seed must repeat its histories.
+  const below = randomOf("pauses", 0)
+  Math.random = () => below(2 ** 30) / 2 ** 30
   globalThis.setTimeout = (run, ms) => schedule({ run }, ms)
   globalThis.setInterval = (run, ms) => schedule({ run, periodMs: ms }, ms)
   globalThis.clearTimeout = globalThis.clearInterval = cancel
