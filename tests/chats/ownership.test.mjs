@@ -260,6 +260,16 @@ test("`erase` reports a fork that reads an answer with the owner's name", async 
   assert.deepEqual((await app.call("erase", ["users/forked"])).notErased, ["kept_for_forks"])
 })
 
+test("`erase` accepts an owner whose name is the server's base path", async (t) => {
+  const server = await Program.server("--base-path", "/v1/stream/group").start()
+  t.after(() => server.kill())
+  const worker = await app.worker(WORKER, { storage: new URL(server.url).origin })
+  t.after(() => worker.kill())
+  await app.call("add", ["group/ada/chat", [question("q", "text-of-the-group")]], worker)
+  assert.deepEqual(await app.call("erase", ["group"], worker), { chats: 1, notErased: [] })
+  assert.ok(!isOnDisk("text-of-the-group", server))
+})
+
 test("`erase` needs no grant outside the owner's folder", async (t) => {
   const keys = ["--keys", join(newFolder(), "keys.json")]
   const all = "create,append,close,read,delete,list"

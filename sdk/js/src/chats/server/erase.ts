@@ -84,7 +84,8 @@ class Eraser {
   /** Erases the deleted data at and below the owner's name. Resolves to whether forks keep some. */
   async #eraseDeleted() {
     const below = await eraseFolder(this.#parent)
-    const own = this.#canReadName ? await tryEraseDeleted(this.#parent, [403, 409]) : undefined
+    // The server answers 400 if the name is its base path, where no stream can exist.
+    const own = this.#canReadName ? await tryEraseDeleted(this.#parent, [400, 403, 409]) : undefined
     return below === 409 || own?.status === 409
   }
 

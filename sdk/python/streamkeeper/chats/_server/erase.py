@@ -79,7 +79,8 @@ class _Eraser:
     async def _erase_deleted(self) -> bool:
         """Erases the deleted data at and below the owner's name. Returns whether forks keep any."""
         below = await erase_folder(self._parent)
-        own = await erase_deleted(self._parent, (403, 409)) if self._can_read_name else None
+        # The server answers 400 if the name is its base path, where no stream can exist.
+        own = await erase_deleted(self._parent, (400, 403, 409)) if self._can_read_name else None
         return 409 in (below, own)
 
     async def _erase_rows(self) -> None:
