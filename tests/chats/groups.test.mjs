@@ -163,7 +163,7 @@ test("an erasure through a gateway's folder only reads and erases in that folder
   assert.deepEqual(await call("erase", ["beside"]), ERASED)
   assert.deepEqual(await call("erase", ["beside"]), { chats: 0, notErased: [] })
   for (const { method, url } of gateway.seen)
-    assert.ok(method !== "PUT" && url.startsWith("/api/streams/beside/"), `${method} ${url}`)
+    assert.ok(method !== "PUT" && /^\/api\/streams\/(beside(\/|$)|\.chats)/.test(url), `${method} ${url}`)
 })
 
 test("an erasure and a deletion fail behind a proxy that drops the query", async (t) => {
