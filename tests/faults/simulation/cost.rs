@@ -42,7 +42,11 @@ impl Costs {
         }
         let server = sim.server();
         let stored = server.log.stats().expect("the log has statistics").streams;
-        let scheduled = server.keeper.retention().status().await.expect("retention runs").streams;
+        // Their number follows the rules of the day, so only the ended ones show a leak.
+        let mut watched_in_vain = 0;
+        for name in server.keeper.retention().streams(None, 10_000).names {
+            watched_in_vain += u64::from(server.log.load(&name).await.expect("it loads").is_none());
+        }
         let actors = server.keeper.processes(None, 10_000).streams.len();
         let cron = server.log.load(&name(CRON)).await.expect("the log loads");
         let mut read_at_start = 0;
@@ -52,7 +56,7 @@ impl Costs {
             ("bytes on the disk", disk),
             ("bytes read at a start", read_at_start),
             ("stored streams", stored),
-            ("streams that retention watches", scheduled as u64),
+            ("ended streams that retention watches", watched_in_vain),
             ("actors", actors as u64),
             ("producers", cron.map_or(0, |state| state.producers.len() as u64)),
             ("links of a subscription", hooks::links(sim).await),
