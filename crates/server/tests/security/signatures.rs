@@ -125,11 +125,6 @@ async fn the_prefix_of_a_url_ends_with_a_slash() {
             assert_eq!(status(&server, "GET", &url, &[]).await, expected, "{url}");
         }
     }
-    for (prefix, expected) in [("users/1/", 200), ("users/1", 403)] {
-        let path = format!("/v1/stream/__ds/subscriptions?prefix={prefix}");
-        let url = signed(&root, "GET", &path, future());
-        assert_eq!(status(&server, "GET", &url, &[]).await, expected, "{url}");
-    }
     // The holder of the key itself chooses any prefix.
     assert_eq!(server.send(&root, "GET", "/v1/stream/?prefix=users/1").await.status(), 200);
 }

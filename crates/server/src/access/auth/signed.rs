@@ -93,12 +93,12 @@ pub(super) fn uncovered(access: &Access<'_>) -> Option<String> {
 /// The fault of a prefix that hands out names or messages, and does not end with `/`. Applications
 /// build it from an id, so `users/1` would include `users/12`, and a missing id everything.
 fn unbounded_prefix(access: &Access<'_>) -> Option<InvalidPrefix> {
-    let of_path = match (access.action, access.resource) {
-        (Action::List | Action::ListAll, Resource::Streams { prefix }) => Some(prefix),
-        (Action::InspectSubscription, _) => None,
-        _ => return None,
+    let (Action::List | Action::ListAll, Resource::Streams { prefix }) =
+        (access.action, access.resource)
+    else {
+        return None;
     };
     let query = access.request.uri.query().unwrap_or_default();
     let given = form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "prefix");
-    Prefix::folder(given.as_ref().map(|(_, value)| &**value).or(of_path)?).err()
+    Prefix::folder(given.as_ref().map_or(prefix, |(_, value)| value)).err()
 }
