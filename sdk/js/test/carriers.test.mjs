@@ -130,6 +130,31 @@ test("a response without a body needs no decompression, whatever it declares", a
     assert.ok((await request({ url, headers: {}, retryMs: 0 }, { method })).ok)
 })
 
+test("headers of another request's connection are not sent", async (context) => {
+  let seen
+  const url = await serveHttp((request, response) => {
+    seen = request.headers
+    request.resume().on("end", () => response.writeHead(204, { "stream-next-offset": "1" }).end())
+  }, context)
+  const headers = { host: "app.example", "content-length": "1", "x-user": "ada" }
+  for (const more of [{}, { "transfer-encoding": "chunked", connection: "close" }]) {
+    const stream = { url, headers: { ...headers, ...more }, retryMs: 0 }
+    await request(stream, { method: "POST", body: "whole" })
+    assert.deepEqual(
+      [seen.host, seen["content-length"], seen.connection, seen["x-user"]],
+      [new URL(url).host, "5", "keep-alive", "ada"],
+    )
+  }
+})
+
+test("a response that breaks off is not called aborted", async (context) => {
+  const url = await serveHttp((_, response) => {
+    response.writeHead(200, { "stream-next-offset": "1" }).write("a", () => response.destroy())
+  }, context)
+  const reading = request({ url, headers: {}, retryMs: 0 }, { method: "GET" })
+  await assert.rejects(reading, /closed the connection/)
+})
+
 test("events that the loop does not take stop the download", async (context) => {
   const event = `event: data\ndata: ["${"a".repeat(1 << 16)}"]\n\nevent: control\ndata: {"streamNextOffset":"2"}\n\n`
   const page = { "content-type": "application/json", "stream-up-to-date": "true" }

@@ -15,6 +15,9 @@ const TUNNEL_MS = 5000
 /** Bytes that may wait for their reader before the download pauses. */
 const FULL = 1 << 16
 
+/** These headers describe a connection. An application may pass on those of its own request. */
+const OF_CONNECTION = ["host", "content-length", "transfer-encoding", "connection"]
+
 type Decoder = "createGunzip" | "createInflate" | "createBrotliDecompress" | "createZstdDecompress"
 
 /** The functions of `node:zlib` for the encodings that an application may ask for. */
@@ -83,13 +86,15 @@ export function byNode(url: string, { method, headers, body }: Message): Transfe
     ? (secure ??= new Connections(true))
     : (plain ??= new Connections(false))
   const { agent } = connections
+  const sent: Message["headers"] = { "user-agent": "streamkeeper", ...headers }
+  for (const name of OF_CONNECTION) if (name in sent) delete sent[name]
   const request = connections.module.request({
     protocol,
     host,
     port,
     path,
     method,
-    headers: { "user-agent": "streamkeeper", ...headers },
+    headers: sent,
     agent,
     timeout: isSecure ? TUNNEL_MS : undefined,
   })
@@ -145,8 +150,10 @@ class Download implements Body {
     source.on("data", (value: Uint8Array) => this.#push({ value }))
     source.on("end", () => this.#push({}))
     source.on("error", (error) => {
-      this.#error = error
-      this.#reader?.reject(error)
+      // The message of Node.js would read as if the application's signal had fired.
+      const isCut = error.message === "aborted"
+      this.#error = isCut ? new Error("the other side has closed the connection") : error
+      this.#reader?.reject(this.#error)
     })
   }
 

@@ -81,6 +81,7 @@ export function refusal(stream: Stream, method: string, reply: Reply) {
 
 function detailOf(reply: Reply) {
   const { status, headers, problem, text } = reply
-  if (status < 400) return `a redirect to ${nameOf({ url: headers.get("location") ?? "" })}`
+  const location = headers.get("location")
+  if (status < 400) return location ? `a redirect to ${nameOf({ url: location })}` : "a redirect"
   return problem ? String(reply.json()?.detail || text) : text && JSON.stringify(text)
 }
