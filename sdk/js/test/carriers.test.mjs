@@ -105,6 +105,14 @@ test("a global agent of a library is used as it is", async (context) => {
   assert.ok(mock.callCount() > 0)
 })
 
+test("a library's limit of connections does not let readers block a writer", async (context) => {
+  const agent = new (class extends http.Agent {})({ maxSockets: 1 })
+  const { mock } = context.mock.method(agent, "createConnection")
+  setGlobalAgent(context, http, agent)
+  await write(server.url + newPath(), 1)
+  assert.equal(mock.callCount(), 0)
+})
+
 test("a reader may ask for compression", async (context) => {
   for (const [encoding, compress] of [
     ["gzip", gzipSync],
@@ -130,19 +138,19 @@ test("a response without a body needs no decompression, whatever it declares", a
     assert.ok((await request({ url, headers: {}, retryMs: 0 }, { method })).ok)
 })
 
-test("headers of another request's connection are not sent", async (context) => {
+test("the length of another request's body is not sent", async (context) => {
   let seen
   const url = await serveHttp((request, response) => {
     seen = request.headers
     request.resume().on("end", () => response.writeHead(204, { "stream-next-offset": "1" }).end())
   }, context)
   const headers = { host: "app.example", "content-length": "1", "x-user": "ada" }
-  for (const more of [{}, { "transfer-encoding": "chunked", connection: "close" }]) {
+  for (const more of [{}, { "transfer-encoding": "chunked" }]) {
     const stream = { url, headers: { ...headers, ...more }, retryMs: 0 }
     await request(stream, { method: "POST", body: "whole" })
     assert.deepEqual(
-      [seen.host, seen["content-length"], seen.connection, seen["x-user"]],
-      [new URL(url).host, "5", "keep-alive", "ada"],
+      [seen.host, seen["content-length"], seen["x-user"]],
+      ["app.example", "5", "ada"],
     )
   }
 })

@@ -15,8 +15,8 @@ const TUNNEL_MS = 5000
 /** Bytes that may wait for their reader before the download pauses. */
 const FULL = 1 << 16
 
-/** These headers describe a connection. An application may pass on those of its own request. */
-const OF_CONNECTION = ["host", "content-length", "transfer-encoding", "connection"]
+/** These headers describe a body. An application may pass on those of its own request. */
+const OF_BODY = ["content-length", "transfer-encoding"]
 
 type Decoder = "createGunzip" | "createInflate" | "createBrotliDecompress" | "createZstdDecompress"
 
@@ -42,8 +42,10 @@ class Connections {
   /** An agent with the proxy and the certificates that apply to any request of the program. */
   get agent() {
     const { Agent, globalAgent } = this.module
-    // The options do not say what the agent of a library does.
-    if (globalAgent.constructor !== Agent) return globalAgent
+    // The options do not say what the agent of a library does. But with a limit of connections,
+    // waiting reads would block all other requests.
+    const hasLimit = Math.min(globalAgent.maxSockets, globalAgent.maxTotalSockets) < Infinity
+    if (globalAgent.constructor !== Agent && !hasLimit) return globalAgent
     if (globalAgent !== this.#model) this.retire(this.#own)
     this.#model = globalAgent
     return (this.#own ??= new Agent({
@@ -87,7 +89,7 @@ export function byNode(url: string, { method, headers, body }: Message): Transfe
     : (plain ??= new Connections(false))
   const { agent } = connections
   const sent: Message["headers"] = { "user-agent": "streamkeeper", ...headers }
-  for (const name of OF_CONNECTION) if (name in sent) delete sent[name]
+  for (const name of OF_BODY) if (name in sent) delete sent[name]
   const request = connections.module.request({
     protocol,
     host,
