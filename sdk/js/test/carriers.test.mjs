@@ -113,6 +113,22 @@ test("a library's limit of connections does not let readers block a writer", asy
   assert.equal(mock.callCount(), 0)
 })
 
+test("the time limit of a library's agent does not end a request", async (context) => {
+  // The rule of the package `agentkeepalive`.
+  class Impatient extends http.Agent {
+    addRequest(request, options) {
+      super.addRequest(request, options)
+      setTimeout(() => request.listenerCount("timeout") || request.destroy(), 20)
+    }
+  }
+  setGlobalAgent(context, http, new Impatient())
+  const url = await serveHttp(async (_, response) => {
+    await sleep(100)
+    response.writeHead(200, { "stream-next-offset": "1" }).end()
+  }, context)
+  assert.ok((await request({ url, headers: {}, retryMs: 0 }, { method: "GET" })).ok)
+})
+
 test("a reader may ask for compression", async (context) => {
   for (const [encoding, compress] of [
     ["gzip", gzipSync],

@@ -114,6 +114,8 @@ export function byNode(url: string, { method, headers, body }: Message): Transfe
   })
   // The timer of each wait keeps the program alive, so a response that nobody awaits does not.
   request.on("socket", (socket) => socket.unref())
+  // Without a listener, the agent of a library may end a quiet read at its own time limit.
+  request.on("timeout", () => {})
   request.end(body)
   return { head, abort: () => request.destroy(), avoidConnections: () => connections.retire(agent) }
 }
