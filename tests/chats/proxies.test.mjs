@@ -135,7 +135,10 @@ async function streamsOf(chat) {
 /** All effects of an operation. An erasure of deleted data shows only in the requests. */
 const effectsOf = async (chat, traffic) => ({
   streams: await streamsOf(chat),
-  erasures: [...traffic.passed].filter((kind) => kind.startsWith("ERASE")).sort(),
+  erasures: [...traffic.passed]
+    .filter((kind) => kind.startsWith("ERASE"))
+    .map(normalized)
+    .sort(),
   calls: chat.model.calls.length,
   jobs: chat.model.jobs.length,
   endings: [...new Set(chat.model.ends.map(({ ending }) => ending))].sort(),

@@ -83,7 +83,11 @@ def test_a_stop_waits_for_a_plain_handler_and_acknowledges_only_earlier_batches(
 @pytest.mark.parametrize(
     "number, ending", [(signal.SIGINT, KeyboardInterrupt), (signal.SIGTERM, SystemExit)]
 )
-def test_a_signal_ends_the_worker_although_the_handler_catches_it(jobs, number, ending):
+def test_a_signal_ends_the_worker_although_the_handler_catches_it(jobs, number, ending, request):
+    # A shell starts its background jobs with SIGINT ignored.
+    inherited = signal.signal(signal.SIGINT, signal.default_int_handler)
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, inherited))
+
     def handle(stream, batch):
         if stream == jobs.names[1]:
             with suppress(BaseException):
