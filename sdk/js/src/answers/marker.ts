@@ -4,6 +4,7 @@ import type { Stream } from "../core/credentials.ts"
 import { Failure } from "../core/failure.ts"
 import { find, type Incarnation } from "../core/incarnation.ts"
 import { sleep } from "../core/time.ts"
+import { AnswerError } from "./error.ts"
 import { isEventStream } from "./events.ts"
 import { markerOf } from "./names.ts"
 import { CONTENT_TYPE, halt, open, type Stored } from "./stored.ts"
@@ -14,9 +15,10 @@ const SILENCE_MS = 3000
 /** Longest pause between two looks of a waiting reader. */
 const WAIT_MS = 200
 
-/** Grants, quotas or the length of a name may allow an answer, but not its marker. */
+/** Grants, quotas, the length of a name or a foreign stream may allow an answer, but not its marker. */
 export const isMarkerRefused = (error: unknown) =>
-  error instanceof Failure && !["unavailable", "unauthorized"].includes(error.code)
+  (error instanceof Failure || error instanceof AnswerError) &&
+  !["unavailable", "unauthorized"].includes(error.code)
 
 /**
  * Unlike a read, this does not keep the marker of a dead process alive.
