@@ -126,7 +126,8 @@ impl Future for ReceiptFuture {
 /// refused, or the client's [`RetryPolicy`](crate::RetryPolicy) gives up, the writer first
 /// completes the earlier batches. Then it fails: it sends nothing more, and all pending receipts
 /// and later calls return the error. To continue after an outage, call [`resume`](Self::resume).
-/// After other errors, create a writer with a higher epoch.
+/// After other errors, create a writer with a higher epoch. Each failure is also logged as an
+/// error, with the number of unconfirmed items.
 ///
 /// With its first item the writer [binds](Stream::bind) itself to the stream that has the name. If
 /// that stream is replaced, the writer fails with

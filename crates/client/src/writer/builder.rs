@@ -225,8 +225,11 @@ impl WriterBuilder {
     /// `with_content_type`. The items are in memory, so a crash of the process loses them.
     ///
     /// At a shutdown, the child sends its items for up to 5 s. The remaining ones fail with
-    /// [`WriterError::SupervisorEnded`] once all clones of the child spec are dropped. If the
-    /// server refuses a batch, the writer fails as usual, because a restart would not help.
+    /// [`WriterError::SupervisorEnded`] once all clones of the child spec are dropped.
+    ///
+    /// If the server refuses a batch, the writer fails as usual. Its child then ends with
+    /// `ExitReason::Failed`, and is not restarted, because that would not help. After a failure
+    /// that you can [resume](Writer::resume), the child ends only when it is asked to.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

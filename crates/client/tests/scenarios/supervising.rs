@@ -8,9 +8,10 @@ use std::time::Duration;
 use streamkeeper_client::consumer::{ConsumerActor, ConsumerStart, MemoryOffsets};
 use streamkeeper_client::{BatchHandler, Consumer, DataBatch, Stream, StreamOffset, WriterError};
 use streamkeeper_supervisor::{
-    ChildSpec, NoObserver, Shutdown, StandardPolicy, Supervisor, SupervisorFlags,
+    ChildEvent, ChildSpec, ExitReason, NoObserver, Shutdown, StandardPolicy, Supervisor,
+    SupervisorFlags,
 };
-use streamkeeper_testkit::{eventually, within};
+use streamkeeper_testkit::{Log, eventually, within};
 use tokio::sync::{Notify, mpsc};
 
 use crate::kit::{Bench, Fault};
@@ -168,6 +169,57 @@ async fn items_that_a_shutdown_leaves_unconfirmed_fail() {
         assert_matches!(error, WriterError::SupervisorEnded { .. });
         assert_eq!(error.outcome_unknown(), is_in_doubt);
     }
+}
+
+#[tokio::test]
+async fn a_refused_writer_fails_its_child_and_leaves_the_supervisor_running() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    let (child, writer) = stream.writer("w").child_spec("writer").unwrap();
+    let (sender, mut exits) = mpsc::unbounded_channel();
+    let observer = Arc::new(move |event: &ChildEvent<_>| {
+        if let ChildEvent::Exited { reason, .. } = event {
+            sender.send(reason.clone()).unwrap();
+        }
+    });
+    let flags = SupervisorFlags::default();
+    let supervisor = Supervisor::start(flags, vec![child], observer, None).await.unwrap();
+    writer.append("one").await.unwrap();
+    writer.flush().await.unwrap();
+    bench.replace("a", "other").await;
+    writer.append("lost").await.unwrap();
+    let exit = within("the exit", exits.recv()).await.unwrap();
+    assert_matches!(exit, ExitReason::Failed(why) if why.contains("the writer has failed"));
+    assert!(supervisor.shutdown(Duration::from_secs(60)).await.is_clean());
+    assert_matches!(exits.try_recv(), Err(_), "the child was restarted");
+}
+
+#[tokio::test]
+async fn a_dropped_writer_logs_its_failure_and_the_number_of_its_items() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    stream.close().await.unwrap();
+    let log = Log::of_this_thread();
+    let writer = stream.writer("w").linger(Duration::from_secs(3600)).start().unwrap();
+    for item in ["1", "2", "3"] {
+        writer.append(item).await.unwrap();
+    }
+    drop(writer);
+    let is_report = |line: &String| line.contains("unconfirmed=3") && line.contains("closed");
+    eventually("the loss is logged", async || log.warnings().iter().any(is_report)).await;
+}
+
+#[test]
+fn a_writer_logs_the_items_that_the_end_of_its_runtime_loses() {
+    let log = Log::of_this_thread();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let bench = Bench::start().await;
+        let stream = bench.stream("a", "text/plain").await;
+        stream.writer("w").start().unwrap().append("lost").await.unwrap();
+    });
+    drop(runtime);
+    assert!(log.warnings().iter().any(|line| line.contains("unconfirmed=1")));
 }
 
 async fn supervise(child: ChildSpec) -> Supervisor {

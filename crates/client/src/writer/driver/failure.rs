@@ -51,6 +51,10 @@ impl Shared {
         let error = error.with_doubt(in_doubt);
         core.failure = Some(error.clone());
         drop(core);
+        // The program may never call the writer again, or may have dropped it.
+        let stream = self.options.stream.url();
+        let unconfirmed: usize = unwritten.iter().map(|(batch, _)| batch.items()).sum();
+        tracing::error!(stream, unconfirmed, %error, "a writer has failed");
         let mut lists = Vec::new();
         for (mut batch, outcome_unknown) in unwritten {
             for sender in batch.receipts.drain(..) {
@@ -65,7 +69,7 @@ impl Shared {
         // This may run while a panic unwinds, and all receipts are already resolved.
         let called = std::panic::catch_unwind(AssertUnwindSafe(|| on_error(&error, lists)));
         if called.is_err() {
-            tracing::error!(stream = self.options.stream.url(), "the writer's on_error panicked");
+            tracing::error!(stream, "the writer's on_error panicked");
         }
     }
 

@@ -2,10 +2,16 @@
 //!
 //! The items, the epoch and the sequence numbers belong to the handles, not to the task. A
 //! restarted task therefore sends the same batches again, and the server drops duplicates.
+//!
+//! A writer that has failed ends its child with the error. That child is not restarted: it would
+//! fail again at once, until the supervisor gives up and ends all its siblings.
 
 use std::sync::Arc;
 
-use streamkeeper_supervisor::{ChildSpec, FittedDelays, StandardPolicy, TaskContext};
+use streamkeeper_supervisor::{
+    ChildFailure, ChildSpec, ExitReason, FittedDelays, Incident, Intensity, RestartPolicy,
+    StandardPolicy, TaskContext, Verdict,
+};
 use tokio::sync::Semaphore;
 
 use super::{Options, Shared, new_shared, task};
@@ -24,22 +30,39 @@ impl Drop for Child {
     }
 }
 
+/// Restarts a child after a crash, but not after the failure of its writer.
+struct OnlyCrashes(StandardPolicy);
+
+impl RestartPolicy for OnlyCrashes {
+    fn decide(&self, incident: &Incident<'_>) -> Verdict {
+        match incident.exit {
+            ExitReason::Failed(_) => Verdict::Stop,
+            _ => self.0.decide(incident),
+        }
+    }
+
+    fn intensity(&self) -> Intensity {
+        RestartPolicy::intensity(&self.0)
+    }
+
+    fn describe(&self) -> String {
+        format!("{}, unless the writer has failed", self.0.describe())
+    }
+}
+
 pub(in crate::writer) fn child_spec(id: String, options: Options) -> (ChildSpec, Writer) {
     let shared = new_shared(options);
     let child = Arc::new(Child { shared: shared.clone(), turn: Semaphore::new(1) });
-    let policy = FittedDelays::new(StandardPolicy::transient());
+    let policy = FittedDelays::new(OnlyCrashes(StandardPolicy::transient()));
     let spec = ChildSpec::task(id, policy, move |context| {
         let child = child.clone();
-        async move {
-            child.run(&context).await;
-            Ok(())
-        }
+        async move { child.run(&context).await.map_err(ChildFailure::new) }
     });
     (spec, Writer::new(shared))
 }
 
 impl Child {
-    async fn run(&self, context: &TaskContext) {
+    async fn run(&self, context: &TaskContext) -> Result<(), WriterError> {
         self.shared.hurry.send_replace(false);
         let sending = async {
             let _turn = self.turn.acquire().await;
@@ -49,7 +72,7 @@ impl Child {
         let drained = async {
             context.drain_requested().await;
             self.shared.hurry.send_replace(true);
-            // A failure has already been reported to the handles.
+            // A failure is returned below.
             let _ = self.shared.flush().await;
         };
         tokio::select! {
@@ -57,5 +80,6 @@ impl Child {
             () = drained => {}
             () = context.stop_requested() => {}
         }
+        self.shared.core.lock().failure.clone().map_or(Ok(()), Err)
     }
 }
