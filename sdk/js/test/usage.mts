@@ -80,3 +80,15 @@ export const count = (signal: AbortSignal): Promise<void> =>
       onEvent: (event) => event.type === "failed" && console.log(event.error),
     },
   )
+
+export const answer = (): Promise<void> =>
+  work<string>(
+    "http://localhost/v1/stream/__ds/subscriptions/a",
+    async (stream, { messages, attempt }, { signal, openWriter }) => {
+      const out = await openWriter<string>(`http://localhost/v1/stream/out/${stream}`, { ttl: 60 })
+      if (attempt < 5 && !signal.aborted) await out.append(messages[0].slice(out.count))
+      // @ts-expect-error: the hold names the writer
+      await openWriter("http://localhost", { name: "a" })
+    },
+    { create: { pattern: "in/*", from: "-1" }, single: true, grace: 1000, lease: 5000 },
+  )

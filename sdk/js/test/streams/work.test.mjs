@@ -31,14 +31,12 @@ test("the trials pass, with the package installed outside the checkout", async (
 })
 
 /** Creates a subscription with pending work in the streams `ID/a` and `ID/b`. Returns its URL. */
-async function subscribe(id, lease_ttl_ms) {
+async function subscribe(id) {
   const headers = { "content-type": "application/json" }
   const put = (path, value) =>
     fetch(`${base}/${path}`, { method: "PUT", headers, body: JSON.stringify(value) })
   const streams = [`${id}/a`, `${id}/b`]
-  await put(`${id}/wakes`, [])
-  const subscription = { type: "pull-wake", streams, wake_stream: `${id}/wakes`, lease_ttl_ms }
-  await put(`__ds/subscriptions/${id}`, subscription)
+  await put(`__ds/subscriptions/${id}`, { type: "pull-wake", streams })
   for (const stream of streams) await put(stream, [1])
   return `${base}/__ds/subscriptions/${id}`
 }
@@ -59,18 +57,86 @@ test("a stop waits for the handler, and acknowledges only the batches that ended
   assert.deepEqual(paths, ["stopped/b"])
 })
 
-test("a batch is repeated if its handler returns at the loss of the lease", async (context) => {
-  const url = await subscribe("lost", 1000)
-  const front = await proxy(context, server, (request) => request.url.endsWith("/ack"))
+/** Runs a worker until both streams have failed, and returns their errors. */
+async function errorsOf(id, handler, options) {
   const stop = new AbortController()
-  const begun = []
-  async function handle(stream, _, { signal }) {
-    if (begun.push(stream) > 1) return stop.abort()
-    await once(signal, "abort")
-    front.intercept = () => false
+  const errors = []
+  const onEvent = ({ error }) => errors.push(error) === 2 && stop.abort()
+  const fixed = { onEvent, signal: stop.signal, retryPause: Infinity }
+  await work(await subscribe(id), handler, { ...options, ...fixed })
+  return errors
+}
+
+test("a handler that returns a generator has failed", async () => {
+  async function* generate() {}
+  for (const error of await errorsOf("generator", () => generate()))
+    assert.match(error.message, /generator/)
+})
+
+test("a handler can throw any value", async () => {
+  const values = [undefined, 0, Object.create(null), "\ud800€".repeat(100)]
+  const left = [...values]
+  const fail = () => Promise.reject(left.shift())
+  assert.deepEqual([...(await errorsOf("false", fail)), ...(await errorsOf("odd", fail))], values)
+})
+
+test("a writer belongs to its attempt, and a second call returns it again", async () => {
+  const output = `${base}/attempt/out`
+  const leaked = []
+  async function handle(stream, _, { openWriter }) {
+    const [writer, again] = await Promise.all([output, new URL(output)].map((it) => openWriter(it)))
+    leaked.push({ writer, openWriter })
+    throw writer === again
   }
-  await work(url.replace(server.url, front.url), handle, { signal: stop.signal, onStatus() {} })
-  assert.deepEqual(begun, ["lost/a", "lost/a"])
+  assert.deepEqual(await errorsOf("attempt", handle, { single: true }), [true, true])
+  for (const { writer, openWriter } of leaked) {
+    await assert.rejects(writer.append(1), /attempt has ended/)
+    await assert.rejects(openWriter(output), { name: "AbortError" })
+  }
+})
+
+test("a failed output fails its attempt, even if the handler has caught the error", async () => {
+  const output = `${base}/caught/out`
+  const headers = { "content-type": "application/json", "stream-closed": "true" }
+  await fetch(output, { method: "PUT", headers })
+  async function handle(stream, _, { openWriter }) {
+    const writer = await openWriter(output)
+    await writer.append(1).catch(() => {})
+  }
+  for (const { code } of await errorsOf("caught", handle, { single: true }))
+    assert.equal(code, "closed")
+})
+
+test("an output at another origin does not receive the worker's headers", async (context) => {
+  const other = await proxy(context, server)
+  async function handle(stream, _, { openWriter }) {
+    const writer = await openWriter(`${other.url}/v1/stream/origin/out`)
+    throw writer.count
+  }
+  const options = { single: true, headers: { "x-secret": "1" } }
+  assert.deepEqual(await errorsOf("origin", handle, options), [0, 0])
+  assert.ok(other.requests.every(({ headers }) => !headers["x-secret"]))
+})
+
+test("the event loop runs between handlers that block it", async () => {
+  const stop = new AbortController()
+  const order = []
+  function handle() {
+    if (order.push("handler") > 1) return stop.abort()
+    setImmediate(() => order.push("event"))
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+  }
+  await work(await subscribe("blocking"), handle, { concurrency: 2, signal: stop.signal })
+  assert.deepEqual(order, ["handler", "event", "handler"])
+})
+
+test("a server without holds ends the worker, with the cure", async (context) => {
+  const old = await proxy(context, server, (_, response) => {
+    const headers = { "content-type": "application/problem+json", "stream-extensions": "list" }
+    return response.writeHead(404, headers).end('{"code":"reserved_name"}')
+  })
+  const url = `${old.url}/v1/stream/__ds/subscriptions/a`
+  await assert.rejects(work(url, Object), { code: "refused", message: /Upgrade/ })
 })
 
 test("invalid arguments throw at once", () => {
@@ -81,7 +147,14 @@ test("invalid arguments throw at once", () => {
     [/handler/, url, {}],
     [/concurrency/, url, Object, { concurrency: 0 }],
     [/retryPause/, url, Object, { retryPause: 0 }],
-    [/wakeStream/, url, Object, { create: { pattern: "*" } }],
+    [/generator/, url, function* () {}],
+    [/generator/, url, async function* () {}.bind()],
+    [/pageSize/, url, Object, { pageSize: 0.5 }],
+    [/exclude/, url, Object, { pageSize: 100, single: true }],
+    [/grace/, url, Object, { grace: -1 }],
+    [/lease/, url, Object, { lease: 30 }],
+    [/pattern/, url, Object, { create: {} }],
+    [/from/, url, Object, { create: { pattern: "*", from: -1 } }],
     [/slash/, url, Object, { create: { pattern: "*", wakeStream: "/wakes" } }],
     [/%23/, `${url}#1`, Object],
   ])
@@ -100,4 +173,29 @@ test("the guide's worker prints new messages, and ends at SIGTERM", async (conte
   assert.equal(String(await once(child.stdout, "data")), "subscriptions/orders/1 new\n")
   child.kill("SIGTERM")
   assert.deepEqual(await once(child, "exit"), [0, null])
+})
+
+test("the guide's agent answers each message once, and gives up on one", async (context) => {
+  const logged = context.mock.method(console, "error", () => {})
+  const guide = readFileSync(join(ROOT, "docs/guides/subscriptions.md"), "utf8")
+  const [, [, code]] = guide.matchAll(/```js\n(.*?)```/gs)
+  async function* model(question, { after }) {
+    if (question === "bad") throw new Error("no answer")
+    yield `${question}${after}`
+    if (after < 1) await sleep(20).then(() => Promise.reject(new Error("interrupted")))
+  }
+  const stop = new AbortController()
+  const quickWork = (url, handler, options) =>
+    work(url, handler, { ...options, retryPause: 1, onEvent() {} })
+  const headers = { "content-type": "application/json" }
+  await fetch(`${base}/agents/1/inbox`, { method: "PUT", headers, body: '["bad","a"]' })
+  const AsyncFunction = (async () => {}).constructor
+  const ownCode = code.replace("http://localhost:4437", server.url)
+  const running = new AsyncFunction("work", "model", "stop", ownCode)(quickWork, model, stop)
+  const read = () => fetch(`${base}/agents/1/output`).then((page) => page.json())
+  await eventually("the answer", async () => (await read()).length === 2)
+  stop.abort()
+  await running
+  assert.deepEqual(await read(), ["a0", "a1"])
+  assert.equal(logged.mock.callCount(), 1)
 })

@@ -1,21 +1,40 @@
-// Runs `work` for trials.mjs: node adapter.mjs MODULE OPTIONS. It prints what happens as JSON lines.
-// A message `{ "wait": MS }` makes the handler wait, and `{ "fail": N }` makes it throw N times.
+// Runs `work` for trials.mjs: node adapter.mjs MODULE OPTIONS. README.md has the contract.
 
-import { readFileSync } from "node:fs"
+import { existsSync, readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 
 const { work } = await import(process.argv[2])
 const { url, keyFile, ...options } = JSON.parse(process.argv[3])
+const [base] = url.split("/__ds/")
 const print = (line) => console.log(JSON.stringify(line))
 const stop = new AbortController()
 process.once("SIGTERM", () => stop.abort())
-let failures = 0
 
-async function handle(stream, { messages, text, startOffset, offset }, { signal }) {
-  print({ type: "begin", stream, messages, text, startOffset, offset })
-  for (const { wait, fail } of messages) {
+async function perform(message, attempt, { signal, openWriter }) {
+  let i
+  for (const { wait, gate, deaf, fail, crash, write, tokens } of message.steps ?? [message]) {
     if (wait) await sleep(wait, undefined, { signal })
-    if (failures < fail) throw new Error(`failure ${++failures}`)
+    if (gate) while (!existsSync(gate)) await sleep(10, undefined, deaf ? {} : { signal })
+    if (attempt <= fail) throw new Error(`failure ${attempt}`)
+    if (crash) process.kill(process.pid, "SIGKILL")
+    if (!write) continue
+    const output = await openWriter(`${base}/${write}`)
+    for (i ??= output.count; i < tokens; i++)
+      await output.append({ n: message.n, i, by: options.name })
+  }
+}
+
+async function handle(stream, { messages, text, startOffset, offset, attempt }, context) {
+  print({ type: "begin", stream, messages, text, startOffset, offset, attempt })
+  for (const message of messages) {
+    try {
+      await perform(message, attempt, context)
+    } catch (error) {
+      if (error.name !== "AbortError") throw error
+      print({ type: "aborted", stream })
+      if (message.quiet) return
+      throw error
+    }
   }
   print({ type: "end", stream, messages })
 }

@@ -1,55 +1,38 @@
 // A worker for a pull-wake subscription.
 //
-// The server gives one lease for all streams of a subscription, and wakes the workers whenever work
-// is pending and no lease is held. A worker repeats these steps (`run.ts`):
+// The server gives each stream's next batch to one worker, as a *hold*, and counts its failures
+// (docs/reference/holds.md).
 //
-// 1. It claims the work. In the background, it sends acknowledgements, which also extend the lease
-//    (`lease.ts`).
-// 2. It passes each batch to the handler, and then queues its acknowledgement (`claim.ts`).
-// 3. It skips a stream that has failed until its pause has ended (`unfinished.ts`).
-// 4. It ends the lease, when no handler is running any more.
+// * `run.ts` sends one request after another. Each carries results, extends the lease of all holds,
+//   and receives new ones. A request that waits for work is replaced when there is news.
+// * `holds.ts` knows which holds wait, run or have a result, and how many to ask for.
+// * `steps.ts` runs a step in each free slot, and aborts those whose hold or lease is lost.
+// * `step.ts` reads one page and calls the handler. `outputs.ts` has its fenced writers.
 //
-// No handler starts without a lease, and data is never acknowledged before it was handled or
-// reported as skipped.
+// No handler starts without a valid hold, and a hold is returned only after its handler has ended.
+// Data is acknowledged only after its handler has finished without an abort and its output is
+// durable, or after it was reported as skipped.
 
-import { statusReporter, type Report } from "../status.ts"
 import { Run } from "./run.ts"
+import { settingsOf } from "./settings.ts"
 import { Subscription } from "./subscription.ts"
-import type { WorkEvent, WorkHandler, WorkOptions } from "./types.ts"
-
-export interface Settings {
-  handler: WorkHandler<any>
-  create: WorkOptions["create"]
-  concurrency: number
-  name: string
-  retryPause: number
-  signal: AbortSignal
-  onEvent: (event: WorkEvent) => void
-  report: Report
-}
-
-function warnOfEvent(event: WorkEvent) {
-  const { stream } = event
-  if (event.type === "failed")
-    console.warn("%s has failed. Trying again in %d ms.", stream, event.pause, event.error)
-  else
-    console.warn(`${stream}: skipped the removed data from ${event.startOffset} to ${event.offset}`)
-}
+import type { WorkHandler, WorkOptions } from "./types.ts"
 
 /**
  * Passes the new data of a subscription's streams to `handler`, at least once. `url` has the form
  * `http://localhost:4437/v1/stream/__ds/subscriptions/ID`.
  *
- * The batches of a stream arrive in order, one at a time. A batch is acknowledged after the handler
- * has returned. If the handler throws, the worker continues with other streams, and later reads
- * again from the same `startOffset`, so the repeated batch may contain newer data as well.
+ * Any number of workers share a subscription. The batches of a stream arrive in order, one at a time,
+ * and each may go to another worker. A batch is acknowledged after the handler has returned. If the
+ * handler throws, only that stream pauses. It is then read again from the same `startOffset`, so
+ * without `single`, the repeated batch may contain newer data as well.
  *
- * One worker of a subscription works at a time, and the others wait. It extends its lease while the
- * handler runs, so the handler must not block the event loop for a third of the lease.
+ * The worker extends its lease while handlers run, so a handler must not block the event loop for a
+ * third of the lease.
  *
  * The promise resolves once `signal` has stopped the worker. It rejects with a `StreamError` if the
- * server refuses the worker, for example with `not_found` if the subscription does not exist. All
- * other failures are retried without a limit.
+ * server refuses the worker, for example with `not_found` if the subscription does not exist, or is
+ * deleted later. All other failures are retried without a limit.
  *
  * @throws TypeError at once, if an argument is invalid.
  */
@@ -58,34 +41,6 @@ export function work<Message = unknown>(
   handler: WorkHandler<Message>,
   options: WorkOptions = {},
 ): Promise<void> {
-  const {
-    create,
-    concurrency = 1,
-    name = "worker",
-    retryPause = 1000,
-    onEvent = warnOfEvent,
-  } = options
-  if (typeof handler !== "function") throw new TypeError("`handler` must be a function")
-  if (!Number.isInteger(concurrency) || concurrency < 1)
-    throw new TypeError("`concurrency` must be a whole number above 0")
-  if (!(retryPause > 0)) throw new TypeError("`retryPause` must be milliseconds above 0")
-  if (create && !(create.wakeStream && (create.pattern || create.streams?.length)))
-    throw new TypeError("`create` needs a `wakeStream`, and a `pattern` or `streams`")
-  if (create?.wakeStream.startsWith("/"))
-    throw new TypeError("`wakeStream` is the name of a stream, and must not begin with a slash")
-  const notify: Settings["onEvent"] = (event) => {
-    const tell = async () => onEvent(event)
-    tell().catch((thrown) => console.error("`onEvent` has thrown", thrown))
-  }
-  const settings = {
-    handler,
-    create,
-    concurrency,
-    name,
-    retryPause,
-    signal: options.signal ?? new AbortController().signal,
-    onEvent: notify,
-    report: statusReporter(options.onStatus),
-  }
+  const settings = settingsOf(url, handler, options)
   return new Run(new Subscription(url, options), settings).untilStopped()
 }

@@ -1,140 +1,202 @@
-// The loop of a worker: waits for a wake, claims, works, and ends the lease.
+// The loop of a worker: one current request at a time, from its start until it holds nothing.
 
 import { Failure } from "../../core/failure.ts"
-import { ENDLESS, retry, type Retries } from "../../core/retry.ts"
-import { sleep } from "../../core/time.ts"
+import { isControlFlow } from "../../core/foreign.ts"
+import { ENDLESS, Retries } from "../../core/retry.ts"
+import { soon } from "../../core/runtime.ts"
+import { deferred, sleep } from "../../core/time.ts"
 import { streamErrorOf, type StreamFailure } from "../error.ts"
-import { Claim } from "./claim.ts"
-import type { Settings } from "./index.ts"
-import { Lease } from "./lease.ts"
-import type { Item, Subscription } from "./subscription.ts"
-import { Unfinished } from "./unfinished.ts"
+import { Holds } from "./holds.ts"
+import type { Settings } from "./settings.ts"
+import { Steps } from "./steps.ts"
+import type { Subscription } from "./subscription.ts"
+import { LEASE_MS, MAX_ITEMS, MAX_WORKER_BYTES, shortened, type WorkRequest } from "./wire.ts"
 
-/**
- * The times for which a worker keeps a lease without working. The longest is also the time that new
- * work can wait beside a failing stream.
- */
-const HOLD_MS = { first: 50, longest: 1000 }
-
-/** The time that a stopped worker waits for the server. */
+/** The time that a stopped worker waits for the server, after its last handler has ended. */
 const STOP_MS = 5000
 
-/** Calls a listener if the signal is aborted before `action` has ended. */
-async function listening<Result>(
-  signal: AbortSignal,
-  listener: () => void,
-  action: () => Promise<Result>,
-) {
-  if (signal.aborted) listener()
-  signal.addEventListener("abort", listener)
-  try {
-    return await action()
-  } finally {
-    signal.removeEventListener("abort", listener)
-  }
+/** The share of a lease after which handlers are aborted. The rest leaves them time to end. */
+const USABLE_SHARE = 0.9
+
+const LONGEST_TIMER_MS = 2 ** 31 - 1
+
+function newId(name: string) {
+  const digits = Array.from({ length: 16 }, () => Math.floor(16 * Math.random()).toString(16))
+  const suffix = `.${digits.join("")}`
+  return shortened(name, MAX_WORKER_BYTES - suffix.length) + suffix
 }
 
 export class Run {
   #subscription
   #settings
-  #unfinished
-  /** The subscription to create. A subscription that is deleted later stays deleted. */
-  #toCreate
-  #holdMs = HOLD_MS.first
+  #holds
+  #steps
+  #id
+  #seq = 0
+  #leaseMs
+  #retries = new Retries(ENDLESS)
+  #timeouts = 0
+  /** Whether the next request must be answered at once, even without results. */
+  #isUrgent = true
+  /** The writers that wait for the answer to a request that has not been sent yet. */
+  #unconfirmed: (() => void)[] = []
+  /** Replaces the current request, if the server holds it open. */
+  #interrupt = () => {}
+  #idle = deferred()
+  #graceTimer: ReturnType<typeof setTimeout> | undefined
+  #stopTimer: ReturnType<typeof setTimeout> | undefined
+  /** Ends all requests. */
+  #ended = new AbortController()
 
   constructor(subscription: Subscription, settings: Settings) {
     this.#subscription = subscription
     this.#settings = settings
-    this.#unfinished = new Unfinished(settings.retryPause)
-    this.#toCreate = settings.create
+    this.#id = newId(settings.name)
+    this.#leaseMs = settings.lease ?? LEASE_MS.usual
+    this.#holds = new Holds(settings.concurrency)
+    const worker = { settings, subscription, untilAnswered: this.#untilAnswered }
+    this.#steps = new Steps(this.#holds, worker, () => this.#onChange())
   }
 
   async untilStopped() {
-    const { signal, report } = this.#settings
+    const { signal, create, report } = this.#settings
     try {
-      await retry(ENDLESS, (retries) => this.#untilFailure(retries), { signal, onRetry: report })
-    } catch (error) {
-      if (!signal.aborted) throw streamErrorOf(error)
-    }
-  }
-
-  async #untilFailure(retries: Retries): Promise<StreamFailure | void> {
-    try {
-      await this.#followWakes(retries)
-    } catch (error) {
-      if (error instanceof Failure) return error
-      throw error
-    }
-  }
-
-  /** Claims work after each wake. */
-  async #followWakes(retries: Retries) {
-    const { signal, report } = this.#settings
-    if (this.#toCreate) await this.#subscription.create(this.#toCreate, signal)
-    this.#toCreate = undefined
-    // The first batch is empty, so no wake after the first claim is missed. That claim finds the
-    // work of earlier wakes.
-    for await (const _ of this.#subscription.wakes(signal, report)) {
-      while (!signal.aborted && (await this.#claimAndWork(retries)));
-      retries.reset()
-    }
-  }
-
-  /** Returns whether to claim again at once. */
-  async #claimAndWork(retries: Retries) {
-    const claimedAt = performance.now()
-    const late = new AbortController()
-    // A claim that is cut off would block other workers until its lease ends.
-    const claimed = await this.#patiently(
-      () => late.abort(),
-      () => this.#subscription.claim(this.#settings.name, late.signal),
-    )
-    if (!claimed) return false
-    const lease = new Lease(this.#subscription, claimed, claimedAt)
-    const ended = new AbortController()
-    const claim = new Claim(
-      this.#subscription,
-      lease,
-      this.#unfinished,
-      this.#settings,
-      ended.signal,
-    )
-    const kept = lease.keep(claim)
-    kept.catch((error) => ended.abort(streamErrorOf(error)))
-    const { signal } = this.#settings
-    await listening(
-      signal,
-      () => ended.abort(signal.reason),
-      () => this.#workOrHold(claim, claimed.streams, ended.signal),
-    )
-    if (claim.hasProgressed) retries.reset()
-    lease.finish()
-    return this.#patiently(
-      () => lease.abandon(),
-      () => kept,
-    )
-  }
-
-  async #workOrHold(claim: Claim, items: Item[], ended: AbortSignal) {
-    await claim.work(items)
-    if (claim.hasProgressed) {
-      this.#holdMs = HOLD_MS.first
-      return
-    }
-    // The server wakes all workers as soon as the lease ends, so they would spin.
-    const retryMs = Math.max(this.#unfinished.nextRetry(items) - performance.now(), 0)
-    await sleep(Math.min(retryMs, this.#holdMs), ended)
-    this.#holdMs = Math.min(2 * this.#holdMs, HOLD_MS.longest)
-  }
-
-  /** Lets an action continue for a while after the worker was stopped. */
-  async #patiently<Result>(giveUp: () => void, action: () => Promise<Result>) {
-    let timer: ReturnType<typeof setTimeout> | undefined
-    const startTimer = () => (timer = setTimeout(giveUp, STOP_MS))
-    try {
-      return await listening(this.#settings.signal, startTimer, action)
+      if (create) await this.#subscription.create(create, signal, report)
+      signal.throwIfAborted()
+      signal.addEventListener("abort", this.#stop)
+      while (!this.#isDone) await this.#exchange()
+    } catch (thrown) {
+      const error = streamErrorOf(thrown)
+      const wasStopped = signal.aborted
+      await this.#abandon(error)
+      if (!wasStopped) throw error
     } finally {
-      clearTimeout(timer)
+      signal.removeEventListener("abort", this.#stop)
+      clearTimeout(this.#graceTimer)
+      clearTimeout(this.#stopTimer)
+      this.#steps.clearTimers()
+      this.#ended.abort()
     }
+  }
+
+  /** A stop is urgent, so the last answered request has asked for nothing. */
+  get #isDone() {
+    const isSettled = this.#settings.signal.aborted && !this.#isUrgent && this.#holds.isEmpty
+    return isSettled || this.#ended.signal.aborted
+  }
+
+  /** Sends one request, and applies its outcome. */
+  async #exchange() {
+    // Handlers that end together share a request.
+    await new Promise<void>((resolve) => soon(resolve))
+    const confirmations = this.#unconfirmed.splice(0)
+    const request = this.#nextRequest()
+    const limitMs = this.#limitOf(request)
+    const sentAt = performance.now()
+    const sent = this.#subscription.work(request, limitMs, this.#ended.signal)
+    // The server ends a replaced request. To cancel it would close its connection.
+    const replaced = new Promise<undefined>((resolve) => {
+      if (request.wait) this.#interrupt = () => resolve(undefined)
+    })
+    const outcome = await Promise.race([sent, replaced])
+    const now = performance.now()
+    if (outcome) this.#timeouts = now - sentAt >= limitMs ? this.#timeouts + 1 : 0
+    if (outcome && !(outcome instanceof Failure)) {
+      this.#leaseMs = outcome.lease_ms
+      this.#retries.reset()
+      this.#holds.receive(outcome, request.results, now)
+      if (request.wait && !outcome.granted.length) this.#holds.rest()
+      this.#isUrgent ||= outcome.granted.length >= MAX_ITEMS
+      // The server counts from a later moment.
+      const validUntil = sentAt + USABLE_SHARE * this.#leaseMs
+      if (now < validUntil) this.#settings.report()
+      this.#steps.update(validUntil)
+      for (const confirm of confirmations) confirm()
+    } else {
+      this.#unconfirmed.push(...confirmations)
+      this.#isUrgent = true
+      if (outcome) await this.#pauseAfter(outcome)
+    }
+  }
+
+  #nextRequest(): WorkRequest {
+    const { pageSize, lease, retryPause, exclusive } = this.#settings
+    const wait = !this.#isUrgent && !this.#holds.hasNews
+    this.#isUrgent = false
+    return {
+      worker: this.#id,
+      seq: ++this.#seq,
+      wait,
+      page_size: pageSize,
+      lease_ms: lease,
+      retry_pause_ms: retryPause,
+      exclusive,
+      ...this.#holds.report(),
+    }
+  }
+
+  /** A request that hangs leaves time for another one. A slow server receives more with each. */
+  #limitOf({ wait }: WorkRequest) {
+    const firstMs = Math.max(Math.min(this.#leaseMs / 4, 10_000), 1000)
+    const waitMs = wait ? Math.min(this.#leaseMs / 6, 10_000) : 0
+    return Math.min(firstMs * 2 ** this.#timeouts, 30_000) + waitMs
+  }
+
+  /** Throws a failure that is final. */
+  async #pauseAfter(failure: StreamFailure) {
+    const { signal, report } = this.#settings
+    if (isControlFlow(failure.cause)) throw failure.cause
+    const usualMs = this.#retries.after(failure)
+    const hasNothingToReturn = signal.aborted && this.#holds.isEmpty
+    if (usualMs === undefined || hasNothingToReturn || this.#ended.signal.aborted) throw failure
+    report(failure)
+    const isInHurry = !this.#holds.isEmpty && failure.status !== 429
+    const pauseMs = isInHurry ? Math.min(usualMs, this.#leaseMs / 20, 1000) : usualMs
+    await sleep(pauseMs, signal.aborted ? this.#ended.signal : signal)
+  }
+
+  #untilAnswered = (signal: AbortSignal) =>
+    new Promise<void>((resolve) => {
+      if (signal.aborted) return resolve()
+      const confirm = () => {
+        signal.removeEventListener("abort", confirm)
+        resolve()
+      }
+      signal.addEventListener("abort", confirm)
+      this.#unconfirmed.push(confirm)
+      this.#hurry()
+    })
+
+  #hurry() {
+    this.#isUrgent = true
+    this.#interrupt()
+  }
+
+  #onChange() {
+    if (this.#holds.hasNews) this.#interrupt()
+    if (!this.#steps.isIdle) return
+    this.#idle.resolve()
+    if (this.#settings.signal.aborted)
+      this.#stopTimer ??= setTimeout(() => this.#ended.abort(), STOP_MS)
+  }
+
+  #stop = () => {
+    const { signal, grace } = this.#settings
+    const abort = () => this.#steps.abortAll(signal.reason)
+    this.#holds.close()
+    this.#steps.abortUnbegun(signal.reason)
+    if (grace) this.#graceTimer = setTimeout(abort, Math.min(grace, LONGEST_TIMER_MS))
+    else abort()
+    this.#hurry()
+    this.#onChange()
+  }
+
+  /** Aborts the handlers, and waits for them. Their holds expire. */
+  async #abandon(reason: unknown) {
+    this.#holds.close()
+    this.#steps.clearTimers()
+    this.#steps.abortAll(reason)
+    this.#idle = deferred()
+    if (!this.#steps.isIdle) await this.#idle.promise
   }
 }

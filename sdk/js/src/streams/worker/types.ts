@@ -1,22 +1,54 @@
 // The public types of `work`.
 
 import type { Batch, ReadOptions } from "../types.ts"
+import type { Writer, WriterOptions } from "../writer/types.ts"
 
 /** New data of one stream. It is never empty. */
 export interface WorkBatch<Message = unknown> extends Batch<Message> {
   /** The offset before this batch. */
   startOffset: string
+  /**
+   * 1, plus the failures at `startOffset` in all workers. A worker that has died or lost its lease
+   * counts as a failure, and one that was stopped does not.
+   */
+  attempt: number
 }
 
 /**
- * Processes a batch of the stream with this name. `signal` is aborted when the worker stops, or
- * loses its lease. The batch is then not acknowledged, even if the handler returns, so it is
- * delivered again.
+ * The options of a handler's `openWriter`. `headers`, `credentials`, `fetch` default to those of the
+ * worker, if the output has the origin of the subscription.
  */
+export type OutputOptions = Omit<WriterOptions, "name" | "signal">
+
+/** The third argument of a handler. It belongs to one attempt at one batch. */
+export interface WorkContext {
+  /**
+   * Aborted when the worker loses its hold on the stream, or `grace` after it was stopped. The batch
+   * is then delivered again, even if the handler returns.
+   */
+  signal: AbortSignal
+  /**
+   * Opens a writer whose messages are stored once for this input message. It needs `single`.
+   *
+   * Its `count` begins at the number of messages that earlier attempts have stored, so continue
+   * after them. Once another worker has opened the output for this stream, this writer can store
+   * nothing more.
+   *
+   * The worker flushes the writer before it acknowledges the batch, and leaves the output open. If
+   * the attempt fails or is aborted, the writer drops the messages that wait. A second call for the
+   * same output returns the same writer, and ignores its options.
+   */
+  openWriter: <Message = unknown>(
+    url: string | URL,
+    options?: OutputOptions,
+  ) => Promise<Writer<Message> & { readonly count: number }>
+}
+
+/** Processes a batch of the stream with this name. It must not be a generator. */
 export type WorkHandler<Message = unknown> = (
   stream: string,
   batch: WorkBatch<Message>,
-  context: { signal: AbortSignal },
+  context: WorkContext,
 ) => unknown
 
 /** The configuration of a subscription. It needs a `pattern`, `streams`, or both. */
@@ -26,37 +58,41 @@ export interface Subscription {
   /** The names of streams. They need not exist yet. */
   streams?: readonly string[]
   /**
-   * The name of the JSON stream on which the server announces work. If it is missing, it is created
-   * with a limit of 1,000 messages.
+   * `"-1"` delivers the data that the streams already contain, and `"now"` skips it. If there is such
+   * data, you must choose. It has no effect on a subscription that exists.
    */
-  wakeStream: string
+  from?: "-1" | "now"
   /**
-   * Milliseconds after which the work of a silent worker goes to another one, from 1,000 to
-   * 600,000. The default is 30,000.
+   * The name of a JSON stream on which the server announces work, for workers that know only the
+   * protocol. If it is missing, it is created with a limit of 1,000 messages.
    */
+  wakeStream?: string
+  /** The default of each worker's {@link WorkOptions.lease}. It is 30,000 if you omit it. */
   lease?: number
 }
 
 /** A problem with one stream. The worker continues. */
 export type WorkEvent =
   | {
-      /** Data was trimmed, or deleted after the claim, before the handler received it. */
+      /** Data was trimmed or deleted, or has expired, before a handler finished it. */
       type: "skipped"
       stream: string
       /** The offset at which the removed data began. */
       startOffset: string
       /** The offset after the removed data. */
       offset: string
+      /** The number of further streams with removed data, if they were too many to name. */
+      others?: number
     }
   | {
-      /** A batch could not be read, handled or acknowledged. */
+      /** A batch could not be read or handled, or its output could not be stored. */
       type: "failed"
       stream: string
       /** The exception of the handler, or a `StreamError`. */
       error: unknown
-      /** The number of times that this worker has failed at this offset, from 1. */
+      /** The number of failures at this offset in all workers, from 1. */
       failures: number
-      /** Milliseconds until this worker tries the stream again. */
+      /** Milliseconds until the stream is tried again. */
       pause: number
     }
 
@@ -65,25 +101,36 @@ export interface WorkOptions extends Pick<
   ReadOptions,
   "headers" | "credentials" | "fetch" | "onStatus"
 > {
-  /**
-   * Creates the subscription, or confirms that it exists with this configuration. A subscription
-   * does not deliver the data that existed before it.
-   */
+  /** Creates the subscription, or confirms that it exists with this configuration. */
   create?: Subscription
-  /** The number of streams whose handlers run at once. The default is 1. */
+  /** The number of streams whose handlers run at once in this worker. The default is 1. */
   concurrency?: number
-  /** The name that the server shows as the holder of the lease. The default is `"worker"`. */
-  name?: string
+  /** Passes one message in each batch. In a stream that is not JSON, that is one append. */
+  single?: boolean
+  /** The most bytes in a batch, unless its only message is larger. The default is 65,536. */
+  pageSize?: number
   /**
-   * Stops the worker. It aborts the handlers' signal, and waits for them. Then it acknowledges what
-   * they had finished before the abort and releases the rest, for which it waits at most 5 s.
+   * Milliseconds after which the streams of this worker go to another one, if it has gone silent.
+   * It is from 1,000 to 600,000. The default is the subscription's.
+   */
+  lease?: number
+  /** Runs handlers only while no other worker of the subscription does. */
+  exclusive?: boolean
+  /** The name that the server shows for this worker, with random digits. The default is `"worker"`. */
+  name?: string
+  /** Milliseconds for which running handlers may continue after a stop. The default is 0. */
+  grace?: number
+  /**
+   * Stops the worker. It takes no new work, aborts the handlers' signal after `grace`, and waits for
+   * them. It acknowledges what they have finished before the abort, and returns the rest. If the
+   * server does not answer, it gives up 5 s after the last handler has ended.
    */
   signal?: AbortSignal
   /** Called for skipped data and failed batches. By default, they go to `console.warn`. */
   onEvent?: (event: WorkEvent) => unknown
   /**
    * Milliseconds before a failed stream is tried again. The pause doubles with each further
-   * failure, up to a minute. The default is 1,000.
+   * failure, up to a minute. Other streams continue meanwhile. The default is 1,000.
    */
   retryPause?: number
 }

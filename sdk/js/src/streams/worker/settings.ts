@@ -1,0 +1,73 @@
+// The options of `work`, checked and completed.
+
+import { parseUrl } from "../../core/credentials.ts"
+import { statusReporter } from "../status.ts"
+import type { Subscription, WorkEvent, WorkHandler, WorkOptions } from "./types.ts"
+import { LEASE_MS, MAX_RETRY_PAUSE_MS } from "./wire.ts"
+
+export type Settings = ReturnType<typeof settingsOf>
+
+const PAGE_BYTES = 1 << 16
+
+/** Whether a value is a generator, or a function that returns one. */
+export const isGenerator = (value: unknown) =>
+  value !== undefined && Object.prototype.toString.call(value).includes("Generator")
+
+const isCount = (value: number) => Number.isSafeInteger(value) && value > 0
+
+function warnOfEvent(event: WorkEvent) {
+  const { stream } = event
+  if (event.type === "failed")
+    return console.warn("%s has failed. Trying again in %d ms.", stream, event.pause, event.error)
+  const { startOffset, offset, others } = event
+  const rest = others ? `, and that of ${others} other streams` : ""
+  console.warn(`${stream}: skipped the removed data from ${startOffset} to ${offset}${rest}`)
+}
+
+function checkSubscription({ pattern, streams, wakeStream, from }: Subscription) {
+  if (!pattern && !streams?.length) throw new TypeError("`create` needs a `pattern` or `streams`")
+  if (wakeStream?.startsWith("/"))
+    throw new TypeError("`wakeStream` is the name of a stream, and must not begin with a slash")
+  if (from !== undefined && from !== "-1" && from !== "now")
+    throw new TypeError('`from` must be "-1" or "now"')
+}
+
+/** Throws a `TypeError` for a mistake that no retry can correct. */
+export function settingsOf(url: string | URL, handler: WorkHandler<any>, options: WorkOptions) {
+  const { create, single, pageSize, lease, retryPause, headers, credentials, fetch } = options
+  const { concurrency = 1, grace = 0, name = "worker", onEvent = warnOfEvent } = options
+  if (typeof handler !== "function") throw new TypeError("`handler` must be a function")
+  if (isGenerator(handler))
+    throw new TypeError("`handler` must not be a generator, because its code would never run")
+  if (!isCount(concurrency)) throw new TypeError("`concurrency` must be a whole number above 0")
+  if (pageSize !== undefined && !isCount(pageSize))
+    throw new TypeError("`pageSize` must be a whole number of bytes above 0")
+  if (single && pageSize) throw new TypeError("`single` and `pageSize` exclude each other")
+  if (!(grace >= 0)) throw new TypeError("`grace` must be milliseconds, at least 0")
+  if (lease !== undefined && !(lease >= LEASE_MS.least && lease <= LEASE_MS.most))
+    throw new TypeError("`lease` must be milliseconds from 1,000 to 600,000")
+  if (retryPause !== undefined && !(retryPause > 0))
+    throw new TypeError("`retryPause` must be milliseconds above 0")
+  if (create) checkSubscription(create)
+  return {
+    handler,
+    create,
+    concurrency,
+    name: String(name),
+    single: Boolean(single),
+    exclusive: Boolean(options.exclusive),
+    pageSize: single ? 1 : (pageSize ?? PAGE_BYTES),
+    grace,
+    lease: lease && Math.ceil(lease),
+    retryPause: retryPause && Math.min(Math.ceil(retryPause), MAX_RETRY_PAUSE_MS),
+    /** The credentials, which only `origin` may receive. */
+    access: { headers, credentials, fetch },
+    origin: new URL(parseUrl(url)).origin,
+    signal: options.signal ?? new AbortController().signal,
+    report: statusReporter(options.onStatus),
+    onEvent(event: WorkEvent) {
+      const tell = async () => onEvent(event)
+      tell().catch((thrown) => console.error("`onEvent` has thrown", thrown))
+    },
+  }
+}

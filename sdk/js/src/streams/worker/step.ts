@@ -1,0 +1,157 @@
+// The work under one hold: reads one page, calls the handler, and decides the result.
+
+import { Failure, hasCode } from "../../core/failure.ts"
+import { sleep } from "../../core/time.ts"
+import { isEmpty } from "../content.ts"
+import { earliestOffsetOf, streamErrorOf, type StreamFailure } from "../error.ts"
+import { Outputs } from "./outputs.ts"
+import { isGenerator, type Settings } from "./settings.ts"
+import type { Subscription } from "./subscription.ts"
+import type { OutputOptions, WorkBatch, WorkContext } from "./types.ts"
+import { MAX_ERROR_BYTES, pauseAfter, shortened, type Grant, type Result } from "./wire.ts"
+
+/** What a step needs of its worker. */
+export interface Worker {
+  settings: Settings
+  subscription: Subscription
+  /**
+   * Returns what to wait for before asking again, or nothing if a handler may be called now. If the
+   * lease has ended, the step is then aborted.
+   */
+  turn(): Promise<void> | undefined
+  /** Resolves when a new request has been answered. If its hold is lost, the step is then aborted. */
+  untilAnswered(signal: AbortSignal): Promise<void>
+}
+
+export class Step {
+  /** Whether the handler was called. */
+  hasBegun = false
+  /** The time that the handler has taken, if it has succeeded. */
+  handlerMs: number | undefined
+  #grant
+  #worker
+  /** Its signal is created at first use, because that costs more than an empty step. */
+  #aborter = new AbortController()
+  #isAborted = false
+  #hasEnded = false
+  #outputs: Outputs | undefined
+
+  constructor(grant: Grant, worker: Worker) {
+    this.#grant = grant
+    this.#worker = worker
+  }
+
+  abort(reason: unknown) {
+    this.#isAborted = true
+    // The writers end first, so that no listener of the handler can still append.
+    this.#outputs?.end(reason)
+    this.#aborter.abort(reason)
+  }
+
+  /** Resolves when the handler has ended. Never rejects. */
+  async run(): Promise<Result> {
+    const { fence } = this.#grant
+    try {
+      const offset = await this.#advance()
+      // After an abort, a return proves nothing: handlers leave their loops, and the SDKs of models
+      // end their streams without an exception.
+      return this.#isAborted ? { fence } : { fence, offset }
+    } catch (error) {
+      return this.#isAborted ? { fence } : { fence, error: this.#fail(streamErrorOf(error)) }
+    } finally {
+      this.#hasEnded = true
+      this.#outputs?.end(endOfAttempt())
+    }
+  }
+
+  /** Returns the offset up to which the stream is done. */
+  async #advance() {
+    const grant = this.#grant
+    if (grant.removed) return this.#skip(grant.removed)
+    const { subscription, settings } = this.#worker
+    const page =
+      subscription.unpack(grant) ??
+      (await subscription.read(grant, settings.pageSize, this.#aborter.signal))
+    if (page instanceof Failure) return this.#withoutPage(page)
+    const { batch, offset } = page
+    // Reading `text` throws if the text is delivered as bytes.
+    if (batch && (batch.bytes.length || !isEmpty(batch)))
+      await this.#handle(
+        Object.assign(batch, { startOffset: grant.offset, attempt: grant.attempt }),
+      )
+    return offset
+  }
+
+  /** With the grant's own offset, the stream rests for a moment, and no attempt is counted. */
+  async #withoutPage(failure: StreamFailure) {
+    const { offset } = this.#grant
+    // The server reports deleted data once it knows of the deletion.
+    if (this.#isAborted || hasCode(failure, "not_found", "deleted", "replaced")) return offset
+    const earliest = failure.code === "trimmed" && earliestOffsetOf(failure)
+    if (earliest) return this.#skip(earliest)
+    if (!hasCode(failure, "unavailable", "unauthorized")) throw failure
+    this.#worker.settings.report(failure)
+    // The step keeps its slot only for a rate limit, which other streams would meet as well.
+    if (failure.status === 429) await sleep(failure.details.retryAfterMs ?? 0, this.#aborter.signal)
+    return offset
+  }
+
+  async #handle(batch: WorkBatch) {
+    for (let turn; (turn = this.#worker.turn());) await turn
+    if (this.#isAborted) return
+    const { handler } = this.#worker.settings
+    const aborter = this.#aborter
+    const context: WorkContext = {
+      get signal() {
+        return aborter.signal
+      },
+      openWriter: (url, options) => this.#openWriter(batch, url, options),
+    }
+    this.hasBegun = true
+    const began = performance.now()
+    if (isGenerator(await handler(this.#grant.stream, batch, context)))
+      throw new TypeError("`handler` has returned a generator, whose code has not run")
+    this.#hasEnded = true
+    if (this.#outputs) await this.#outputs.flush()
+    this.handlerMs = performance.now() - began
+  }
+
+  async #openWriter(batch: WorkBatch, url: string | URL, options: OutputOptions = {}) {
+    const { settings } = this.#worker
+    const { signal } = this.#aborter
+    if (!settings.single)
+      throw new TypeError("`openWriter` needs `single`: a larger batch can change between attempts")
+    signal.throwIfAborted()
+    if (this.#hasEnded) throw endOfAttempt()
+    const confirm = () => this.#worker.untilAnswered(signal).then(() => signal.throwIfAborted())
+    this.#outputs ??= new Outputs(settings, this.#grant.producer, { input: batch.offset, confirm })
+    return this.#outputs.open(url, options)
+  }
+
+  #skip(offset: string) {
+    const { stream, offset: startOffset, others } = this.#grant
+    const event = { stream, startOffset, offset, ...(others && { others }) }
+    this.#worker.settings.onEvent({ type: "skipped", ...event })
+    return offset
+  }
+
+  /** Reports a failure, and returns its text for the server. */
+  #fail(error: unknown) {
+    const { stream, attempt } = this.#grant
+    const { onEvent, retryPause } = this.#worker.settings
+    const pause = pauseAfter(attempt, retryPause)
+    onEvent({ type: "failed", stream, error, failures: attempt, pause })
+    return shortened(textOf(error), MAX_ERROR_BYTES)
+  }
+}
+
+const endOfAttempt = () => new DOMException("the handler's attempt has ended", "AbortError")
+
+/** A handler can throw any value. */
+function textOf(error: unknown) {
+  try {
+    return String(error)
+  } catch {
+    return "an exception without a text"
+  }
+}
