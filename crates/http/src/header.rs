@@ -83,7 +83,8 @@ pub(crate) fn is_known(header: &HeaderName) -> bool {
 /// The extensions of a server; only the last one can be turned off. Live appends and raw reads are
 /// announced in separate headers.
 const EXTENSIONS: &str = "retention, max-bytes, if-match, metadata, content-encoding, long-poll-timeout, \
-    last-event-id, time-offsets, relative-offsets, page-size, message-offsets, fork-url, listing";
+    last-event-id, time-offsets, relative-offsets, page-size, message-offsets, fork-url, holds, \
+    listing";
 
 /// The value of [`STREAM_EXTENSIONS`].
 pub(crate) fn extensions(options: &HttpConfig) -> HeaderValue {

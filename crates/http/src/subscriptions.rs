@@ -2,6 +2,9 @@
 
 mod failure;
 mod list;
+mod work;
+
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::Response;
@@ -10,8 +13,9 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, Header
 use http::request::Parts;
 use http::{Method, StatusCode};
 use streamkeeper::protocol::subscription::{
-    AckRequest, Backlog, ClaimRequest, Description, LinkPage, MAX_LINKS_PAGE, ReleaseRequest,
-    Signing, Status, SubscriptionConfig, SubscriptionId, stream_from_path, streams_from_json,
+    AckRequest, Backlog, ClaimRequest, Creation, Description, LinkPage, MAX_LINKS_PAGE,
+    ReleaseRequest, Signing, Status, SubscriptionConfig, SubscriptionId, stream_from_path,
+    streams_from_json,
 };
 use streamkeeper::{StreamName, SubscriptionError, Subscriptions};
 
@@ -36,7 +40,7 @@ const JWK_SET: HeaderValue = HeaderValue::from_static("application/jwk-set+json"
 /// Handles a request for a control route. Its body is read first, so that the client receives a
 /// rejection.
 pub(crate) fn answer<'a>(
-    api: &'a Api,
+    api: &'a Arc<Api>,
     route: &'a ControlRoute,
     request: &'a Parts,
     authorization: &'a Authorization,
@@ -52,7 +56,7 @@ pub(crate) fn answer<'a>(
 
 /// A request for a control route.
 struct Call<'a> {
-    api: &'a Api,
+    api: &'a Arc<Api>,
     route: &'a ControlRoute,
     request: &'a Parts,
     authorization: &'a Authorization,
@@ -61,7 +65,11 @@ struct Call<'a> {
 
 impl Call<'_> {
     async fn answer(&self, body: Result<ReadBody, Problem>) -> Result<Response, Failure> {
-        let ReadBody { bytes: body, permit: _permit } = body?;
+        let body = body?;
+        if self.route.action == Some(ControlAction::Work) && self.request.method == Method::POST {
+            return self.work(body).await;
+        }
+        let ReadBody { bytes: body, permit: _permit } = body;
         if body.len() > MAX_CONTROL_BODY_BYTES {
             return Err(Problem::body_too_large(MAX_CONTROL_BODY_BYTES).into());
         }
@@ -147,12 +155,9 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Authorizes one page of a subscription. A hidden subscription looks like a missing one.
+    /// Authorizes one page of a subscription.
     async fn check_page(&self, page: &Description) -> Result<(), Failure> {
-        match self.authorization.check_subscription(page, self.request).await {
-            Err(hidden) if hidden.status() == StatusCode::NOT_FOUND => Err(Failure::not_found()),
-            checked => Ok(checked?),
-        }
+        Failure::hide(self.authorization.check_subscription(page, self.request).await)
     }
 
     /// Refuses a wildcard if streams are not listed, because the subscription would list them.
@@ -165,9 +170,10 @@ impl Call<'_> {
     }
 
     async fn create(&self, body: &[u8]) -> Result<Response, Failure> {
-        let config = SubscriptionConfig::from_json(body)?;
-        self.authorization.check_config(&config, self.request).await?;
-        self.check_pattern(&config)?;
+        let creation = Creation::from_json(body)?;
+        let config = &creation.config;
+        self.authorization.check_config(config, self.request).await?;
+        self.check_pattern(config)?;
         let callback = self.route.callback_url(self.request, &self.api.options);
         let id = self.id()?;
         if let Err(invalid) = id.check_new()
@@ -183,7 +189,11 @@ impl Call<'_> {
             let reserved = self.authorization.reserve(Action::Subscribe, streams, self.request, 0);
             room.push(reserved.await.map_err(Problem::from)?);
         }
-        let created = self.subscriptions.create(&id, config, Some(callback)).await?;
+        let created = self.subscriptions.create(&id, creation, Some(callback)).await?;
+        if !created.fresh {
+            // It may have a wake stream and links that the request does not name.
+            self.check_page(&created.description).await?;
+        }
         let status = if created.fresh { StatusCode::CREATED } else { StatusCode::OK };
         Ok(self.describe(status, &created.description).await)
     }

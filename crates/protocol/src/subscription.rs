@@ -14,12 +14,16 @@
 //!    └─────────────────────────────────────────────────────────────────────────┘
 //!              done, released, or lease expired; the old token is then fenced
 //! ```
+//!
+//! Instead of that one lease, workers can take a [`Hold`] on each stream: see [`Tracker::accept`].
 
 mod ack;
 mod config;
+mod creation;
 mod delivery;
 mod description;
 mod event;
+mod holds;
 mod id;
 mod index;
 mod lease;
@@ -36,12 +40,17 @@ pub use config::{
     DEFAULT_LEASE_TTL, Delivery, InvalidConfig, MAX_DESCRIPTION_BYTES, SubscriptionConfig,
 };
 pub use config::{MAX_LEASE_TTL, MAX_URL_BYTES, MIN_LEASE_TTL};
+pub use creation::{Creation, StartFrom};
 pub use delivery::{Attempt, DeliveryOutcome, backoff};
 pub use description::{
     Acknowledged, Backlog, Claimed, Description, LinkInfo, LinkPage, Signing, Status,
 };
 pub use description::{MAX_LINKS_PAGE, MAX_WAKE_STREAMS, StreamInfo};
 pub use event::{Release, SubscriptionEvent};
+pub use holds::{
+    Failures, GrantedBatch, GrantedHold, Hold, HoldResult, Outcome, Removal, Removals, Subject,
+    WorkRejection, WorkRequest, WorkResponse,
+};
 pub use id::{InvalidId, MAX_ID_BYTES, SubscriptionId};
 pub use index::PatternTrie;
 pub use lease::{ClaimRejection, Grant, WakeId};

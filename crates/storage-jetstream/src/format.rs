@@ -8,14 +8,18 @@ pub(crate) mod limits;
 pub(crate) mod names;
 pub(crate) mod places;
 
+use streamkeeper_storage::Feature;
+
 /// The key in the bucket that has the version of the format. `FORMAT.md` lists the versions.
 pub const FORMAT_KEY: &str = "format";
 /// The version from which on writers use a journal.
 pub(crate) const WITH_JOURNAL: u32 = 3;
 /// The version from which on producers may have notes.
-pub(crate) const WITH_NOTES: u32 = 4;
+const WITH_NOTES: u32 = 4;
+/// The version from which on subscriptions may have holds.
+const WITH_HOLDS: u32 = 5;
 /// The latest version that this release reads. New clusters have it.
-pub(crate) const LATEST: u32 = WITH_NOTES;
+pub(crate) const LATEST: u32 = WITH_HOLDS;
 /// The header of an announcement with the latest version that the owner reads.
 pub(crate) const FORMAT_HEADER: &str = "Sk-Format";
 /// The header of an announcement whose owner keeps the checkpoints of its shard valid, and their
@@ -42,6 +46,14 @@ pub(crate) const RESTORE_KEY: &str = "restore";
 /// The key of the number of shards.
 pub(crate) const SHARDS: &str = "shards";
 pub(crate) const MAX_SHARDS: u32 = 1024;
+
+/// The first version that has a feature.
+pub(crate) fn version_with(feature: Feature) -> u32 {
+    match feature {
+        Feature::ProducerNotes => WITH_NOTES,
+        Feature::Holds => WITH_HOLDS,
+    }
+}
 
 /// Parses the value of the key [`SHARDS`]. Text after the number keeps out the releases that do not
 /// check the format.

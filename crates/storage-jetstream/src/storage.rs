@@ -21,8 +21,8 @@ use streamkeeper_protocol::stream::{Numbered, Record, Run, StreamId, StreamState
 use streamkeeper_protocol::{Batch, StreamName};
 use streamkeeper_storage::codec::decode_state;
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, Eraser, Range, Storage, StorageError, StorageHealth, StorageProblemKind,
-    StreamSize,
+    Chunk, Commit, Entry, Eraser, Feature, Range, Storage, StorageError, StorageHealth,
+    StorageProblemKind, StreamSize,
 };
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
@@ -31,8 +31,8 @@ use self::acquire::{PAUSE, announce, scan};
 use self::listen::listen;
 use self::shard::{Owned, Shard};
 use crate::connect::{self, Connected, Purpose};
-use crate::format::WITH_NOTES;
 use crate::format::names::shard_of;
+use crate::format::version_with;
 use crate::nats::NatsOptions;
 use crate::nats::errors::failed;
 use crate::nats::link::NatsLink;
@@ -443,18 +443,18 @@ impl Storage for JetStreamStorage {
         self.run_of(crate::shard_of(name, self.shard_count()))
     }
 
-    fn refuses_producer_notes(&self) -> bool {
-        self.node.streams.format() < WITH_NOTES
+    fn refuses(&self, feature: Feature) -> bool {
+        self.node.streams.format() < version_with(feature)
     }
 
-    async fn allow_producer_notes(&self) -> Result<bool, StorageError> {
+    async fn allow(&self, feature: Feature) -> Result<bool, StorageError> {
         let streams = &self.node.streams;
         let not_ready = |error| failed(error).before_it_began();
         let is_alone = streams.notifier.get().is_none() && self.owns_all();
-        if is_alone && streams.refresh_format().await.map_err(not_ready)? < WITH_NOTES {
-            streams.upgrade_alone().await.map_err(not_ready)?;
+        if is_alone && streams.refresh_format().await.map_err(not_ready)? < version_with(feature) {
+            streams.upgrade_alone(feature).await.map_err(not_ready)?;
         }
-        Ok(streams.refresh_format().await.map_err(not_ready)? >= WITH_NOTES)
+        Ok(streams.refresh_format().await.map_err(not_ready)? >= version_with(feature))
     }
 
     fn eraser(&self) -> Option<&dyn Eraser> {

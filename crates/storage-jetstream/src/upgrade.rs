@@ -1,4 +1,4 @@
-//! The version of the format in the bucket: reads it, and raises it to the latest one.
+//! The version of the format in the bucket: reads it, and raises it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,11 +10,12 @@ use async_nats::jetstream::context::{ContextBuilder, PublishError, PublishErrorK
 use async_nats::jetstream::message::PublishMessage;
 use bytes::Bytes;
 use serde_json::{Value, json};
+use streamkeeper_storage::Feature;
 use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
 use crate::format::{
-    FORMAT_HEADER, FORMAT_KEY, LATEST, SHARDS, shard_count, shards_value, version,
+    FORMAT_HEADER, FORMAT_KEY, LATEST, SHARDS, shard_count, shards_value, version, version_with,
 };
 use crate::nats::answer::ANSWER;
 use crate::nats::direct;
@@ -30,11 +31,17 @@ const INTERVAL: Duration = Duration::from_secs(2);
 pub struct StoredFormat {
     jetstream: Context,
     names: ClusterNames,
+    /// The version that an upgrade sets.
+    target: u32,
 }
 
 impl StoredFormat {
     pub(crate) fn of(client: &Client, names: ClusterNames) -> Self {
-        Self { jetstream: ContextBuilder::new().timeout(ANSWER).build(client.clone()), names }
+        Self {
+            jetstream: ContextBuilder::new().timeout(ANSWER).build(client.clone()),
+            names,
+            target: LATEST,
+        }
     }
 
     /// The format of the cluster `prefix`; `None` if that is no valid name.
@@ -42,20 +49,32 @@ impl StoredFormat {
         Some(Self::of(client, ClusterNames::new(prefix)?))
     }
 
-    /// Whether the cluster has the latest format.
+    /// Aims at the first version with a feature instead of the latest one, so that older releases
+    /// can open the data for as long as possible.
+    #[must_use]
+    pub fn up_to(self, feature: Feature) -> Self {
+        Self { target: version_with(feature), ..self }
+    }
+
+    /// The version that an upgrade sets.
+    pub fn target(&self) -> u32 {
+        self.target
+    }
+
+    /// Whether the cluster has the target version, or a later one.
     ///
     /// # Errors
     ///
     /// JetStream does not answer.
-    pub async fn is_latest(&self) -> Result<bool, Failure> {
-        Ok(self.version().await? >= LATEST)
+    pub async fn is_reached(&self) -> Result<bool, Failure> {
+        Ok(self.version().await? >= self.target)
     }
 
     pub(crate) async fn version(&self) -> Result<u32, Failure> {
         Ok(version(self.value(FORMAT_KEY).await?.as_deref()))
     }
 
-    /// A shard whose latest owner cannot read the latest format, with the name of that owner. This also
+    /// A shard whose latest owner cannot read the target version, with the name of that owner. This also
     /// finds a server without a name, which writes no heartbeats.
     ///
     /// # Errors
@@ -67,7 +86,7 @@ impl StoredFormat {
             let announcement = last_message(&stream, &self.names.owner(shard)).await?;
             let Some(announcement) = announcement else { continue };
             let readable = announcement.headers.get(FORMAT_HEADER);
-            if version(readable.map(|value| value.as_str().as_bytes())) < LATEST {
+            if version(readable.map(|value| value.as_str().as_bytes())) < self.target {
                 let owner = String::from_utf8_lossy(&announcement.payload);
                 return Ok(Some((shard, owner.into_owned())));
             }
@@ -81,11 +100,11 @@ impl StoredFormat {
     ///
     /// JetStream does not answer.
     pub async fn prepare_upgrade(&self) -> Result<u64, Failure> {
-        let value = shards_value(self.shard_count().await?, &LATEST.to_string());
+        let value = shards_value(self.shard_count().await?, &self.target.to_string());
         Ok(self.jetstream.publish(self.names.key(SHARDS), value.into()).await?.await?.sequence)
     }
 
-    /// Sets the latest format, unless anything was written to the bucket after a revision.
+    /// Sets the target version, unless anything was written to the bucket after a revision.
     /// Returns whether it did. So an older node either has a heartbeat up to that revision, or
     /// reads the new version before it takes a shard.
     ///
@@ -94,7 +113,7 @@ impl StoredFormat {
     /// JetStream does not answer, or is full.
     pub async fn upgrade_after(&self, revision: u64) -> Result<bool, PublishError> {
         let message = PublishMessage::build()
-            .payload(LATEST.to_string().into())
+            .payload(self.target.to_string().into())
             .expected_last_sequence(revision);
         match self.jetstream.send_publish(self.names.key(FORMAT_KEY), message).await?.await {
             Ok(_) => Ok(true),
@@ -168,10 +187,12 @@ impl Streams {
         Ok(self.format())
     }
 
-    /// Sets the latest format. Only for a server that owns all shards, and so has no older peers.
-    pub(crate) async fn upgrade_alone(&self) -> Result<(), Failure> {
-        let format = self.stored_format();
-        if !format.upgrade_after(format.prepare_upgrade().await?).await? {
+    /// Raises the format. Only for a server that owns all shards, and so has no older peers.
+    pub(crate) async fn upgrade_alone(&self, feature: Feature) -> Result<(), Failure> {
+        let format = self.stored_format().up_to(feature);
+        let revision = format.prepare_upgrade().await?;
+        // Another request may have set a later version meanwhile.
+        if !format.is_reached().await? && !format.upgrade_after(revision).await? {
             return Err("the bucket has changed during the upgrade of the format".into());
         }
         format.republish_only_owners().await

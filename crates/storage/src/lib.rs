@@ -27,6 +27,7 @@ pub mod durable;
 mod durations;
 mod erase;
 mod error;
+mod feature;
 mod file_part;
 #[doc(hidden)]
 pub mod forks;
@@ -48,6 +49,8 @@ pub use commit::{Commit, Completer};
 pub use durations::{DurationCounts, Durations};
 pub use erase::{EraseProgress, Eraser, Revision, SharedRevision};
 pub use error::StorageError;
+#[doc(hidden)]
+pub use feature::Feature;
 pub use file_part::FilePart;
 pub use health::{StorageHealth, StorageProblem, StorageProblemKind};
 pub use io_failure::IoFailure;

@@ -5,7 +5,7 @@ use streamkeeper_protocol::stream::{Numbered, Record, Run, StreamId, StreamState
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 
 use crate::{
-    Chunk, Commit, DataSizes, Eraser, FilePart, StorageError, StorageHealth, StorageStats,
+    Chunk, Commit, DataSizes, Eraser, Feature, FilePart, StorageError, StorageHealth, StorageStats,
     StreamSize,
 };
 
@@ -278,20 +278,19 @@ pub trait Storage: Send + Sync + 'static {
         self.wrapped().is_some_and(Storage::keeps_notes)
     }
 
-    /// Whether the backend must not get a record with the note of a producer, because older
-    /// releases may still read its data. Does not block.
+    /// Whether the backend must not get records that need a feature, because older releases may
+    /// still read its data. Does not block.
     #[doc(hidden)]
-    fn refuses_producer_notes(&self) -> bool {
-        self.wrapped().is_some_and(Storage::refuses_producer_notes)
+    fn refuses(&self, feature: Feature) -> bool {
+        self.wrapped().is_some_and(|wrapped| wrapped.refuses(feature))
     }
 
-    /// Raises the stored format, so that the backend no longer
-    /// [refuses notes](Self::refuses_producer_notes). Returns `false` if an older release still
-    /// uses the data.
+    /// Raises the stored format, so that the backend no longer [refuses](Self::refuses) a feature.
+    /// Returns `false` if an older release still uses the data.
     #[doc(hidden)]
-    async fn allow_producer_notes(&self) -> Result<bool, StorageError> {
+    async fn allow(&self, feature: Feature) -> Result<bool, StorageError> {
         match self.wrapped() {
-            Some(wrapped) => wrapped.allow_producer_notes().await,
+            Some(wrapped) => wrapped.allow(feature).await,
             None => Ok(true),
         }
     }

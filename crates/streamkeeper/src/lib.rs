@@ -212,7 +212,7 @@ pub use keeper::{
     Listener, ListenerStatus, Listing, LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS,
     NoStorage, PendingUpdate, Process, ProcessPage, ProducerInfo, QuarantinedStream, RawReader,
     RetentionScheduler, ShutdownGuard, StreamActivity, StreamDetails, StreamProcess, Streamkeeper,
-    SubscriptionError, Subscriptions, Tree, Update,
+    SubscriptionError, Subscriptions, Tree, Update, WorkError,
 };
 pub use keeper::{
     DecideError, LoadError, ProgressError, Projection, ProjectionError, ProjectionProgress, Values,

@@ -13,4 +13,6 @@ pub use crate::runtime::{
     ClockDoubt, ClockOptions, ClockStatus, MessageCache, Notes, Permit, SETTING_EVENT, StoredNotes,
     log_ended_protections,
 };
-pub use crate::subscription::{SubscribedStreams, TailFeed, TailPage, WakeEvent, WantedStreams};
+pub use crate::subscription::{
+    SubscribedStreams, SubscriptionScope, TailFeed, TailPage, WakeEvent, WantedStreams,
+};

@@ -20,6 +20,7 @@ mod tails;
 mod wake_event;
 mod watch;
 mod webhooks;
+mod work;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -51,6 +52,8 @@ pub(crate) use self::watch::StreamWatch;
 pub use self::webhooks::{
     TOKEN_LIFETIME, TokenError, TokenPurpose, TokenScope, WebhookFailure, WebhookOutcome, Webhooks,
 };
+pub use self::work::SubscriptionScope;
+pub(crate) use self::work::WorkCall;
 
 use self::actor::{Arguments, Subscription};
 use self::actor_table::ActorTable;
@@ -148,6 +151,11 @@ impl SubscriptionSystem {
         let after = after.map(SubscriptionId::stream_name);
         let names = self.runtime.storage.list(&prefix, after.as_ref(), limit).await?;
         Ok(names.iter().filter_map(SubscriptionId::of_stream).collect())
+    }
+
+    /// Whether no other system serves streams of the same storage.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.remote_streams.is_none()
     }
 
     /// The last failed webhook call of a subscription since its actor was started here.

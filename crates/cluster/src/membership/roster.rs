@@ -9,8 +9,9 @@ use tokio::time::Instant;
 use crate::membership::assignment::assign;
 
 /// The version of the requests that this node understands, which its heartbeats have beside the
-/// fields of [`Member`]. Heartbeats without one have version 1.
-pub(crate) const VERSION: u64 = 4;
+/// fields of [`Member`]. Heartbeats without one have version 1. From 3 on, it is also the latest
+/// stored format that the node reads.
+pub(crate) const VERSION: u64 = 5;
 /// The oldest version that can share a cluster with this one.
 pub(crate) const LEAST_VERSION: u64 = 4;
 /// A release of [`LEAST_VERSION`] that can also share a cluster with the version before it.

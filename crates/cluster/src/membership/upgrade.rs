@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use streamkeeper_storage::Feature;
 use streamkeeper_storage_jetstream::StoredFormat;
 use tokio::time::{Instant, sleep};
 
 use crate::membership::bucket::ClusterBucket;
-use crate::membership::roster::VERSION;
 
 /// Maximum time to retry. JetStream may elect a leader, and a heartbeat may interrupt an attempt.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -44,7 +44,7 @@ fn failed(error: impl Display) -> UpgradeError {
 impl ClusterBucket {
     /// Whether the cluster has the latest format; `None` if JetStream does not answer.
     pub async fn has_latest_format(&self) -> Option<bool> {
-        self.format().ok()?.is_latest().await.ok()
+        self.format().ok()?.is_reached().await.ok()
     }
 
     /// Switches the cluster to the latest format while it runs. Older releases cannot open it
@@ -54,26 +54,37 @@ impl ClusterBucket {
     ///
     /// See [`UpgradeError`].
     pub async fn upgrade_format(&self) -> Result<(), UpgradeError> {
+        self.upgrade(&self.format()?).await
+    }
+
+    /// Switches the cluster to the first format that has a feature.
+    pub(crate) async fn upgrade_format_for(&self, feature: Feature) -> Result<(), UpgradeError> {
+        self.upgrade(&self.format()?.up_to(feature)).await
+    }
+
+    async fn upgrade(&self, format: &StoredFormat) -> Result<(), UpgradeError> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            match self.try_upgrade().await {
+            match self.try_upgrade(format).await {
                 Err(UpgradeError::JetStream(_)) if Instant::now() < deadline => sleep(PAUSE).await,
                 outcome => return outcome,
             }
         }
     }
 
-    async fn try_upgrade(&self) -> Result<(), UpgradeError> {
-        let format = self.format()?;
-        if !format.is_latest().await.map_err(failed)? {
-            self.check_nodes(0).await?;
+    async fn try_upgrade(&self, format: &StoredFormat) -> Result<(), UpgradeError> {
+        if !format.is_reached().await.map_err(failed)? {
+            self.check_nodes(format, 0).await?;
             if let Some((shard, node)) = format.older_owner().await.map_err(failed)? {
                 return Err(UpgradeError::OlderOwner(shard, node));
             }
             let revision = format.prepare_upgrade().await.map_err(failed)?;
             // An older node may have joined since the first check.
-            self.check_nodes(revision).await?;
-            if !format.upgrade_after(revision).await.map_err(failed)? {
+            self.check_nodes(format, revision).await?;
+            // Another node may have set a later version meanwhile.
+            if !format.is_reached().await.map_err(failed)?
+                && !format.upgrade_after(revision).await.map_err(failed)?
+            {
                 return Err(failed("the bucket has changed during each attempt"));
             }
         }
@@ -81,12 +92,13 @@ impl ClusterBucket {
     }
 
     /// Fails if the bucket, as of a revision or later, lists an older node.
-    async fn check_nodes(&self, revision: u64) -> Result<(), UpgradeError> {
+    async fn check_nodes(&self, format: &StoredFormat, revision: u64) -> Result<(), UpgradeError> {
         let contents = self.read(revision).await.map_err(failed)?;
         if let Some(reason) = contents.unreadable {
             return Err(UpgradeError::Unreadable(reason));
         }
-        contents.node_below(VERSION).map_or(Ok(()), |node| Err(UpgradeError::OlderNode(node)))
+        let older = contents.node_below(format.target().into());
+        older.map_or(Ok(()), |node| Err(UpgradeError::OlderNode(node)))
     }
 
     fn format(&self) -> Result<StoredFormat, UpgradeError> {

@@ -72,7 +72,9 @@ impl Binding {
 }
 
 /// Whether a handover waits for a write. A live append lasts as long as its writer. It fails when
-/// the shard is handed over, and continues on the next node.
+/// the shard is handed over, and continues on the next node. So does the request of a worker, which
+/// may wait for data.
 pub(crate) fn delays_handover(parts: &Parts) -> bool {
-    !Operation::of(&parts.method, &parts.uri, &parts.headers).is_live_append()
+    let operation = Operation::of(&parts.method, &parts.uri, &parts.headers);
+    !operation.is_live_append() && !operation.asks_for_work(&parts.uri)
 }

@@ -50,7 +50,7 @@ impl Cluster {
         let (mut parts, body) = request.into_parts();
         let binding = Binding::take(&mut parts, &arrival);
         let operation = Operation::of(&parts.method, &parts.uri, &parts.headers);
-        if operation.is_live_read() || operation.is_live_append() {
+        if operation.is_live_read() || !delays_handover(&parts) {
             self.node.forwarders.register(&mut parts, &arrival, &self.node.name);
         }
         let (parts, located) = streams.internals().locate(parts).await;

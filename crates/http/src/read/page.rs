@@ -1,6 +1,7 @@
 //! Pages: the responses to catch-up reads (section 5.6) and to long-polls.
 
 mod body;
+pub(crate) mod granted;
 mod gzip;
 mod kept;
 mod pieces;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::request::Parts;
-use streamkeeper::protocol::subscription::{Delivery, Description, SubscriptionConfig};
+use streamkeeper::protocol::subscription::{Description, SubscriptionConfig};
 use streamkeeper::server::ServerExt;
 use streamkeeper::{AppendRequest, StreamName, Timestamp};
 
@@ -262,7 +262,7 @@ impl Authorization {
             }
         }
         self.check_links(config.streams.iter().collect(), request).await?;
-        if let Delivery::PullWake { wake_stream } = &config.delivery {
+        if let Some(wake_stream) = config.wake_stream() {
             self.authorize(Action::Append, Resource::Stream(wake_stream), request).await?;
         }
         Ok(())
@@ -288,9 +288,21 @@ impl Authorization {
         subscription: &Description,
         request: &Parts,
     ) -> Result<(), Problem> {
+        let links = subscription.links.iter().map(|link| &link.path).collect();
+        self.check_existing(Some(&subscription.config), links, request).await
+    }
+
+    /// Authorizes parts of an existing subscription.
+    pub(crate) async fn check_existing(
+        &self,
+        config: Option<&SubscriptionConfig>,
+        links: Vec<&StreamName>,
+        request: &Parts,
+    ) -> Result<(), Problem> {
         let checked = async {
-            self.check_config(&subscription.config, request).await?;
-            let links = subscription.links.iter().map(|link| &link.path).collect();
+            if let Some(config) = config {
+                self.check_config(config, request).await?;
+            }
             self.check_links(links, request).await
         };
         checked.await.map_err(|problem| match problem.status() {

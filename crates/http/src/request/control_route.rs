@@ -39,6 +39,8 @@ pub(crate) enum ControlAction {
     Claim,
     Ack,
     Release,
+    /// The request of a worker that uses holds. An extension.
+    Work,
 }
 
 impl ControlRoute {
@@ -71,7 +73,7 @@ impl ControlRoute {
             Some(
                 ControlAction::Subscription | ControlAction::Streams | ControlAction::Stream(_),
             ) => Action::ManageSubscription,
-            Some(ControlAction::Claim) => Action::Claim,
+            Some(ControlAction::Claim | ControlAction::Work) => Action::Claim,
             Some(ControlAction::Callback | ControlAction::Ack | ControlAction::Release) => {
                 Action::Acknowledge
             }
@@ -103,9 +105,12 @@ impl ControlAction {
             Self::Subscriptions => "GET, OPTIONS",
             Self::Subscription => "GET, HEAD, PUT, DELETE, OPTIONS",
             Self::Stream(_) => "DELETE, OPTIONS",
-            Self::Streams | Self::Callback | Self::Claim | Self::Ack | Self::Release => {
-                "POST, OPTIONS"
-            }
+            Self::Streams
+            | Self::Callback
+            | Self::Claim
+            | Self::Ack
+            | Self::Release
+            | Self::Work => "POST, OPTIONS",
         })
     }
 }
@@ -138,6 +143,7 @@ fn action(path: &str) -> Option<(&str, ControlAction)> {
         Some("claim") => ControlAction::Claim,
         Some("ack") => ControlAction::Ack,
         Some("release") => ControlAction::Release,
+        Some("work") => ControlAction::Work,
         Some(rest) => match rest.strip_prefix("streams/") {
             Some(stream) if !stream.is_empty() => ControlAction::Stream(stream.to_owned()),
             _ => return None,

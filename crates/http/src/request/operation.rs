@@ -147,6 +147,14 @@ impl Operation {
         matches!(self, Self::LongPoll | Self::Sse | Self::Raw | Self::Follow)
     }
 
+    /// Whether the request seems to be a worker's request for holds, which may wait for data. Without
+    /// the mount point, a stream with a name of that form looks the same.
+    pub fn asks_for_work(self, uri: &Uri) -> bool {
+        let subscription = uri.path().strip_suffix("/work").and_then(|path| path.rsplit_once('/'));
+        matches!(self, Self::Append { is_live: false, .. })
+            && subscription.is_some_and(|(folder, _)| folder.ends_with("/__ds/subscriptions"))
+    }
+
     /// Whether the body of the request may never end.
     pub fn is_live_append(self) -> bool {
         matches!(self, Self::Create { is_live: true, .. } | Self::Append { is_live: true, .. })

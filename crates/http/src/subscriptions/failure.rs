@@ -7,15 +7,15 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use http::header::{ALLOW, HeaderValue, WWW_AUTHENTICATE};
+use http::header::{ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, StatusCode};
 use serde::Serialize;
 use streamkeeper::protocol::subscription::{
-    ClaimRejection, InvalidConfig, InvalidId, InvalidRequest,
+    ClaimRejection, InvalidConfig, InvalidId, InvalidRequest, WorkRejection,
 };
 use streamkeeper::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, Streamkeeper,
-    SubscriptionError, Unavailable,
+    SubscriptionError, Unavailable, WorkError,
 };
 use streamkeeper_protocol::InvalidName;
 
@@ -89,6 +89,14 @@ impl Failure {
     pub(super) fn not_found() -> Self {
         let detail = "the subscription does not exist";
         Self::refused(StatusCode::NOT_FOUND, "subscription_not_found", detail)
+    }
+
+    /// Makes a subscription that the authorizer hides look like a missing one.
+    pub(super) fn hide(checked: Result<(), Problem>) -> Result<(), Self> {
+        match checked {
+            Err(hidden) if hidden.status() == StatusCode::NOT_FOUND => Err(Self::not_found()),
+            checked => Ok(checked?),
+        }
     }
 
     fn unauthorized(code: &'static str, detail: impl ToString) -> Self {
@@ -225,6 +233,9 @@ impl From<CreateSubscriptionError> for Failure {
                 Self::refused(StatusCode::CONFLICT, "subscription_already_exists", detail)
             }
             CreateSubscriptionError::TooManyStreams => Self::too_many_streams(detail),
+            CreateSubscriptionError::HasData => {
+                Self::refused(StatusCode::CONFLICT, "from_required", detail)
+            }
             CreateSubscriptionError::WebhooksDisabled => Self::invalid(detail),
             CreateSubscriptionError::UrlRejected(why) => {
                 Self::refused(StatusCode::BAD_REQUEST, "webhook_url_rejected", why)
@@ -249,6 +260,26 @@ impl From<ClaimError> for Failure {
             }
             ClaimError::Rejected(_) => Self::invalid(detail),
             ClaimError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
+        }
+    }
+}
+
+#[warn(clippy::wildcard_enum_match_arm)]
+impl From<WorkError> for Failure {
+    fn from(error: WorkError) -> Self {
+        let detail = error.to_string();
+        match error {
+            WorkError::NotFound => Self::not_found(),
+            WorkError::Rejected(WorkRejection::Stale) => {
+                Self::refused(StatusCode::CONFLICT, "stale_request", detail)
+            }
+            WorkError::Rejected(WorkRejection::TooManyWorkers) => {
+                Self::refused(StatusCode::SERVICE_UNAVAILABLE, "too_many_workers", detail)
+                    .with((RETRY_AFTER, HeaderValue::from_static("1")))
+            }
+            WorkError::Invalid(_) | WorkError::Rejected(_) => Self::invalid(detail),
+            WorkError::Unavailable(why) => why.into(),
             _ => Problem::unmapped(error).into(),
         }
     }

@@ -101,7 +101,8 @@ fn delivery(subscription: &Description) -> Html {
     html! {
         @match &subscription.config.delivery {
             Delivery::Webhook { url } => { "webhook " (url) },
-            Delivery::PullWake { wake_stream } => { "events in " (wake_stream) },
+            Delivery::PullWake { wake_stream: Some(stream) } => { "events in " (stream) },
+            Delivery::PullWake { wake_stream: None } => "workers ask",
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Acknowledgements, by which workers advance cursors (PROTOCOL.md sections 7.1 to 7.3).
 
 use super::{Ack, AckRequest, Phase, RandomBits, Release, SubscriptionEvent, Tracker};
-use crate::{StreamName, Timestamp};
+use crate::{Offset, StreamName, Timestamp};
 
 /// Reason why an ack, a callback or a release is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -75,10 +75,19 @@ impl Tracker {
         if self.is_foreign(stream) {
             return Ok(());
         }
+        self.check_offset(stream, *offset)
+    }
+
+    /// Checks that the cursor of a stream can move to an offset.
+    pub(super) fn check_offset(
+        &self,
+        stream: &StreamName,
+        offset: Offset,
+    ) -> Result<(), InvalidAck> {
         let link = self.state.links.get(stream).ok_or(InvalidAck::NotLinked)?;
         let tail = self.linked_tail(stream);
         let position = offset.position();
-        if tail.and_then(|tail| tail.epochs.as_ref()).is_some_and(|epochs| !epochs.has(*offset)) {
+        if tail.and_then(|tail| tail.epochs.as_ref()).is_some_and(|epochs| !epochs.has(offset)) {
             Err(InvalidAck::Stale)
         } else if position < link.acked {
             Err(InvalidAck::BehindCursor)

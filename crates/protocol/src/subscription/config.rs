@@ -50,10 +50,10 @@ pub enum Delivery {
         /// The URL of the webhook. Whether it is allowed is checked elsewhere.
         url: String,
     },
-    /// The server appends an event to a stream that workers read.
+    /// Workers ask for work. The server can announce it in a stream that they read.
     PullWake {
-        /// The wake stream.
-        wake_stream: StreamName,
+        /// The wake stream. Workers that use holds need none.
+        wake_stream: Option<StreamName>,
     },
 }
 
@@ -76,9 +76,9 @@ pub enum InvalidConfig {
     /// The URL of the webhook is missing or too long.
     #[error("a webhook subscription needs `webhook.url`, a text of at most {MAX_URL_BYTES} bytes")]
     Url,
-    /// The wake stream is missing.
-    #[error("a pull-wake subscription needs `wake_stream`")]
-    NoWakeStream,
+    /// The start of the cursors is unknown.
+    #[error("`from` must be \"-1\", \"now\" or \"empty\"")]
+    From,
     /// The name of the wake stream is invalid.
     #[error("`wake_stream`: {0}")]
     WakeStream(InvalidName),
@@ -94,14 +94,21 @@ impl SubscriptionConfig {
     /// Parses and normalizes the body of a request. Unknown members are errors, so that misspelt
     /// options are noticed.
     pub fn from_json(body: &[u8]) -> Result<Self, InvalidConfig> {
-        let members = object(body)?;
-        check_known(&members, &MEMBERS)?;
+        Self::from_request(&object(body)?, &[])
+    }
+
+    /// Parses the members of a request, which may also have the `other` ones.
+    pub(super) fn from_request(
+        members: &Map<String, Value>,
+        other: &[&str],
+    ) -> Result<Self, InvalidConfig> {
+        check_known(members, &[&MEMBERS, other].concat())?;
         if let Some(Value::Object(webhook)) = members.get("webhook") {
             check_known(webhook, &["url"])?;
         }
         // Only check this for requests. Stored configurations were checked when they were created.
         members.get("streams").map_or(Ok(()), check_count)?;
-        Self::from_object(&members)
+        Self::from_object(members)
     }
 
     pub(super) fn from_object(members: &Map<String, Value>) -> Result<Self, InvalidConfig> {
@@ -145,9 +152,8 @@ impl SubscriptionConfig {
     /// Whether the pattern links the stream. Never links the subscription's own wake stream,
     /// because each wake would cause another one.
     pub fn matches(&self, name: &StreamName) -> bool {
-        let own =
-            matches!(&self.delivery, Delivery::PullWake { wake_stream } if wake_stream == name);
-        !own && !name.is_reserved()
+        self.wake_stream() != Some(name)
+            && !name.is_reserved()
             && self.pattern.as_ref().is_some_and(|p| p.matches(name.as_str()))
     }
 
@@ -156,18 +162,31 @@ impl SubscriptionConfig {
         matches!(self.delivery, Delivery::Webhook { .. })
     }
 
+    /// The stream that receives the wake events.
+    pub fn wake_stream(&self) -> Option<&StreamName> {
+        match &self.delivery {
+            Delivery::PullWake { wake_stream } => wake_stream.as_ref(),
+            Delivery::Webhook { .. } => None,
+        }
+    }
+
+    /// Whether the server wakes nobody, so that workers must ask.
+    pub fn lacks_wake_stream(&self) -> bool {
+        self.delivery == Delivery::PullWake { wake_stream: None }
+    }
+
     /// The canonical JSON, which `from_object` parses.
     pub(super) fn to_value(&self) -> Value {
-        let (kind, url, wake_stream) = match &self.delivery {
-            Delivery::Webhook { url } => ("webhook", Some(json!({ "url": url })), None),
-            Delivery::PullWake { wake_stream } => ("pull-wake", None, Some(wake_stream.as_str())),
+        let (kind, url) = match &self.delivery {
+            Delivery::Webhook { url } => ("webhook", Some(json!({ "url": url }))),
+            Delivery::PullWake { .. } => ("pull-wake", None),
         };
         json!({
             "type": kind,
             "pattern": self.pattern.as_ref().map(Pattern::as_str),
             "streams": self.streams.iter().map(StreamName::as_str).collect::<Vec<_>>(),
             "webhook": url,
-            "wake_stream": wake_stream,
+            "wake_stream": self.wake_stream().map(StreamName::as_str),
             "lease_ttl_ms": millis(self.lease_ttl),
             "description": self.description,
         })
@@ -184,9 +203,12 @@ fn url(members: &Map<String, Value>) -> Result<String, InvalidConfig> {
     url.map(str::to_owned).ok_or(InvalidConfig::Url)
 }
 
-fn wake_stream(members: &Map<String, Value>) -> Result<StreamName, InvalidConfig> {
-    let name = members.get("wake_stream").and_then(Value::as_str).filter(|name| !name.is_empty());
-    stream_name(name.ok_or(InvalidConfig::NoWakeStream)?).map_err(InvalidConfig::WakeStream)
+fn wake_stream(members: &Map<String, Value>) -> Result<Option<StreamName>, InvalidConfig> {
+    match members.get("wake_stream") {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(name)) => stream_name(name).map(Some).map_err(InvalidConfig::WakeStream),
+        Some(_) => Err(InvalidRequest::NotText("wake_stream").into()),
+    }
 }
 
 fn lease_ttl(value: &Value) -> Result<Duration, InvalidConfig> {
@@ -262,7 +284,7 @@ mod tests {
         }
         assert_matches!(pull(json!({ "streams": "a" })), Err(InvalidConfig::Request(_)));
         assert_matches!(pull(json!({ "streams": ["__ds/a"] })), Err(InvalidConfig::Request(_)));
-        assert_eq!(pull(json!({ "wake_stream": "" })), Err(InvalidConfig::NoWakeStream));
+        assert_matches!(pull(json!({ "wake_stream": "" })), Err(InvalidConfig::WakeStream(_)));
         assert_matches!(pull(json!({ "wake_stream": "__ds" })), Err(InvalidConfig::WakeStream(_)));
         for ttl in [json!(999), json!(600_001), json!(1000.5), json!("1000"), json!(-1)] {
             assert_eq!(pull(json!({ "lease_ttl_ms": ttl })), Err(InvalidConfig::LeaseTtl));

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LinkType, SubscriptionConfig, SubscriptionState, WakeId};
+use super::{Hold, LinkType, Removal, SubscriptionConfig, SubscriptionState, WakeId};
 use crate::stream::StreamId;
-use crate::{StreamName, Timestamp};
+use crate::{Offset, StreamName, Timestamp};
 
 /// A change of a subscription. The events of one decision are written atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +53,9 @@ pub enum SubscriptionEvent {
     Ended {
         /// The stream.
         stream: StreamName,
+        /// Its pending data. Releases without holds ignore this member.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        removed: Option<Removal>,
     },
     /// Work is pending, and a new wake has started.
     Woken {
@@ -89,7 +92,7 @@ pub enum SubscriptionEvent {
         /// The new end of the lease.
         expires_at: Timestamp,
     },
-    /// A cursor has advanced.
+    /// A cursor has advanced, which also ends the hold and the failures of its batch.
     Acked {
         /// The stream.
         stream: StreamName,
@@ -100,6 +103,39 @@ pub enum SubscriptionEvent {
     Released {
         /// The reason.
         reason: Release,
+    },
+    /// The events have this version from now on. Older releases refuse this event.
+    Format {
+        /// The version.
+        version: u32,
+    },
+    /// A worker has received a hold.
+    Granted {
+        /// The stream.
+        stream: StreamName,
+        /// The hold.
+        hold: Hold,
+    },
+    /// A hold has ended without an effect.
+    Returned {
+        /// The stream.
+        stream: StreamName,
+    },
+    /// A hold has ended with a failure, and its stream pauses.
+    StreamFailed {
+        /// The stream.
+        stream: StreamName,
+        /// Whether the worker's lease has expired, as after a crash.
+        expired: bool,
+        /// The end of the pause.
+        retry_at: Timestamp,
+    },
+    /// A hold on removed data has ended: its worker has reported or processed that data.
+    Reported {
+        /// The stream.
+        stream: StreamName,
+        /// The offset in the worker's result.
+        offset: Offset,
     },
     /// The complete state. It replaces all earlier events.
     Snapshot {

@@ -35,7 +35,7 @@ pub enum ClaimRejection {
     /// The subscription uses a webhook, so its work cannot be claimed.
     #[error("the subscription is delivered by webhook; it cannot be claimed")]
     NotPullWake,
-    /// Another worker holds the lease.
+    /// Another worker has the lease, or a hold.
     #[error("the subscription is claimed by {current_holder}")]
     AlreadyClaimed {
         /// The name of that worker.
@@ -71,6 +71,14 @@ impl Tracker {
             return Err(ClaimRejection::NotPullWake);
         }
         self.settle(now, random);
+        if let Some(hold) = self.state.holds.values().next() {
+            return Err(ClaimRejection::AlreadyClaimed {
+                current_holder: hold.worker.clone(),
+                generation: self.state.generation,
+            });
+        }
+        // Without a wake stream, only a claim needs a wake.
+        self.wake(now, random);
         match &self.state.phase {
             Phase::Idle => Err(ClaimRejection::NoPendingWork),
             Phase::Leased { holder, .. } => Err(ClaimRejection::AlreadyClaimed {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{LinkType, MAX_LINKED_STREAMS, SubscriptionEvent, Tail, Tracker};
+use super::{LinkType, MAX_LINKED_STREAMS, Removal, SubscriptionEvent, Tail, Tracker};
 use crate::StreamName;
-use crate::stream::StreamId;
+use crate::stream::{Epochs, StreamId};
 
 /// Room for streams at which a subscription catches up, however many wait. Each time it must look
 /// up all of its streams.
@@ -65,6 +65,7 @@ impl Tracker {
                 if self.tails.get(stream).is_some_and(|tail| tail.life != incarnation) => {}
             Seen::Gone(_) | Seen::Absent => self.see_end(stream),
         }
+        self.former_tails.remove(stream);
         self.compare(stream);
     }
 
@@ -79,7 +80,7 @@ impl Tracker {
     }
 
     /// Whether there is room for streams that were not linked because of the limit. The caller then
-    /// [loads](Self::load) the state again, and observes all streams that match the pattern.
+    /// [forgets the tails](Self::forget_tails), and observes all streams that match the pattern.
     pub fn can_catch_up(&self) -> bool {
         let waiting = self.waiting.count();
         waiting > 0 && self.room() >= waiting.min(ROOM_TO_CATCH_UP)
@@ -98,11 +99,20 @@ impl Tracker {
     }
 
     fn see_tail(&mut self, stream: &StreamName, tail: Tail) {
+        let linked = self.state.links.get(stream).and_then(|link| link.life);
+        if linked.is_some_and(|life| life != tail.life) && self.removal(stream).is_some() {
+            self.see_end(stream);
+            self.compare(stream);
+        }
         let links = &self.state.links;
         let is_new = self.state.config.matches(stream) && !links.contains_key(stream);
         if is_new && tail.position > 0 && self.room() == 0 {
             self.unlinked += 1;
             self.waiting.add(stream);
+            return;
+        }
+        // Limits the size of a record. An empty stream loses nothing if it is linked later.
+        if is_new && tail.position == 0 && self.events.len() > MAX_LINKED_STREAMS {
             return;
         }
         let life = tail.life;
@@ -150,12 +160,26 @@ impl Tracker {
     }
 
     fn see_end(&mut self, stream: &StreamName) {
+        let removed = self.removal(stream);
         self.tails.remove(stream);
         if let Some(link) = self.state.links.get(stream)
             && (link.life.is_some() || !link.explicit)
         {
-            self.emit(SubscriptionEvent::Ended { stream: stream.clone() });
+            self.emit(SubscriptionEvent::Ended { stream: stream.clone(), removed });
         }
+    }
+
+    /// The pending data that the end of the linked incarnation removes, or may remove.
+    fn removal(&self, stream: &StreamName) -> Option<Removal> {
+        let link = self.state.links.get(stream)?;
+        let life = link.life?;
+        let former = self.former_tails.get(stream).filter(|tail| tail.life == life);
+        let Some(tail) = self.linked_tail(stream).or(former) else {
+            return Some(Removal { offset: self.offset(stream, link.acked), end: None });
+        };
+        let epochs = tail.epochs.clone().unwrap_or_else(|| Epochs::of(life));
+        let end = Some(epochs.offset(tail.position));
+        (link.acked < tail.position).then(|| Removal { offset: epochs.offset(link.acked), end })
     }
 
     /// Links a stream explicitly. If it was not linked before, its cursor starts at the tail

@@ -72,6 +72,9 @@ pub enum InvalidRequest {
     /// `done` is not a boolean.
     #[error("`done` must be true or false")]
     Done,
+    /// A member of the request `work` is missing, unknown or invalid.
+    #[error("invalid request for work: {0}")]
+    Work(String),
 }
 
 /// A worker's request to claim work of a pull-wake subscription.

@@ -11,6 +11,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::holds::WITH_HOLDS;
 use super::wire::{decode, encode};
 use super::{
     Link, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, MalformedEvents, SubscriptionEvent,
@@ -53,18 +54,30 @@ impl Tracker {
     pub fn snapshot_part(&self, after: Option<&StreamName>) -> SnapshotPart {
         let state = &self.state;
         if state.links.len() <= MAX_WHOLE_LINKS {
-            return SnapshotPart { batch: encode_events(&[self.snapshot()]), next: None };
+            return SnapshotPart { batch: self.end_of_snapshot(self.snapshot()), next: None };
         }
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = state.links.range::<StreamName, _>((from, Bound::Unbounded));
         let links: BTreeMap<StreamName, Link> =
             rest.take(LINKS_PER_PART).map(|(name, link)| (name.clone(), link.clone())).collect();
         let next = links.keys().next_back().cloned();
-        let part = match next {
-            Some(_) => Stored::SnapshotLinks { links },
-            None => Stored::Event(SubscriptionEvent::Snapshot { state: without_links(state) }),
+        let batch = match next {
+            Some(_) => encode(&[Stored::SnapshotLinks { links }]),
+            None => {
+                self.end_of_snapshot(SubscriptionEvent::Snapshot { state: without_links(state) })
+            }
         };
-        SnapshotPart { batch: encode(&[part]), next }
+        SnapshotPart { batch, next }
+    }
+
+    /// Older releases ignore the members of a state that they do not know, but refuse an event.
+    fn end_of_snapshot(&self, snapshot: SubscriptionEvent) -> Option<Batch> {
+        match self.state.version {
+            version @ WITH_HOLDS.. => {
+                encode_events(&[snapshot, SubscriptionEvent::Format { version }])
+            }
+            _ => encode_events(&[snapshot]),
+        }
     }
 }
 
@@ -75,6 +88,9 @@ fn without_links(state: &SubscriptionState) -> Box<SubscriptionState> {
         links: BTreeMap::new(),
         ended: state.ended.clone(),
         phase: state.phase.clone(),
+        holds: state.holds.clone(),
+        failing: state.failing.clone(),
+        removed: state.removed.clone(),
         ..*state
     })
 }
@@ -98,6 +114,12 @@ impl Replay {
                 Stored::Event(SubscriptionEvent::Snapshot { mut state }) => {
                     state.links.append(&mut self.links);
                     self.state = Some(*state);
+                }
+                Stored::Event(SubscriptionEvent::Format { version }) if version > WITH_HOLDS => {
+                    return Err(MalformedEvents(format!(
+                        "they have version {version}, and this streamkeeper reads version \
+                         {WITH_HOLDS} at most: use the newer streamkeeper"
+                    )));
                 }
                 Stored::Event(event) => {
                     self.links.clear();

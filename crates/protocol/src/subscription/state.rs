@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{MAX_WAKE_STREAMS, Release, SubscriptionConfig, SubscriptionEvent, WakeId};
+use super::{
+    Failures, Hold, MAX_WAKE_STREAMS, Release, Removals, SubscriptionConfig, SubscriptionEvent,
+    WakeId,
+};
 use crate::stream::StreamId;
 use crate::{StreamName, Timestamp};
 
@@ -31,6 +34,22 @@ pub struct SubscriptionState {
     pub failures: u32,
     /// The time of the next attempt.
     pub retry_at: Option<Timestamp>,
+    /// The version of the stored events.
+    #[serde(default = "first_version")]
+    pub version: u32,
+    /// The streams that workers hold.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub holds: BTreeMap<StreamName, Hold>,
+    /// The streams whose next batch has failed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing: BTreeMap<StreamName, Failures>,
+    /// The pending data that has ended with its streams.
+    #[serde(default, skip_serializing_if = "Removals::is_empty")]
+    pub removed: Removals,
+}
+
+fn first_version() -> u32 {
+    1
 }
 
 /// The link to a stream, with its cursor (section 6.1).
@@ -124,6 +143,10 @@ impl SubscriptionState {
             phase: Phase::Idle,
             failures: 0,
             retry_at: None,
+            version: first_version(),
+            holds: BTreeMap::new(),
+            failing: BTreeMap::new(),
+            removed: Removals::default(),
         }
     }
 
@@ -172,11 +195,15 @@ impl SubscriptionState {
             SubscriptionEvent::Unlinked { stream, link_type } => self.unlink(stream, *link_type),
             SubscriptionEvent::Began { stream, life: incarnation } => {
                 let untold = self.untold(stream);
+                self.drop_cursor(stream, None);
                 if let Some(link) = self.links.get_mut(stream) {
                     (link.life, link.acked, link.untold) = (Some(*incarnation), 0, untold);
                 }
             }
-            SubscriptionEvent::Ended { stream } => self.end(stream),
+            SubscriptionEvent::Ended { stream, removed } => {
+                self.drop_cursor(stream, *removed);
+                self.end(stream);
+            }
             SubscriptionEvent::Woken { .. }
             | SubscriptionEvent::Attempted { .. }
             | SubscriptionEvent::Failed { .. } => {
@@ -192,7 +219,15 @@ impl SubscriptionState {
                 if let Some(link) = self.links.get_mut(stream) {
                     link.acked = link.acked.max(*position);
                 }
+                self.finish_batch(stream);
             }
+            SubscriptionEvent::Format { version } => self.version = *version,
+            SubscriptionEvent::Granted { stream, hold } => self.begin_hold(stream, hold),
+            SubscriptionEvent::Returned { stream } => self.return_hold(stream),
+            SubscriptionEvent::StreamFailed { stream, expired, retry_at } => {
+                self.fail_batch(stream, *expired, *retry_at);
+            }
+            SubscriptionEvent::Reported { stream, offset } => self.finish_notice(stream, *offset),
             SubscriptionEvent::Released { reason } => {
                 self.phase = Phase::Idle;
                 self.ended.clear();
@@ -226,6 +261,7 @@ impl SubscriptionState {
             LinkType::Glob => link.glob = false,
         }
         if !link.explicit && !link.glob {
+            self.drop_cursor(stream, None);
             self.forget(stream);
         }
     }

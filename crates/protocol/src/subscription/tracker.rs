@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
+use super::holds::{Sharing, WITH_HOLDS};
 use super::membership::Waiting;
 use super::{
-    LinkType, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent, SubscriptionState,
-    WakeId, backoff,
+    Creation, LinkType, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent,
+    SubscriptionState, WakeId, backoff,
 };
 use crate::stream::{Epochs, StreamId};
 use crate::{Offset, StreamName, Timestamp};
@@ -23,6 +24,8 @@ pub struct Tracker {
     pub(super) state: SubscriptionState,
     /// The known tails of streams.
     pub(super) tails: HashMap<StreamName, Tail>,
+    /// The tails from before [`forget_tails`](Self::forget_tails), until they are observed again.
+    pub(super) former_tails: HashMap<StreamName, Tail>,
     /// The linked streams with pending work: their tail is past the cursor.
     pub(super) ahead: BTreeSet<StreamName>,
     /// The last stream in the previous wake. If one wake cannot contain all streams, the next one
@@ -32,7 +35,8 @@ pub struct Tracker {
     pub(super) unlinked: u64,
     /// The streams that were not linked since all streams were last looked up.
     pub(super) waiting: Waiting,
-    events: Vec<SubscriptionEvent>,
+    pub(super) sharing: Sharing,
+    pub(super) events: Vec<SubscriptionEvent>,
 }
 
 /// The tail of a stream.
@@ -45,6 +49,9 @@ pub struct Tail {
     /// The epochs of its offsets. `None` if its node does not report them, during an upgrade.
     #[serde(default)]
     pub epochs: Option<Epochs>,
+    /// The time of a recent append. A stream that had no pending work waits since then.
+    #[serde(default)]
+    pub appended_at: Timestamp,
 }
 
 /// Random bits for one decision.
@@ -72,7 +79,7 @@ pub enum SubscriptionEffect {
 impl Tracker {
     /// Creates a subscription. `seen` contains the existing streams that match the pattern or are
     /// listed. They are linked at their tails, so that old messages are not delivered (section
-    /// 6.2).
+    /// 6.2). To deliver them, pass no streams, and [observe](Self::see) them afterwards.
     pub fn create(
         config: SubscriptionConfig,
         callback_url: Option<String>,
@@ -86,6 +93,9 @@ impl Tracker {
             callback_url,
             at: now,
         });
+        if config.lacks_wake_stream() {
+            tracker.raise_format();
+        }
         let seen: BTreeMap<StreamName, Tail> = seen.into_iter().collect();
         for stream in &config.streams {
             tracker.link(stream, LinkType::Explicit, seen.get(stream).cloned());
@@ -99,17 +109,24 @@ impl Tracker {
     /// Restores a subscription from its stored state. The tails of its streams must be
     /// [observed](Self::see) before it hands out work.
     pub fn load(state: SubscriptionState) -> Self {
-        let tails = HashMap::new();
-        let ahead = BTreeSet::new();
         Self {
+            sharing: Sharing::load(&state),
             state,
-            tails,
-            ahead,
+            tails: HashMap::new(),
+            former_tails: HashMap::new(),
+            ahead: BTreeSet::new(),
             last_reported: None,
             unlinked: 0,
             waiting: Waiting::default(),
             events: Vec::new(),
         }
+    }
+
+    /// Forgets all tails, which must be [observed](Self::see) again. Leases and turns remain.
+    pub fn forget_tails(&mut self) {
+        self.former_tails.extend(std::mem::take(&mut self.tails));
+        self.ahead.clear();
+        self.waiting = Waiting::default();
     }
 
     /// The known tail of the incarnation that is linked.
@@ -141,8 +158,8 @@ impl Tracker {
     }
 
     /// Confirms that the subscription has this configuration; `false` if it differs.
-    pub fn confirm(&mut self, config: &SubscriptionConfig, callback_url: Option<String>) -> bool {
-        if self.state.config.hash() != config.hash() {
+    pub fn confirm(&mut self, creation: &Creation, callback_url: Option<String>) -> bool {
+        if !creation.is_met_by(&self.state.config) {
             return false;
         }
         if callback_url.is_some() && callback_url != self.state.callback_url {
@@ -151,9 +168,9 @@ impl Tracker {
         true
     }
 
-    /// Updates the subscription to the current time: ends expired leases, and starts a wake if work
-    /// is pending and no worker holds it. Must be called after every decision, and at the
-    /// [deadline](Self::deadline).
+    /// Updates the subscription to the current time: ends expired leases, grants holds, and starts
+    /// a wake if work is pending and no worker holds any. Must be called after every decision, and at
+    /// the [deadline](Self::deadline).
     pub fn settle(&mut self, now: Timestamp, random: RandomBits) {
         match &self.state.phase {
             Phase::Leased { expires_at, .. } if *expires_at <= now => {
@@ -167,14 +184,23 @@ impl Tracker {
                 self.emit(SubscriptionEvent::Released { reason: Release::Expired });
                 self.fail(now, random);
             }
-            Phase::Waking { lease: None, .. } if !self.has_work() => {
-                self.emit(SubscriptionEvent::Released { reason: Release::NoWork });
-            }
             _ => {}
         }
+        self.settle_holds(now);
+        if matches!(self.state.phase, Phase::Waking { lease: None, .. }) && !self.is_claimable() {
+            self.emit(SubscriptionEvent::Released { reason: Release::NoWork });
+        }
+        if !self.state.config.lacks_wake_stream() {
+            self.wake(now, random);
+        }
+    }
+
+    /// Starts a wake, if there is none and one is due.
+    pub(super) fn wake(&mut self, now: Timestamp, random: RandomBits) {
         let may_wake = self.state.retry_at.is_none_or(|retry_at| retry_at <= now);
         if self.state.phase == Phase::Idle
             && may_wake
+            && self.is_claimable()
             && let Some(stream) = self.ahead.first().cloned()
         {
             let generation = self.state.generation + 1;
@@ -195,7 +221,8 @@ impl Tracker {
             Phase::Waking { wake, .. } if due && undertaken != Some(generation) => {
                 match &self.state.config.delivery {
                     super::Delivery::Webhook { .. } => SubscriptionEffect::CallWebhook,
-                    super::Delivery::PullWake { wake_stream } => {
+                    super::Delivery::PullWake { wake_stream: None } => SubscriptionEffect::None,
+                    super::Delivery::PullWake { wake_stream: Some(wake_stream) } => {
                         SubscriptionEffect::WriteWakeEvent {
                             wake_stream: wake_stream.clone(),
                             stream: wake.stream.clone(),
@@ -216,7 +243,8 @@ impl Tracker {
             Phase::Leased { expires_at, .. } => Some(*expires_at),
         };
         // An overdue deadline that is still set waits for an event, not for time.
-        deadline.filter(|deadline| *deadline > now)
+        let of_wake = deadline.filter(|deadline| *deadline > now);
+        of_wake.into_iter().chain(self.deadline_of_holds()).min()
     }
 
     /// The complete state as a single event.
@@ -227,6 +255,13 @@ impl Tracker {
     pub(super) fn emit(&mut self, event: SubscriptionEvent) {
         self.state.apply(&event);
         self.events.push(event);
+    }
+
+    /// Keeps out the releases that know no holds.
+    pub(super) fn raise_format(&mut self) {
+        if self.state.version < WITH_HOLDS {
+            self.emit(SubscriptionEvent::Format { version: WITH_HOLDS });
+        }
     }
 
     /// Records that no worker could be woken.
@@ -240,7 +275,7 @@ impl Tracker {
         now.plus(self.state.config.lease_ttl)
     }
 
-    /// Updates `ahead` for a stream whose cursor or tail has changed.
+    /// Updates `ahead` and the queue for a stream whose cursor or tail has changed.
     pub(super) fn compare(&mut self, stream: &StreamName) {
         let link = self.state.links.get(stream).zip(self.linked_tail(stream));
         let ahead = link.is_some_and(|(link, tail)| tail.position > link.acked);
@@ -249,6 +284,7 @@ impl Tracker {
         } else {
             self.ahead.remove(stream);
         }
+        self.requeue(stream);
     }
 
     pub(super) fn link(&mut self, stream: &StreamName, link_type: LinkType, tail: Option<Tail>) {

@@ -13,7 +13,7 @@ use crate::{Batch, json};
 /// The stored data is not a valid list of events.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the stored events cannot be read: {0}")]
-pub struct MalformedEvents(String);
+pub struct MalformedEvents(pub(super) String);
 
 /// Encodes events as messages of a stream; `None` if there are no events.
 pub fn encode_events(events: &[SubscriptionEvent]) -> Option<Batch> {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde_json::json;
 use streamkeeper::Streamkeeper;
-use streamkeeper::protocol::subscription::Delivery;
 use tokio::time::timeout;
 
 use super::queries::{RuleQuestion, without_streams};
@@ -126,7 +125,7 @@ async fn endangered_wake_streams(keeper: &Streamkeeper) -> BTreeSet<String> {
     let subscriptions = keeper.subscriptions();
     for id in subscriptions.list(None, MAX_SUBSCRIPTIONS).await.unwrap_or_default() {
         if let Ok(subscription) = subscriptions.get(&id).await
-            && let Delivery::PullWake { wake_stream } = &subscription.config.delivery
+            && let Some(wake_stream) = subscription.config.wake_stream()
             && let Some(rule) =
                 retention.rule_of(wake_stream).filter(|it| it.delete_after.is_some())
         {

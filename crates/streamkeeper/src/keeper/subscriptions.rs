@@ -2,6 +2,7 @@
 
 mod errors;
 mod subscribed_streams;
+mod work;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,13 +11,13 @@ use std::time::Duration;
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{
-    AckRequest, Acknowledged, Backlog, ClaimRequest, Claimed, Delivery, Description, LinkPage,
-    ReleaseRequest, SubscriptionConfig, SubscriptionId,
+    AckRequest, Acknowledged, Backlog, ClaimRequest, Claimed, Creation, Delivery, Description,
+    LinkPage, ReleaseRequest, SubscriptionId,
 };
 use tokio::time::Instant;
 
 pub use self::errors::{
-    AckError, AddStreamsError, ClaimError, CreateSubscriptionError, SubscriptionError,
+    AckError, AddStreamsError, ClaimError, CreateSubscriptionError, SubscriptionError, WorkError,
 };
 use super::Streamkeeper;
 use crate::runtime::timers;
@@ -96,23 +97,27 @@ pub struct CreatedSubscription {
 }
 
 impl Subscriptions {
-    /// Creates a subscription, or confirms that it exists as described (section 6.2). Existing
-    /// streams are linked at their tails.
+    /// Creates a subscription, or confirms that it exists as described (section 6.2). Pass a
+    /// configuration to link existing streams at their tails, or a [`Creation`] to choose.
     ///
     /// `callback_url` is the address of the subscription's callback route as this client sees the
     /// server; webhook calls include it. It may differ between confirmations.
     pub async fn create(
         &self,
         id: &SubscriptionId,
-        config: SubscriptionConfig,
+        creation: impl Into<Creation>,
         callback_url: Option<String>,
     ) -> Result<CreatedSubscription, CreateSubscriptionError> {
-        if let Delivery::Webhook { url } = &config.delivery {
+        let creation = creation.into();
+        if creation.config.lacks_wake_stream() {
+            self.allow_holds().await?;
+        }
+        if let Delivery::Webhook { url } = &creation.config.delivery {
             let webhooks = self.webhooks().ok_or(CreateSubscriptionError::WebhooksDisabled)?;
             webhooks.check_url(url).map_err(CreateSubscriptionError::UrlRejected)?;
         }
         let request = |reply| Request::Create {
-            config: config.clone(),
+            creation: creation.clone(),
             callback_url: callback_url.clone(),
             reply,
         };
@@ -122,6 +127,7 @@ impl Subscriptions {
             Err(Refusal::Rejected(Conflict::TooManyStreams)) => {
                 Err(CreateSubscriptionError::TooManyStreams)
             }
+            Err(Refusal::Rejected(Conflict::HasData)) => Err(CreateSubscriptionError::HasData),
             Err(Refusal::NotFound) => Err(Unavailable::Restarting.into()),
             Err(Refusal::Unavailable(why)) => Err(why.into()),
         }

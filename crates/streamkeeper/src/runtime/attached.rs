@@ -21,8 +21,8 @@ use parking_lot::RecursiveRwLock;
 use streamkeeper_protocol::stream::{Numbered, Run, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, EraseProgress, Eraser, FilePart, Range, Revision, Storage, StorageError,
-    StorageHealth, StorageProblemKind, StorageStats, StreamSize,
+    Chunk, Commit, Entry, EraseProgress, Eraser, Feature, FilePart, Range, Revision, Storage,
+    StorageError, StorageHealth, StorageProblemKind, StorageStats, StreamSize,
 };
 use streamkeeper_supervisor::panic_message;
 use tokio::runtime::Handle;
@@ -274,13 +274,12 @@ impl Storage for AttachedStorage {
         self.ask("keeps_notes", |storage| storage.keeps_notes()).unwrap_or(false)
     }
 
-    fn refuses_producer_notes(&self) -> bool {
-        self.ask("refuses_producer_notes", |storage| storage.refuses_producer_notes())
-            .unwrap_or(true)
+    fn refuses(&self, feature: Feature) -> bool {
+        self.ask("refuses", |storage| storage.refuses(feature)).unwrap_or(true)
     }
 
-    async fn allow_producer_notes(&self) -> Outcome<bool> {
-        self.call("allow_producer_notes", async { self.get()?.allow_producer_notes().await }).await
+    async fn allow(&self, feature: Feature) -> Outcome<bool> {
+        self.call("allow", async { self.get()?.allow(feature).await }).await
     }
 
     fn has_stream(&self, name: &StreamName) -> bool {

@@ -21,8 +21,8 @@ use futures::future::{join_all, try_join_all};
 use streamkeeper_protocol::stream::{Numbered, Run, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
 use streamkeeper_storage::{
-    Chunk, Commit, DataSizes, Entry, Eraser, FilePart, NamePages, Range, Storage, StorageError,
-    StorageHealth, StorageStats, StreamSize,
+    Chunk, Commit, DataSizes, Entry, Eraser, Feature, FilePart, NamePages, Range, Storage,
+    StorageError, StorageHealth, StorageStats, StreamSize,
 };
 use tokio::runtime::Handle;
 
@@ -241,12 +241,12 @@ impl Storage for CombinedStorage {
         self.of(name).has_stream(name)
     }
 
-    fn refuses_producer_notes(&self) -> bool {
-        self.all().any(Storage::refuses_producer_notes)
+    fn refuses(&self, feature: Feature) -> bool {
+        self.all().any(|storage| storage.refuses(feature))
     }
 
-    async fn allow_producer_notes(&self) -> Outcome<bool> {
-        let allowed = try_join_all(self.all().map(Storage::allow_producer_notes)).await?;
+    async fn allow(&self, feature: Feature) -> Outcome<bool> {
+        let allowed = try_join_all(self.all().map(|storage| storage.allow(feature))).await?;
         Ok(!allowed.contains(&false))
     }
 

@@ -2,7 +2,8 @@
 //!
 //! It processes one message after the other in four steps: apply the updates of its streams,
 //! decide, make the events durable, then answer and run the side effects of the new state. While a
-//! commit is in flight, messages wait in a queue; the actor itself never blocks. During a temporary
+//! commit is in flight, messages wait in a queue; the actor itself never blocks. The requests of
+//! workers with holds [share a decision](super::work). During a temporary
 //! storage failure it is degraded. After any other failure it crashes on purpose, and its
 //! supervisor restarts it.
 
@@ -25,10 +26,11 @@ use super::effects::Effects;
 use super::handle::ActorEnd;
 use super::interest::Interest;
 use super::log::{EventLog, LogPosition};
-use super::message::Message;
+use super::message::{Message, Request};
 use super::operations::{AwaitingTails, PendingReply};
 use super::pattern_index::Interested;
 use super::tail_updates::TailUpdates;
+use super::work::WorkRequests;
 use crate::error::Unavailable;
 use crate::stream::is_passing;
 
@@ -67,6 +69,7 @@ pub(crate) struct State {
     pub(super) warned_at: Option<Timestamp>,
     pub(super) busy: Busy,
     pub(super) queue: VecDeque<Message>,
+    pub(super) work: WorkRequests,
     pub(super) degradation: Degradation,
     pub(super) effects: Effects,
     timer: Option<(Timestamp, AbortHandle)>,
@@ -139,6 +142,7 @@ impl Actor for Subscription {
             warned_at: None,
             busy: Busy::No,
             queue: VecDeque::new(),
+            work: WorkRequests::default(),
             degradation: Degradation::default(),
             effects: Effects::default(),
             timer: None,
@@ -195,22 +199,39 @@ impl State {
             (Message::Committed(outcome), Busy::Committing(_)) => self.committed(outcome)?,
             (Message::TailsFound(tails), Busy::AwaitingTails(_)) => self.tails_found(tails)?,
             (Message::RefreshTails, _) => self.tails_outdated = true,
-            (message, Busy::No) => self.process(message)?,
             (message, Busy::Reloading | Busy::Degraded) => self.handle_degraded(message)?,
+            (Message::Request(Request::Work { call, reply }, permit), _) => {
+                self.work.arrive(call, reply, permit);
+            }
+            (Message::Request(Request::Scope { reply }, _), _) if self.tracker.is_some() => {
+                self.send_scope(reply);
+            }
+            (message, Busy::No) => self.process(message)?,
             // The operation in progress handles new tails and deadlines when it ends, so these need
             // not be queued.
-            (Message::TailsMoved | Message::Deadline, _) => {}
+            (Message::TailsMoved, _) => {}
+            (Message::Deadline, _) => self.disarm(),
             (message, _) => self.queue.push_back(message),
         }
         while matches!(self.busy, Busy::No) && !self.retired {
-            let Some(message) = self.queue.pop_front() else { return self.on_idle() };
-            self.process(message)?;
+            if let Some(message) = self.queue.pop_front() {
+                self.process(message)?;
+            } else if self.look_up_due_tails() {
+                // Before the requests of workers, which a busy fleet never stops sending.
+                break;
+            } else if self.work.has_arrivals() {
+                self.process(Message::TailsMoved)?;
+            } else {
+                self.on_idle();
+                break;
+            }
         }
         Ok(())
     }
 
     fn process(&mut self, message: Message) -> Result<(), ActorProcessingErr> {
         self.apply_tail_updates();
+        self.accept_work();
         match message {
             Message::Request(request, _permit) => self.request(request),
             Message::CallPermit(permit) => {
@@ -250,6 +271,15 @@ impl State {
         }
     }
 
+    /// Passes the requests of workers to the tracker. Must precede each decision, which could
+    /// otherwise end the leases that they extend.
+    pub(super) fn accept_work(&mut self) {
+        let Some(tracker) = &mut self.tracker else { return self.work.not_found() };
+        let runtime = &self.system.runtime;
+        let revision = runtime.storage.eraser().map_or_default(|eraser| eraser.revision());
+        self.work.accept(tracker, revision, runtime.clock.now());
+    }
+
     pub(super) fn with_tracker(
         &mut self,
         change: impl FnOnce(&mut Tracker, Timestamp, RandomBits),
@@ -274,12 +304,14 @@ impl State {
         self.report_unlinked();
         self.plan();
         let Some(tracker) = &mut self.tracker else { return Ok(()) };
+        self.work.decide(tracker, &self.id, self.system.runtime.clock.now());
         let events = tracker.take_events();
         if events.is_empty() {
             return self.decided(answer);
         }
         self.follow(&events);
         self.count_failing_webhook(&events);
+        self.report_removals(&events);
         let entry = self.log.append(&events, self.system.runtime.clock.now());
         self.commit(entry, Commit::Decision(answer))
     }
@@ -302,6 +334,7 @@ impl State {
             return Ok(());
         };
         if let Err(error) = outcome {
+            self.work.fail_decided(&error.clone().into());
             match commit {
                 Commit::Decision(PendingReply::Description(page, reply)) if is_passing(&error) => {
                     self.describe_when_loaded(page, reply);
@@ -336,6 +369,7 @@ impl State {
             PendingReply::Description(page, reply) => self.send_description(&page, reply),
             answer => answer.send(),
         }
+        self.work.send_decided();
         self.execute();
         if self.log.is_long(self.link_count()) {
             return self.snapshot(self.log.tail(), None);
@@ -359,31 +393,31 @@ impl State {
         self.tracker.as_ref().map_or(0, |tracker| tracker.state().links.len())
     }
 
-    /// Sets the timer and subscribes to stream updates when no work is left.
-    fn on_idle(&mut self) -> Result<(), ActorProcessingErr> {
+    /// Starts a lookup if tails are outdated, or streams wait for room. Returns whether it did.
+    fn look_up_due_tails(&mut self) -> bool {
         if !self.tails_outdated && self.look_up_waiting() {
-            return Ok(());
+            return true;
         }
         let can_catch_up = self.tracker.as_ref().is_some_and(Tracker::can_catch_up);
-        if std::mem::take(&mut self.tails_outdated) || can_catch_up {
-            self.refresh_tails();
-            return Ok(());
-        }
-        let Some(tracker) = &self.tracker else { return Ok(()) };
+        (std::mem::take(&mut self.tails_outdated) || can_catch_up) && self.refresh_tails()
+    }
+
+    /// Sets the timer and subscribes to stream updates when no work is left.
+    fn on_idle(&mut self) {
+        let Some(tracker) = &self.tracker else { return };
         let now = self.system.runtime.clock.now();
         let deadline = tracker.deadline(now);
-        let idle = tracker.state().wake().is_none();
+        let awaits_data = tracker.state().wake().is_none() || self.work.has_open();
         match deadline {
             Some(deadline) => self.arm(deadline, now),
             None => self.disarm(),
         }
-        if !idle {
+        if !awaits_data {
             self.interest.updates.stop_listening();
         } else if !self.interest.updates.listen() {
             self.interest.updates.stop_listening();
             drop(self.myself.cast(Message::TailsMoved));
         }
-        Ok(())
     }
 
     /// Retires the actor after its subscription was deleted, or was never created.
@@ -396,6 +430,7 @@ impl State {
         shared.actor_table.forget(&self.id, self.myself.get_id());
         self.interest.forget_all(&shared.patterns);
         self.tracker = None;
+        self.work.not_found();
         for message in std::mem::take(&mut self.queue) {
             if let Message::Request(request, _) = message {
                 drop(request.not_found());
@@ -406,6 +441,7 @@ impl State {
     }
 
     pub(super) fn reject_queue(&mut self, why: &Unavailable) {
+        self.work.reject(why);
         for message in self.queue.drain(..) {
             if let Message::Request(request, _) = message {
                 request.reject(why);

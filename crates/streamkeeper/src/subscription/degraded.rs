@@ -57,6 +57,7 @@ impl State {
         self.effects = Effects::default();
         self.interest.forget_all(&self.system.patterns);
         self.degradation.why = Some(error.into());
+        self.work.reject(&self.degradation.why());
         self.busy = Busy::Reloading;
         for message in std::mem::take(&mut self.queue) {
             self.handle_degraded(message)?;

@@ -62,6 +62,11 @@ impl Interest {
         }
     }
 
+    /// The streams that are followed by name.
+    pub(super) fn named(&self) -> impl Iterator<Item = &StreamName> {
+        self.streams.iter()
+    }
+
     /// Number of streams that are followed by name if `streams` are added.
     pub(super) fn count_with(&self, streams: &BTreeSet<StreamName>) -> usize {
         let new = streams.iter().filter(|stream| !self.streams.contains(*stream)).count();

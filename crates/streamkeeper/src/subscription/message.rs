@@ -8,14 +8,15 @@ use std::time::Duration;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    AckRejection, AckRequest, Attempt, Backlog, ClaimRejection, DeliveryOutcome, Description,
-    Grant, LinkPage, ReleaseRequest, SubscriptionConfig,
+    AckRejection, AckRequest, Attempt, Backlog, ClaimRejection, Creation, DeliveryOutcome,
+    Description, Grant, LinkPage, ReleaseRequest,
 };
 use streamkeeper_storage::StorageError;
 
 use super::call_queue::CallPermit;
 use super::degraded::Loaded;
 use super::tail_lookup::TailLookup;
+use super::work::{SubscriptionScope, WorkCall, WorkReply};
 use crate::error::Unavailable;
 use crate::runtime::Permit;
 
@@ -64,7 +65,7 @@ pub(crate) enum Message {
 pub(crate) enum Request {
     /// Creates the subscription, or confirms that it matches the description.
     Create {
-        config: SubscriptionConfig,
+        creation: Creation,
         callback_url: Option<String>,
         reply: Reply<Created, Conflict>,
     },
@@ -100,6 +101,13 @@ pub(crate) enum Request {
         request: ReleaseRequest,
         reply: Reply<(), Denial>,
     },
+    Scope {
+        reply: Reply<Arc<SubscriptionScope>>,
+    },
+    Work {
+        call: WorkCall,
+        reply: WorkReply,
+    },
 }
 
 /// The result of a creation: a subscription that exists as described.
@@ -120,6 +128,8 @@ pub(crate) enum Conflict {
     Exists,
     /// Its pattern matches more streams than a subscription may link.
     TooManyStreams,
+    /// Its streams have data, and the request does not say what to do with it.
+    HasData,
 }
 
 /// A granted claim, with the data for its token.
@@ -163,6 +173,8 @@ macro_rules! with_reply {
             Request::Claim { reply: $reply, .. } => $body,
             Request::Ack { reply: $reply, .. } => $body,
             Request::Release { reply: $reply, .. } => $body,
+            Request::Scope { reply: $reply, .. } => $body,
+            Request::Work { reply: $reply, .. } => $body,
         }
     };
 }

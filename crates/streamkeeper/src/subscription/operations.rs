@@ -1,12 +1,13 @@
 //! Request handling of a subscription: decides each request and prepares the answer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ractor::ActorProcessingErr;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, SubscriptionConfig, Tracker,
+    Creation, Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, StartFrom, Tracker,
 };
 
 use super::actor::{Commit, State};
@@ -14,6 +15,7 @@ use super::message::{
     Claim, Conflict, Created, Denial, Refusal, Reply, Request, Token, TooManyStreams,
 };
 use super::tail_lookup::TailLookup;
+use super::work::SubscriptionScope;
 use crate::error::Unavailable;
 
 /// A response that is sent once its commit is durable.
@@ -31,11 +33,7 @@ pub(super) enum AwaitingTails {
     /// Loads an existing subscription.
     Load,
     /// Creates the subscription.
-    Create {
-        config: SubscriptionConfig,
-        callback_url: Option<String>,
-        reply: Reply<Created, Conflict>,
-    },
+    Create { creation: Creation, callback_url: Option<String>, reply: Reply<Created, Conflict> },
     /// Adds streams to the subscription.
     Add { streams: BTreeSet<StreamName>, reply: Reply<(), TooManyStreams> },
 }
@@ -83,8 +81,8 @@ impl State {
         match self.tracker {
             Some(_) => self.request_of_existing(request),
             None => match request.not_found() {
-                Some(Request::Create { config, callback_url, reply }) => {
-                    self.create(config, callback_url, reply);
+                Some(Request::Create { creation, callback_url, reply }) => {
+                    self.create(creation, callback_url, reply);
                     Ok(())
                 }
                 _ => Ok(()),
@@ -102,8 +100,8 @@ impl State {
         let random = self.random_bits();
         let Some(tracker) = &mut self.tracker else { return Ok(()) };
         let answer = match request {
-            Request::Create { config, callback_url, reply } => {
-                let same = tracker.confirm(&config, callback_url);
+            Request::Create { creation, callback_url, reply } => {
+                let same = tracker.confirm(&creation, callback_url);
                 let description = tracker.describe(&self.id, &LinkPage::default());
                 let created = Created { fresh: false, description };
                 let conflict = Err(Refusal::Rejected(Conflict::Exists));
@@ -117,6 +115,7 @@ impl State {
                 return Ok(());
             }
             Request::RemoveStream { stream, reply } => {
+                self.work.change_scope(tracker);
                 tracker.remove_stream(&stream);
                 PendingReply::new(reply, Ok(()))
             }
@@ -142,21 +141,34 @@ impl State {
                 });
                 PendingReply::new(reply, released.map_err(Refusal::Rejected))
             }
+            Request::Scope { reply } => {
+                self.send_scope(reply);
+                PendingReply::None
+            }
+            // These requests bypass the queue.
+            Request::Work { reply, .. } => PendingReply::new(reply, Ok(None)),
         };
         self.decide(answer)
     }
 
+    pub(super) fn send_scope(&mut self, reply: Reply<Arc<SubscriptionScope>>) {
+        let state = self.tracker.as_ref().map(Tracker::state);
+        let scope = state.map(|state| self.work.scope(state, self.interest.named()));
+        reply.send(scope.ok_or(Refusal::NotFound));
+    }
+
     fn create(
         &mut self,
-        config: SubscriptionConfig,
+        creation: Creation,
         callback_url: Option<String>,
         reply: Reply<Created, Conflict>,
     ) {
         let patterns = &self.system.patterns;
+        let config = creation.config.clone();
         self.interest.pattern(patterns, config.pattern.as_ref());
         self.interest.streams(patterns, &config.streams);
         let named = config.streams.clone();
-        let then = AwaitingTails::Create { config: config.clone(), callback_url, reply };
+        let then = AwaitingTails::Create { creation, callback_url, reply };
         self.look_up_tails(Some(config), named, then);
     }
 
@@ -183,29 +195,40 @@ impl State {
     ) -> Result<(), ActorProcessingErr> {
         // Updates from streams are newer than the lookup.
         let ended = self.apply_tail_updates();
+        if self.tracker.is_some() {
+            self.accept_work();
+        }
         let answer = match then {
             AwaitingTails::Load => {
                 self.apply_lookup(tails, &ended);
                 PendingReply::None
             }
-            AwaitingTails::Create { reply, .. } if tails.len() > MAX_LINKED_STREAMS => {
+            AwaitingTails::Create { creation, reply, .. }
+                if let Some(conflict) = conflict(creation.from, &tails) =>
+            {
                 // The subscription is not created, so the actor is not needed.
                 self.retire();
-                reply.send(Err(Refusal::Rejected(Conflict::TooManyStreams)));
+                reply.send(Err(Refusal::Rejected(conflict)));
                 return Ok(());
             }
-            AwaitingTails::Create { config, callback_url, reply } => {
+            AwaitingTails::Create { creation, callback_url, reply } => {
                 let now = self.system.runtime.clock.now();
-                let seen = tails.into_iter().filter_map(|(stream, tail)| Some((stream, tail?)));
-                let tracker = Tracker::create(config, callback_url, seen, now);
+                let (skipped, delivered) = match creation.from {
+                    StartFrom::Now => (tails, Vec::new()),
+                    StartFrom::Beginning | StartFrom::Empty => (Vec::new(), tails),
+                };
+                let seen = skipped.into_iter().filter_map(|(stream, tail)| Some((stream, tail?)));
+                self.tracker = Some(Tracker::create(creation.config, callback_url, seen, now));
+                self.apply_lookup(delivered, &ended);
+                let Some(tracker) = &self.tracker else { return Ok(()) };
                 let description = tracker.describe(&self.id, &LinkPage::default());
-                self.tracker = Some(tracker);
                 self.apply_tail_updates();
                 tracing::info!(subscription = %self.id, "subscription created");
                 PendingReply::new(reply, Ok(Created { fresh: true, description }))
             }
             AwaitingTails::Add { streams, reply } => {
                 let Some(tracker) = &mut self.tracker else { return Ok(()) };
+                self.work.change_scope(tracker);
                 let tails: BTreeMap<_, _> = tails.into_iter().collect();
                 for stream in streams {
                     tracker.add_stream(&stream, tails.get(&stream).cloned().flatten());
@@ -214,6 +237,16 @@ impl State {
             }
         };
         self.decide(answer)
+    }
+}
+
+/// The reason why a subscription cannot begin with these streams.
+fn conflict(from: StartFrom, tails: &TailLookup) -> Option<Conflict> {
+    let mut existing = tails.iter().filter_map(|(_, tail)| tail.as_ref());
+    match from {
+        StartFrom::Beginning => None,
+        StartFrom::Now => (tails.len() > MAX_LINKED_STREAMS).then_some(Conflict::TooManyStreams),
+        StartFrom::Empty => existing.any(|tail| tail.position > 0).then_some(Conflict::HasData),
     }
 }
 

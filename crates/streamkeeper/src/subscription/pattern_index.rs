@@ -11,7 +11,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::{Pattern, PatternTrie, Seen, SubscriptionId};
 
-use super::tail_updates::{TailUpdate, TailUpdates};
+use super::tail_updates::{Published, TailUpdate, TailUpdates};
 use crate::stream::{Hooks, View};
 use crate::trace_parent::TraceContext;
 
@@ -154,6 +154,8 @@ pub(crate) struct MatchedSubscriptions {
     /// The version of the index at the last match.
     version: u64,
     incarnation: Option<(StreamId, Epochs)>,
+    /// The last published tail, which an end reports again.
+    position: u64,
     updates: Vec<(Arc<TailUpdates>, Arc<TailUpdate>)>,
 }
 
@@ -164,13 +166,14 @@ impl MatchedSubscriptions {
             stream: stream.clone(),
             version: 0,
             incarnation: None,
+            position: 0,
             updates: Vec::new(),
         }
     }
 
-    fn notify_all(&self, position: Option<u64>, trace: Option<&Arc<TraceContext>>) {
+    fn notify_all(&self, state: Published, trace: Option<&Arc<TraceContext>>) {
         for (updates, update) in &self.updates {
-            updates.notify(update, position, trace);
+            updates.notify(update, state, trace);
         }
     }
 
@@ -200,7 +203,9 @@ impl Hooks for MatchedSubscriptions {
         if live.is_none() && self.incarnation.is_some() {
             // The updates belong to the incarnation that has ended.
             self.match_again();
-            self.notify_all(None, trace);
+            let end =
+                Published { position: self.position, has_ended: true, ..Published::default() };
+            self.notify_all(end, trace);
             (self.incarnation, self.version) = (None, 0);
             self.updates.clear();
             return;
@@ -211,6 +216,12 @@ impl Hooks for MatchedSubscriptions {
             self.version = 0;
         }
         self.match_again();
-        self.notify_all(live.map(|live| live.tail), trace);
+        let state = live.map_or_default(|live| Published {
+            position: live.tail,
+            appended_at: live.appended_at,
+            has_ended: false,
+        });
+        self.position = state.position;
+        self.notify_all(state, trace);
     }
 }

@@ -85,7 +85,12 @@ async fn tails(
         let live = state.filter(|state| !state.soft_deleted);
         let tail = live.map(|mut state| {
             storage.run(&name).inspect(|run| state.enter(*run));
-            Tail { life: state.id, position: state.tail, epochs: Some(state.epochs) }
+            Tail {
+                life: state.id,
+                position: state.tail,
+                epochs: Some(state.epochs),
+                appended_at: state.appended_at,
+            }
         });
         Ok(Some((name, tail)))
     };

@@ -4,26 +4,22 @@
 //! A stream keeps a [`TailUpdate`] for each interested subscription and updates its position. The
 //! first change queues the update in the subscription's [`TailUpdates`]. Until the subscription
 //! takes it from the queue, each further change costs two atomic operations. A subscription gets a
-//! message only while it listens, that is, while no worker is processing its streams.
+//! message only while it listens, that is, while a worker could begin with new data.
 //!
 //! Another system with subscriptions receives its updates in the same way, once for all of them.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use ractor::ActorRef;
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::{Seen, Tail};
+use streamkeeper_protocol::{StreamName, Timestamp};
 use tokio::sync::Notify;
 
 use super::message::Message;
 use crate::trace_parent::TraceContext;
-
-/// Position that marks a deleted stream.
-const GONE: u64 = u64::MAX;
 
 /// Number of pending updates after which a subscription gets a message even if it does not listen.
 const UPDATES_BEFORE_MESSAGE: usize = 1024;
@@ -35,8 +31,22 @@ pub(crate) struct TailUpdate {
     /// `None` if the stream does not exist.
     incarnation: Option<(StreamId, Epochs)>,
     position: AtomicU64,
+    /// The time of the first append that the subscription has not taken, in milliseconds.
+    appended_at: AtomicI64,
+    /// Whether the incarnation has ended, after `position`.
+    has_ended: AtomicBool,
+    /// Whether the subscription has taken that end.
+    is_finished: AtomicBool,
     /// Whether the update is in the queue.
     queued: AtomicBool,
+}
+
+/// The state of an incarnation.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Published {
+    pub(crate) position: u64,
+    pub(crate) appended_at: Timestamp,
+    pub(crate) has_ended: bool,
 }
 
 /// The queue of updates that a subscription has not processed yet.
@@ -61,30 +71,43 @@ enum Consumer {
 #[derive(Debug, Default)]
 struct Pending {
     updates: Vec<Arc<TailUpdate>>,
-    /// The latest known tails of streams on other systems.
-    remote: HashMap<StreamName, Seen>,
+    /// The changes of streams on other systems. A subscription takes them when there are many.
+    remote: Vec<(StreamName, Seen)>,
     trace: Option<Arc<TraceContext>>,
 }
 
 impl TailUpdate {
     pub(crate) fn new(stream: &StreamName, incarnation: Option<(StreamId, Epochs)>) -> Arc<Self> {
-        let position = AtomicU64::new(if incarnation.is_some() { 0 } else { GONE });
         Arc::new(Self {
             stream: stream.clone(),
             incarnation,
-            position,
+            position: AtomicU64::new(0),
+            appended_at: AtomicI64::new(0),
+            has_ended: AtomicBool::new(false),
+            is_finished: AtomicBool::new(false),
             queued: AtomicBool::new(false),
         })
     }
 
-    fn seen(&self) -> Seen {
-        match (self.incarnation.clone(), self.position.load(Ordering::Acquire)) {
-            (None, _) => Seen::Absent,
-            (Some((life, _)), GONE) => Seen::Gone(life),
-            (Some((life, epochs)), position) => {
-                Seen::At(Tail { life, position, epochs: Some(epochs) })
+    /// Takes the update from its queue. `shows_last_tail` puts the tail before the end of an
+    /// incarnation, which tells a subscription whether pending data has ended with it.
+    fn read(&self, shows_last_tail: bool) -> impl Iterator<Item = (StreamName, Seen)> + use<> {
+        let appended_at = Timestamp::from_millis(self.appended_at.load(Ordering::Acquire));
+        // Clear the flag before reading the position: a later change then queues the update again.
+        self.queued.swap(false, Ordering::AcqRel);
+        let has_ended = self.has_ended.load(Ordering::Acquire);
+        let position = self.position.load(Ordering::Acquire);
+        let seen = match self.incarnation.clone() {
+            None => [Some(Seen::Absent), None],
+            Some(_) if has_ended && self.is_finished.swap(true, Ordering::AcqRel) => [None, None],
+            Some((life, epochs)) => {
+                let tail = Seen::At(Tail { life, position, epochs: Some(epochs), appended_at });
+                let end = has_ended.then_some(Seen::Gone(life));
+                [(shows_last_tail || !has_ended).then_some(tail), end]
             }
-        }
+        };
+        let stream = self.stream.clone();
+        seen.into_iter().flatten().map(move |seen| (stream.clone(), seen))
     }
 }
 
@@ -111,16 +134,19 @@ impl TailUpdates {
         self.number
     }
 
-    /// Reports the new tail of the update's stream, or its deletion if `position` is `None`.
-    /// `trace` is that of the request that caused the change.
+    /// Reports the new state of the update's stream. `trace` is that of the request that caused the change.
     pub(crate) fn notify(
         &self,
         update: &Arc<TailUpdate>,
-        position: Option<u64>,
+        state: Published,
         trace: Option<&Arc<TraceContext>>,
     ) {
-        update.position.store(position.unwrap_or(GONE), Ordering::Release);
+        update.position.store(state.position, Ordering::Release);
+        update.has_ended.store(state.has_ended, Ordering::Release);
         let is_queued = update.queued.swap(true, Ordering::AcqRel);
+        if !is_queued {
+            update.appended_at.store(state.appended_at.as_millis(), Ordering::Release);
+        }
         if is_queued && trace.is_none() {
             return;
         }
@@ -150,7 +176,7 @@ impl TailUpdates {
         let waiting = {
             let mut pending = self.pending.lock();
             pending.trace = trace.cloned().or_else(|| pending.trace.take());
-            pending.remote.insert(stream.clone(), seen);
+            pending.remote.push((stream.clone(), seen));
             pending.remote.len()
         };
         self.wake_consumer(waiting);
@@ -171,10 +197,12 @@ impl TailUpdates {
     /// order.
     pub(crate) fn take(&self) -> (Vec<(StreamName, Seen)>, Option<Arc<TraceContext>>) {
         let Pending { updates, remote, trace } = std::mem::take(&mut *self.pending.lock());
-        (updates.into_iter().map(read).chain(remote).collect(), trace)
+        let is_subscription = matches!(self.consumer, Consumer::Subscription(_));
+        let local = updates.iter().flat_map(|update| update.read(is_subscription));
+        (local.chain(remote).collect(), trace)
     }
 
-    /// Waits for updates and takes at most `limit` of them. Cancel safe.
+    /// Waits for updates and takes those of at most `limit` streams, for another system. Cancel safe.
     pub(crate) async fn next(
         &self,
         limit: usize,
@@ -186,7 +214,7 @@ impl TailUpdates {
                 (pending.updates.drain(..count).collect(), pending.trace.take())
             };
             if !updates.is_empty() {
-                return (updates.into_iter().map(read).collect(), trace);
+                return (updates.iter().flat_map(|update| update.read(true)).collect(), trace);
             }
             self.ready().await;
         }
@@ -212,10 +240,4 @@ impl TailUpdates {
     pub(crate) fn stop_listening(&self) {
         self.listening.store(false, Ordering::Release);
     }
-}
-
-fn read(update: Arc<TailUpdate>) -> (StreamName, Seen) {
-    // Clear the flag before reading the position: a later change then queues the update again.
-    update.queued.swap(false, Ordering::AcqRel);
-    (update.stream.clone(), update.seen())
 }

@@ -49,14 +49,16 @@ impl State {
 
     /// Looks up the tails of all streams again, because updates from other systems may be lost, or
     /// streams wait to be linked. All decisions are durable at this point.
-    pub(super) fn refresh_tails(&mut self) {
-        let Some(tracker) = &mut self.tracker else { return };
-        let state = tracker.state().clone();
+    /// Returns `false` if the subscription does not exist.
+    pub(super) fn refresh_tails(&mut self) -> bool {
+        let Some(tracker) = &mut self.tracker else { return false };
+        let state = tracker.state();
         let linked = state.links.keys().cloned().collect();
         let config = state.config.clone();
         // Updates that arrive from now on are newer than the lookup.
-        *tracker = Tracker::load(state);
+        tracker.forget_tails();
         self.look_up_tails(Some(config), linked, AwaitingTails::Load);
+        true
     }
 
     /// Looks up the waiting streams for which there is room. Returns whether there are any.
@@ -93,7 +95,10 @@ impl State {
     pub(super) fn apply_lookup(&mut self, mut tails: TailLookup, ended: &HashSet<StreamId>) {
         let Some(tracker) = &mut self.tracker else { return };
         // Linked streams come first, because their pending work decides how many others fit.
-        tails.sort_by_cached_key(|(stream, _)| !tracker.state().links.contains_key(stream));
+        tails.sort_by_cached_key(|(stream, tail)| {
+            let is_linked = tracker.state().links.contains_key(stream);
+            (!is_linked, tail.as_ref().map(|tail| tail.appended_at))
+        });
         for (stream, tail) in tails {
             if !tracker.has_seen(&stream) {
                 let tail = tail.filter(|tail| !ended.contains(&tail.life));
@@ -116,6 +121,22 @@ impl State {
                 subscription = %self.id,
                 limit = MAX_LINKED_STREAMS,
                 "subscription is full: new streams wait until its workers acknowledge others"
+            );
+        }
+    }
+
+    /// Logs the streams that have ended with pending data.
+    pub(super) fn report_removals(&self, events: &[SubscriptionEvent]) {
+        let mut ended = events.iter().filter_map(|event| match event {
+            SubscriptionEvent::Ended { stream, removed } => removed.as_ref()?.end.map(|_| stream),
+            _ => None,
+        });
+        if let Some(stream) = ended.next() {
+            tracing::info!(
+                subscription = %self.id,
+                %stream,
+                others = ended.count(),
+                "stream expired or was deleted before its data was acknowledged"
             );
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use streamkeeper::protocol::stream::{Numbered, Record, Run, StreamConfig, StreamState};
 use streamkeeper::protocol::{Batch, Timestamp};
 use streamkeeper::storage::{
-    Chunk, Commit, Entry, Eraser, FilePart, Range, Storage, StorageError, StorageHealth,
+    Chunk, Commit, Entry, Eraser, Feature, FilePart, Range, Storage, StorageError, StorageHealth,
     StorageStats, async_trait,
 };
 use streamkeeper::storage_log::{LogOptions, LogStorage};
@@ -120,12 +120,12 @@ impl Storage for Spy {
         self.called("keeps_notes")
     }
 
-    fn refuses_producer_notes(&self) -> bool {
-        self.called("refuses_producer_notes")
+    fn refuses(&self, _: Feature) -> bool {
+        self.called("refuses")
     }
 
-    async fn allow_producer_notes(&self) -> Outcome<bool> {
-        Ok(self.called("allow_producer_notes"))
+    async fn allow(&self, _: Feature) -> Outcome<bool> {
+        Ok(self.called("allow"))
     }
 
     fn delete_corrupt(&self, _: &StreamName, _: Option<StreamId>) -> Commit {
@@ -214,8 +214,8 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     wrapper.set_unstored_use(None).await.unwrap();
     wrapper.data_sizes();
     wrapper.unread_ranges(id);
-    wrapper.refuses_producer_notes();
-    wrapper.allow_producer_notes().await.unwrap();
+    wrapper.refuses(Feature::Holds);
+    wrapper.allow(Feature::Holds).await.unwrap();
     wrapper.close().await;
     let config = StreamConfig::default();
     let at = Timestamp::from_millis(1);
@@ -226,7 +226,7 @@ async fn every_optional_method_reaches_the_wrapped_storage() {
     let expected = "load_without_producers find_in_files numbered_before scheduled is_unscheduled \
                     eraser health stats set_cache_bytes set_idle run name_of flush \
                     sizes unstored_use set_unstored_use data_sizes unread_ranges \
-                    refuses_producer_notes allow_producer_notes close import";
+                    refuses allow close import";
     assert_eq!(calls.lock().unwrap().join(" "), expected);
 }
 

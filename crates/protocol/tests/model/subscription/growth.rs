@@ -15,7 +15,12 @@ const WEBHOOK: &str = r#"{"type":"webhook","pattern":"e/*","lease_ttl_ms":1000,
     "webhook":{"url":"https://worker.example/"}}"#;
 
 fn see(tracker: &mut Tracker, number: usize) {
-    let tail = Tail { life: StreamId::new(Uuid::from_u128(1)), position: 9, epochs: None };
+    let tail = Tail {
+        life: StreamId::new(Uuid::from_u128(1)),
+        position: 9,
+        epochs: None,
+        appended_at: Timestamp::default(),
+    };
     tracker.see(&name(&format!("e/{number:06}")), Seen::At(tail));
 }
 

@@ -56,7 +56,12 @@ impl SubscriptionModel {
             drawn: 0,
         };
         for (stream, position) in existing {
-            let tail = Tail { life: model.draw_incarnation(), position: *position, epochs: None };
+            let tail = Tail {
+                life: model.draw_incarnation(),
+                position: *position,
+                epochs: None,
+                appended_at: Timestamp::default(),
+            };
             model.streams.insert(name(stream), tail);
         }
         let config = SubscriptionConfig::from_json(config.as_bytes()).expect("valid in this test");
@@ -86,6 +91,7 @@ impl SubscriptionModel {
             life: incarnation,
             position: 0,
             epochs: None,
+            appended_at: Timestamp::default(),
         });
         tail.position += bytes;
         let seen = Seen::At(tail.clone());

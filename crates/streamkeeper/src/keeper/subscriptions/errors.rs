@@ -2,7 +2,8 @@
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{
-    AckRejection, ClaimRejection, InvalidAck, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS,
+    AckRejection, ClaimRejection, InvalidAck, InvalidRequest, MAX_LINKED_STREAMS,
+    MAX_NAMED_STREAMS, WorkRejection,
 };
 
 #[cfg(doc)]
@@ -18,9 +19,18 @@ pub enum CreateSubscriptionError {
     /// A subscription with this id and a different configuration exists.
     #[error("the subscription exists with a different configuration")]
     Conflict,
-    /// Its pattern matches more than [`MAX_LINKED_STREAMS`].
-    #[error("a new subscription links at most {MAX_LINKED_STREAMS} streams; split the pattern")]
+    /// It would skip the data of more than [`MAX_LINKED_STREAMS`].
+    #[error(
+        "a new subscription skips the data of at most {MAX_LINKED_STREAMS} streams; split the \
+         pattern, or begin with that data by setting `from` to \"-1\""
+    )]
     TooManyStreams,
+    /// It was requested only for empty streams, but its streams have data.
+    #[error(
+        "the subscription was not created, because its streams already contain data; set `from` \
+         to \"-1\" to process that data, or to \"now\" to skip it"
+    )]
+    HasData,
     /// Webhooks are not enabled in this system.
     #[error("webhook subscriptions are not enabled on this server")]
     WebhooksDisabled,
@@ -74,6 +84,24 @@ pub enum ClaimError {
     Unavailable(#[from] Unavailable),
 }
 
+/// Error of [`Subscriptions::work`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum WorkError {
+    /// The subscription does not exist.
+    #[error("the subscription does not exist")]
+    NotFound,
+    /// A member of the request exceeds its limits.
+    #[error(transparent)]
+    Invalid(#[from] InvalidRequest),
+    /// The subscription rejects the request.
+    #[error(transparent)]
+    Rejected(#[from] WorkRejection),
+    /// The subscription is unavailable. The request can be repeated safely.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+}
+
 /// Error of an ack, a callback or a release. No cursor has moved.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -112,6 +140,7 @@ tells_of_retries! {
     SubscriptionError: true,
     AddStreamsError: true,
     ClaimError: true,
+    WorkError: true,
     AckError: true,
 }
 
@@ -141,6 +170,25 @@ impl From<Refusal<ClaimRejection>> for ClaimError {
             Refusal::NotFound => Self::NotFound,
             Refusal::Unavailable(why) => Self::Unavailable(why),
             Refusal::Rejected(rejection) => Self::Rejected(rejection),
+        }
+    }
+}
+
+impl From<Refusal<WorkRejection>> for WorkError {
+    fn from(refusal: Refusal<WorkRejection>) -> Self {
+        match refusal {
+            Refusal::NotFound => Self::NotFound,
+            Refusal::Unavailable(why) => Self::Unavailable(why),
+            Refusal::Rejected(rejection) => Self::Rejected(rejection),
+        }
+    }
+}
+
+impl From<SubscriptionError> for WorkError {
+    fn from(error: SubscriptionError) -> Self {
+        match error {
+            SubscriptionError::NotFound => Self::NotFound,
+            SubscriptionError::Unavailable(why) => Self::Unavailable(why),
         }
     }
 }

@@ -11,6 +11,7 @@ use futures::FutureExt;
 use futures::future::{Either, ready};
 use streamkeeper_protocol::stream::{Append, AppendRejection, StreamId};
 use streamkeeper_protocol::{Batch, ContentType, Producer, StreamName, json};
+use streamkeeper_storage::Feature;
 
 use super::framing;
 use crate::registry::{CallError, PendingCall};
@@ -74,13 +75,13 @@ impl Streamkeeper {
         let trace = request.trace.clone();
         let permits = Permits::new(permit, request.body.len(), trace);
         let storage = &self.system.runtime.storage;
-        let is_first_note = request.note.is_some() && storage.refuses_producer_notes();
+        let is_first_note = request.note.is_some() && storage.refuses(Feature::ProducerNotes);
         let framed = if is_first_note { Err(Box::new(request)) } else { try_frame(request) };
         match framed {
             Ok(append) => Either::Left(ready(self.submit_framed(name, append, bound, permits))),
             Err(request) => Either::Right(Box::pin(async move {
                 if is_first_note
-                    && !storage.allow_producer_notes().await.map_err(Unavailable::from)?
+                    && !storage.allow(Feature::ProducerNotes).await.map_err(Unavailable::from)?
                 {
                     return Err(AppendError::NotesUnsupported);
                 }

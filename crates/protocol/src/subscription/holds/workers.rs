@@ -1,0 +1,216 @@
+//! The leases and the open requests of workers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Hold, WorkRejection, WorkRequest};
+use crate::{StreamName, Timestamp};
+
+/// Maximum number of workers of a subscription whose leases run.
+pub(super) const MAX_WORKERS: usize = 10_000;
+
+/// Maximum number of holds of a worker.
+const MAX_CAPACITY: usize = 10_000;
+
+/// Number of waiting requests in a lease. The worker counts its lease from the start of the last
+/// answered request, so two of them and half a lease of outage must fit into nine tenths.
+const WAITS_IN_LEASE: u32 = 6;
+
+/// Maximum time for which a request waits. Proxies end longer ones.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// The first pause of a worker that names none.
+const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
+
+/// The time up to which pauses double.
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+/// Number of fences for each millisecond of the clock.
+const FENCES_PER_MILLI: u64 = 1_000;
+
+/// A worker whose lease runs.
+#[derive(Debug, Clone)]
+pub(super) struct Worker {
+    pub(super) lease: Duration,
+    pub(super) is_exclusive: bool,
+    first_pause: Duration,
+    /// `None` after a restart, until the subscription runs.
+    expires_at: Option<Timestamp>,
+    seq: u64,
+    last_fence: u64,
+    /// The held streams by their fences.
+    holds: BTreeMap<u64, StreamName>,
+    /// The fence of the suspect among them.
+    suspect: Option<u64>,
+    request: Option<OpenRequest>,
+    /// Whether the worker may not know that a hold has ended.
+    has_news: bool,
+}
+
+/// A request that has no response yet.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OpenRequest {
+    pub(super) after: u64,
+    capacity: usize,
+    /// The order in which the requests have arrived.
+    ticket: u64,
+    due_at: Timestamp,
+}
+
+/// All workers by their ids.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Workers {
+    all: BTreeMap<String, Worker>,
+    tickets: u64,
+}
+
+impl Workers {
+    /// Adds a stored hold.
+    pub(super) fn restore(&mut self, stream: &StreamName, hold: &Hold, is_suspect: bool) {
+        let new = || Worker::new(Duration::from_millis(hold.lease_ms), hold.exclusive);
+        let worker = self.all.entry(hold.worker.clone()).or_insert_with(new);
+        worker.hold(hold.fence, stream, is_suspect);
+    }
+
+    /// Extends the lease of a worker, and opens its request.
+    pub(super) fn open(
+        &mut self,
+        request: &WorkRequest,
+        default_lease: Duration,
+        now: Timestamp,
+    ) -> Result<(), WorkRejection> {
+        if self.all.len() >= MAX_WORKERS && !self.all.contains_key(&request.worker) {
+            return Err(WorkRejection::TooManyWorkers);
+        }
+        let lease = request.lease.unwrap_or(default_lease);
+        let new = || Worker::new(lease, request.exclusive);
+        let worker = self.all.entry(request.worker.clone()).or_insert_with(new);
+        if request.seq < worker.seq {
+            return Err(WorkRejection::Stale);
+        }
+        // The stored holds must say what applies after a restart.
+        if worker.holds.is_empty() {
+            worker.lease = lease;
+            worker.is_exclusive = request.exclusive;
+        }
+        worker.seq = request.seq;
+        worker.first_pause = request.retry_pause.unwrap_or(DEFAULT_PAUSE);
+        worker.expires_at = Some(now.plus(worker.lease));
+        worker.last_fence = worker.last_fence.max(request.after);
+        let longest = if request.wait { MAX_WAIT } else { Duration::ZERO };
+        self.tickets += 1;
+        worker.request = Some(OpenRequest {
+            after: request.after,
+            capacity: request.capacity.min(MAX_CAPACITY),
+            ticket: self.tickets,
+            due_at: now.plus(longest.min(worker.lease / WAITS_IN_LEASE)),
+        });
+        Ok(())
+    }
+
+    pub(super) fn close(&mut self, id: &str) {
+        if let Some(worker) = self.all.get_mut(id) {
+            worker.request = None;
+        }
+    }
+
+    pub(super) fn get(&self, id: &str) -> Option<&Worker> {
+        self.all.get(id)
+    }
+
+    pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Worker> {
+        self.all.get_mut(id)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Worker)> {
+        self.all.iter()
+    }
+
+    /// Removes the workers whose leases have ended, and starts those of restored ones.
+    pub(super) fn take_expired(&mut self, now: Timestamp) -> Vec<Worker> {
+        let is_expired = |_: &String, worker: &mut Worker| {
+            let expires_at = *worker.expires_at.get_or_insert(now.plus(worker.lease));
+            // An open request is overdue by now, and receives its response first.
+            expires_at <= now && worker.request.is_none()
+        };
+        self.all.extract_if(.., is_expired).map(|(_, worker)| worker).collect()
+    }
+
+    /// Ends the requests whose responses are due.
+    pub(super) fn take_due(&mut self, now: Timestamp) -> Vec<(String, OpenRequest)> {
+        let due = |(id, worker): (&String, &mut Worker)| {
+            let newest = worker.holds.last_key_value().map_or(0, |(fence, _)| *fence);
+            let has_news = worker.has_news;
+            let request = worker
+                .request
+                .take_if(|request| has_news || newest > request.after || request.due_at <= now)?;
+            worker.has_news = false;
+            Some((id.clone(), request))
+        };
+        self.all.iter_mut().filter_map(due).collect()
+    }
+
+    /// The next time at which a lease ends or a response is due.
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        let next = |worker: &Worker| worker.request.map(|it| it.due_at).or(worker.expires_at);
+        self.all.values().filter_map(next).min()
+    }
+}
+
+impl Worker {
+    fn new(lease: Duration, is_exclusive: bool) -> Self {
+        Self {
+            lease,
+            is_exclusive,
+            first_pause: DEFAULT_PAUSE,
+            expires_at: None,
+            seq: 0,
+            last_fence: 0,
+            holds: BTreeMap::new(),
+            suspect: None,
+            request: None,
+            has_news: true,
+        }
+    }
+
+    pub(super) fn holds(&self) -> &BTreeMap<u64, StreamName> {
+        &self.holds
+    }
+
+    /// The worker's rank for the next grant, lowest first; `None` if it asks for no more.
+    pub(super) fn rank(&self, now: Timestamp) -> Option<(usize, u64)> {
+        let is_alive = self.expires_at.is_some_and(|end| now < end);
+        let request = self.request.filter(|it| is_alive && self.holds.len() < it.capacity)?;
+        Some((self.holds.len(), request.ticket))
+    }
+
+    pub(super) fn admits_suspect(&self) -> bool {
+        self.suspect.is_none()
+    }
+
+    /// A fence that the worker has never seen, even if the server has lost or forgotten its holds.
+    pub(super) fn next_fence(&self, now: Timestamp) -> u64 {
+        let millis = u64::try_from(now.as_millis()).unwrap_or(0);
+        self.last_fence.max(millis.saturating_mul(FENCES_PER_MILLI)).saturating_add(1)
+    }
+
+    pub(super) fn hold(&mut self, fence: u64, stream: &StreamName, is_suspect: bool) {
+        self.last_fence = self.last_fence.max(fence);
+        self.holds.insert(fence, stream.clone());
+        if is_suspect {
+            self.suspect = Some(fence);
+        }
+    }
+
+    pub(super) fn release(&mut self, fence: u64) {
+        self.holds.remove(&fence);
+        self.suspect.take_if(|suspect| *suspect == fence);
+        self.has_news = true;
+    }
+
+    /// The pause of a stream that has failed so many times before this worker's attempt.
+    pub(super) fn pause(&self, earlier_failures: u32) -> Duration {
+        let doubled = self.first_pause.saturating_mul(2u32.saturating_pow(earlier_failures));
+        doubled.min(LONGEST_PAUSE.max(self.first_pause))
+    }
+}

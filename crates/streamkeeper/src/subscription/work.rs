@@ -1,0 +1,156 @@
+//! The requests `work` of a subscription's actor.
+//!
+//! They bypass the actor's queue. Each decision takes all that have arrived, so they share its
+//! commit. A request then remains open until the tracker has its response.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::Timestamp;
+use streamkeeper_protocol::subscription::{
+    SubscriptionConfig, SubscriptionId, SubscriptionState, Tracker, WorkRejection, WorkRequest,
+    WorkResponse,
+};
+use streamkeeper_storage::Revision;
+
+use super::message::{Refusal, Reply};
+use crate::error::Unavailable;
+use crate::runtime::Permit;
+
+/// The reply to a request `work`. `None` ends it without a response.
+pub(crate) type WorkReply = Reply<Option<WorkResponse>, WorkRejection>;
+
+/// A request `work`.
+pub(crate) struct WorkCall {
+    pub(crate) request: WorkRequest,
+    /// The scope for which the caller was authorized, if that was necessary.
+    pub(crate) scope: Option<Arc<SubscriptionScope>>,
+}
+
+/// The streams that a subscription can link, so that a caller can be authorized without a list of
+/// all links.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SubscriptionScope {
+    /// The configuration.
+    pub config: SubscriptionConfig,
+    /// The streams that were linked by name after the creation.
+    pub added: Vec<StreamName>,
+}
+
+/// The requests `work` that have no response yet.
+#[derive(Default)]
+pub(super) struct WorkRequests {
+    /// Their permits limit their number.
+    arrived: Vec<(WorkCall, WorkReply, Permit)>,
+    /// At most one for each worker of the tracker.
+    open: BTreeMap<String, WorkReply>,
+    /// The responses that wait for the commit in flight.
+    decided: Vec<(WorkReply, WorkResponse)>,
+    /// The current scope, once a caller has asked for it.
+    scope: Option<Arc<SubscriptionScope>>,
+    /// The storage's revision at the last decision, which changes with each erasure.
+    revision: Revision,
+}
+
+impl WorkRequests {
+    pub(super) fn arrive(&mut self, call: WorkCall, reply: WorkReply, permit: Permit) {
+        self.arrived.push((call, reply, permit));
+    }
+
+    pub(super) fn has_arrivals(&self) -> bool {
+        !self.arrived.is_empty()
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    pub(super) fn scope<'a>(
+        &mut self,
+        state: &SubscriptionState,
+        named: impl Iterator<Item = &'a StreamName>,
+    ) -> Arc<SubscriptionScope> {
+        let new = || {
+            let added = named.filter(|stream| !state.config.streams.contains(*stream));
+            let added = added.cloned().collect();
+            Arc::new(SubscriptionScope { config: state.config.clone(), added })
+        };
+        self.scope.get_or_insert_with(new).clone()
+    }
+
+    /// Makes the workers ask again, because they were authorized for other streams.
+    pub(super) fn change_scope(&mut self, tracker: &mut Tracker) {
+        if self.scope.take().is_some() {
+            self.open.keys().for_each(|worker| tracker.close_request(worker));
+            self.dismiss_open();
+        }
+    }
+
+    /// Passes the new requests to the tracker, and closes those whose callers have left.
+    pub(super) fn accept(&mut self, tracker: &mut Tracker, revision: Revision, now: Timestamp) {
+        if std::mem::replace(&mut self.revision, revision) != revision {
+            tracker.forget_errors();
+        }
+        for (WorkCall { request, scope }, mut reply, _permit) in std::mem::take(&mut self.arrived) {
+            reply.taken();
+            let is_current = |scope| self.scope.as_ref().is_some_and(|it| Arc::ptr_eq(it, &scope));
+            if !scope.is_none_or(is_current) {
+                reply.send(Ok(None));
+                continue;
+            }
+            let worker = request.worker.clone();
+            if let Err(rejection) = tracker.accept(request, now) {
+                reply.send(Err(Refusal::Rejected(rejection)));
+            } else if let Some(replaced) = self.open.insert(worker, reply) {
+                replaced.send(Ok(None));
+            }
+        }
+        for (worker, _) in self.open.extract_if(.., |_, reply| reply.is_closed()) {
+            tracker.close_request(&worker);
+        }
+    }
+
+    /// Takes the responses of a decision.
+    pub(super) fn decide(&mut self, tracker: &mut Tracker, id: &SubscriptionId, now: Timestamp) {
+        for (worker, response) in tracker.take_responses(id, now) {
+            self.decided.extend(self.open.remove(&worker).map(|reply| (reply, response)));
+        }
+    }
+
+    /// Sends the responses of a decision that is durable.
+    pub(super) fn send_decided(&mut self) {
+        for (reply, response) in self.decided.drain(..) {
+            reply.send(Ok(Some(response)));
+        }
+    }
+
+    pub(super) fn fail_decided(&mut self, why: &Unavailable) {
+        for (reply, _) in self.decided.drain(..) {
+            reply.send(Err(Refusal::Unavailable(why.clone())));
+        }
+    }
+
+    /// Ends the undecided requests, because the tracker ends.
+    pub(super) fn reject(&mut self, why: &Unavailable) {
+        for (_, reply, _) in self.arrived.drain(..) {
+            reply.send(Err(Refusal::Unavailable(why.clone())));
+        }
+        self.scope = None;
+        self.dismiss_open();
+    }
+
+    pub(super) fn not_found(&mut self) {
+        let arrived = self.arrived.drain(..).map(|(_, reply, _)| reply);
+        for reply in arrived.chain(std::mem::take(&mut self.open).into_values()) {
+            reply.send(Err(Refusal::NotFound));
+        }
+    }
+
+    fn dismiss_open(&mut self) {
+        for reply in std::mem::take(&mut self.open).into_values() {
+            reply.send(Ok(None));
+        }
+    }
+}
