@@ -25,6 +25,8 @@ export class Holds {
   #fresh = new Map<number, Result>()
   /** The results that the server has received, and cannot apply yet. */
   #deferred = new Map<number, Result>()
+  /** The results that rely on a fenced output. */
+  #withOutput = new WeakSet<Result>()
 
   constructor(slots: number) {
     this.#slots = slots
@@ -93,7 +95,8 @@ export class Holds {
   }
 
   /** @param handlerMs the time that a successful handler has taken */
-  finish(result: Result, handlerMs = Infinity) {
+  finish(result: Result, hasOutput: boolean, handlerMs = Infinity) {
+    if (hasOutput) this.#withOutput.add(result)
     this.#running.delete(result.fence)
     this.#fresh.set(result.fence, result)
     this.#ahead = handlerMs <= QUICK_MS ? Math.min(this.#ahead + 1, MAX_AHEAD) : this.#ahead >> 1
@@ -107,6 +110,17 @@ export class Holds {
       this.#fresh.set(fence, { fence })
       this.#ahead >>= 1
     }
+  }
+
+  /**
+   * Notes that the lease has ended. The server may return from a backup, with a hold but without the
+   * end of its output. The next attempt completes that, and stores nothing twice.
+   */
+  expire() {
+    this.returnOverdue(Infinity)
+    for (const results of [this.#fresh, this.#deferred])
+      for (const [fence, result] of results)
+        if (result.offset && this.#withOutput.has(result)) results.set(fence, { fence })
   }
 
   /** Notes that the server has no work. The next handlers may be slow. */

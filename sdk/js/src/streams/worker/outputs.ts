@@ -4,9 +4,8 @@ import { nameOf, parseUrl } from "../../core/credentials.ts"
 import { Failure } from "../../core/failure.ts"
 import type { Status } from "../types.ts"
 import type { Fence } from "../writer/claim.ts"
-import type { Writer } from "../writer/types.ts"
 import type { Settings } from "./settings.ts"
-import type { OutputOptions } from "./types.ts"
+import type { OutputOptions, OutputWriter } from "./types.ts"
 
 const open = async (url: string, options: object, fence: Fence) =>
   (await import("../writer/open.ts")).open(url, options, fence)
@@ -17,7 +16,7 @@ export class Outputs {
   #fence
   #ended = new AbortController()
   /** By URL. A second writer of the same producer would supersede the first. */
-  #writers = new Map<string, Promise<Writer<any>>>()
+  #writers = new Map<string, Promise<OutputWriter<any>>>()
 
   constructor(settings: Settings, producer: string, fence: Fence) {
     this.#settings = settings
@@ -33,11 +32,9 @@ export class Outputs {
     const { access, origin } = this.#settings
     const inherited = new URL(url).origin === origin ? access : {}
     const own = { name: this.#producer, signal: this.#ended.signal }
-    const writer = open(
-      url,
-      { ...inherited, onStatus: this.#report, ...options, ...own },
-      this.#fence,
-    )
+    const all = { ...inherited, onStatus: this.#report, ...options, ...own }
+    // With a fence, the count is always known.
+    const writer = open(url, all, this.#fence) as Promise<OutputWriter<any>>
     this.#writers.set(key, writer)
     // It has accepted no message, so the handler may try again, or do without it.
     writer.catch(() => this.#writers.delete(key))

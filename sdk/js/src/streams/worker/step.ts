@@ -41,6 +41,10 @@ export class Step {
     this.#worker = worker
   }
 
+  get hasOutput() {
+    return this.#outputs !== undefined
+  }
+
   abort(reason: unknown) {
     this.#isAborted = true
     // The writers end first, so that no listener of the handler can still append.

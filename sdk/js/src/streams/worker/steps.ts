@@ -80,7 +80,7 @@ export class Steps {
     this.#running.set(grant.fence, step)
     const result = await step.run()
     this.#running.delete(grant.fence)
-    this.#holds.finish(result, step.handlerMs)
+    this.#holds.finish(result, step.hasOutput, step.handlerMs)
     this.#fillSlots()
     this.#onChange()
   }
@@ -103,7 +103,7 @@ export class Steps {
     if (this.#holds.isEmpty) return
     const failure = lossOf("the lease was not extended in time")
     this.#worker.settings.report(failure)
-    this.#holds.returnOverdue(Infinity)
+    this.#holds.expire()
     this.abortAll(new StreamError(failure))
     this.#onChange()
   }

@@ -15,10 +15,16 @@ export interface WorkBatch<Message = unknown> extends Batch<Message> {
 }
 
 /**
- * The options of a handler's `openWriter`. `headers`, `credentials`, `fetch` default to those of the
+ * The options of a handler's `openWriter`. `headers`, `credentials` and `fetch` default to those of the
  * worker, if the output has the origin of the subscription.
  */
 export type OutputOptions = Omit<WriterOptions, "name" | "signal">
+
+/** The writer of a handler's output. */
+export interface OutputWriter<Message = unknown> extends Writer<Message> {
+  /** The number of `append` calls that all attempts at this input message have stored. */
+  readonly count: number
+}
 
 /** The third argument of a handler. It belongs to one attempt at one batch. */
 export interface WorkContext {
@@ -41,7 +47,7 @@ export interface WorkContext {
   openWriter: <Message = unknown>(
     url: string | URL,
     options?: OutputOptions,
-  ) => Promise<Writer<Message> & { readonly count: number }>
+  ) => Promise<OutputWriter<Message>>
 }
 
 /** Processes a batch of the stream with this name. It must not be a generator. */

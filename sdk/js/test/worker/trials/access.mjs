@@ -65,7 +65,7 @@ trial("a subscription with wakes serves the protocol's workers in turn", async (
   const release = `__ds/subscriptions/${site.id}/release`
   await site.request("POST", release, { wake_id, generation }, { authorization: `Bearer ${token}` })
   await worker.until("begin")
-  assert.equal((await site.claim()).code, "already_claimed")
+  assert.equal((await site.claim()).error?.code, "ALREADY_CLAIMED")
   open()
   await site.finish(worker)
 })

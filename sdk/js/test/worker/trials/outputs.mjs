@@ -3,7 +3,17 @@
 import assert from "node:assert/strict"
 import { setTimeout as sleep } from "node:timers/promises"
 import { patiently, proxy } from "../../kit/index.mjs"
-import { FOR_EVER, allOf, attemptsOf, newGate, range, refuse, trial } from "../site.mjs"
+import {
+  FOR_EVER,
+  allOf,
+  attemptsOf,
+  hasResults,
+  newGate,
+  range,
+  refuse,
+  trial,
+  trialWithOwnServer,
+} from "../site.mjs"
 
 const single = true
 
@@ -21,7 +31,7 @@ const untilStored = (site, job, count) =>
   patiently(`${count} tokens of ${job}`, async () => (await site.output(job)).length >= count)
 
 /** Whether a request carries a token, alone or in a batch of appends. */
-const isAppend = ({ body, isBatch }) => isBatch || body.includes('"by"')
+const isAppend = ({ body, isBatch }) => isBatch || body.includes('"i"')
 
 trial("an output continues after a failure, and counts anew for each message", async (site) => {
   const worker = await site.start({ single, retryPause: 1 })
@@ -129,6 +139,27 @@ trial("a worker that wakes after its lease cannot write or disturb", async (site
   assert.deepEqual(await writersOf(site, "writing"), ["zombie", "zombie", "next", "next"])
   assert.deepEqual(await writersOf(site, "thinking"), ["next", "next", "next", "next"])
   assert.deepEqual([next.all("begin").length, allOf([zombie, next], "failed")], [2, []])
+})
+
+trialWithOwnServer("an output that a restore has shortened is completed", async (site, context) => {
+  const { gate, open } = newGate()
+  let isCut = false
+  const via = await proxy(context, site.server, (request, response) => {
+    return (isCut ||= hasResults(request)) && response.destroy()
+  })
+  const worker = await site.start({ via, single, lease: 5000, retryPause: 1 })
+  await site.send("PUT", "a", [jobAround(site, "a", { gate })])
+  await untilStored(site, "a", 2)
+  const restore = await site.backUp()
+  open()
+  await patiently("the result", () => isCut)
+  // The restored server knows the hold, and would accept the result of the lost tokens.
+  await site.server.kill()
+  await sleep(5000)
+  await restore()
+  via.intercept = () => false
+  await site.finish(worker)
+  assert.deepEqual(await tokensOf(site, "a"), exact(1))
 })
 
 trial("a writer confirms its hold between the two steps of its claim", async (site, context) => {
