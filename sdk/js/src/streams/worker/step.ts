@@ -55,17 +55,14 @@ export class Step {
   /** Resolves when the handler has ended. Never rejects. */
   async run(): Promise<Result> {
     const { fence } = this.#grant
-    try {
-      const offset = await this.#advance()
-      // After an abort, a return proves nothing: handlers leave their loops, and the SDKs of models
-      // end their streams without an exception.
-      return this.#isAborted ? { fence } : { fence, offset }
-    } catch (error) {
-      return this.#isAborted ? { fence } : { fence, error: this.#fail(streamErrorOf(error)) }
-    } finally {
-      this.#hasEnded = true
-      this.#outputs?.end(endOfAttempt())
-    }
+    const outcome = await this.#advance().catch((error: unknown) => ({ error }))
+    this.#hasEnded = true
+    this.#outputs?.end(endOfAttempt())
+    // After an abort, a return proves nothing: handlers leave their loops, and the SDKs of models end
+    // their streams without an exception.
+    if (this.#isAborted) return { fence }
+    if (typeof outcome === "string") return { fence, offset: outcome }
+    return { fence, error: this.#fail(streamErrorOf(outcome.error)) }
   }
 
   /** Returns the offset up to which the stream is done. */
