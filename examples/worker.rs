@@ -1,10 +1,8 @@
-//! A worker of a pull-wake subscription: it claims work and acknowledges its progress.
+//! A worker of a pull-wake subscription: it handles new data, and shares that with other workers.
 //!
 //! `cargo run --example worker` works for the subscription `resize` of a server on port 4437.
 //! Without that subscription it starts a server in the same process; the worker is the same.
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
-
-use std::time::Duration;
 
 use streamkeeper::Streamkeeper;
 use streamkeeper_client::subscriptions::WorkerExit;
@@ -33,18 +31,18 @@ async fn embedded() -> Result<(Streamkeeper, Client), Error> {
 }
 
 async fn demo(client: &Client) -> Result<Vec<String>, Error> {
-    client.stream("wakes").create().content_type("application/json").await?;
-    let spec = SubscriptionSpec::pull_wake("wakes").pattern("jobs/*").lease(Duration::from_secs(5));
-    client.subscription("resize").create(&spec).await?;
     let job = client.stream("jobs/1");
     job.create().content_type("text/plain").await?;
     job.append("cat.png\n").await?;
     job.append("dog.png\n").await?;
+    // `from` delivers the jobs that are already there.
+    let spec = SubscriptionSpec::workers().pattern("jobs/*").from("-1");
+    client.subscription("resize").create(&spec).await?;
     work(client, 2).await
 }
 
-/// Works until `jobs` jobs are done, or until SIGTERM or Ctrl-C. It then releases its claim, so that
-/// another worker can continue at once.
+/// Works until `jobs` jobs are done, or until SIGTERM or Ctrl-C. It then returns its unfinished
+/// work, so that another worker can continue at once.
 async fn work(client: &Client, jobs: usize) -> Result<Vec<String>, Error> {
     let (resized, mut done) = watch::channel(Vec::new());
     let signal = shutdown_signal();

@@ -23,7 +23,7 @@ const EXAMPLES: &[(&str, [&str; 2])] = &[
     (
         "sub create",
         [
-            "sub create mail --pattern 'orders/*' --wake-stream wakes/mail",
+            "sub create mail --pattern 'orders/*' --from -1",
             "sub create mail --stream orders --webhook https://app.example/hook",
         ],
     ),

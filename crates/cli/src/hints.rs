@@ -113,8 +113,8 @@ const FLAGS: &[(&[&str], &[&str], &str)] = &[
     ),
     (
         &["sub"],
-        &["<--wake-stream <STREAM>|--webhook <URL>>"],
-        "streamkeeper sub create mail --pattern 'orders/*' --wake-stream wakes",
+        &["<--pattern <PATTERN>|--stream <STREAM>>"],
+        "streamkeeper sub create mail --pattern 'orders/*'",
     ),
     (&["serve", ""], &["--port", "-p"], "to choose a port, use --listen 127.0.0.1:4440"),
     (
@@ -260,7 +260,7 @@ mod tests {
             ("list --server a", "--url localhost:4437"),
             ("head a --token b", "STREAM_AUTH"),
             ("sign http://a/v1/stream/b", "key create --sign"),
-            ("sub create mail", "--wake-stream wakes"),
+            ("sub create mail", "--pattern 'orders/*'"),
             ("publish a b", "streamkeeper append STREAM TEXT"),
             ("export data", "streamkeeper log export"),
             (":80", "--listen 127.0.0.1:80"),

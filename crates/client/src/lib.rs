@@ -1,4 +1,5 @@
-//! A client for the Durable Streams protocol. It works with any server that implements it.
+//! A client for the Durable Streams protocol. It works with any server that implements it,
+//! except for [`Worker`], which needs Streamkeeper.
 //!
 //! # Choose a reader
 //!
@@ -8,7 +9,7 @@
 //! | follow one stream | [`Stream::follow`] | ends with `Gone`, unless you set `skip_ahead` | ends with `Deleted`, or `Replaced` if the name is in use again | retries like `read`, and continues at its offset |
 //! | follow many streams | [`Client::follow_many`] | reports `Trimmed`, and continues | reports `Deleted`, and continues | like `follow` |
 //! | process one stream | [`Consumer`] | like `follow`; it calls `handle_gap` before it skips | ends | keeps retrying. If your program crashes, it continues at the stored offset |
-//! | share the streams of a subscription among processes | [`Worker`] | reports `Skipped`, and continues | continues with the other streams | keeps retrying. If your program crashes, the unacknowledged batch is repeated |
+//! | share the streams of a subscription among processes | [`Worker`] | reports `Skipped`, and continues | reports `Skipped` if data was pending, and continues | keeps retrying. If your program crashes, the unacknowledged batch is repeated |
 //!
 //! You need the other readers only for special forms, such as one long-poll
 //! ([`Stream::read_or_wait`]) or an `AsyncRead` ([`Stream::read_raw`]).

@@ -24,6 +24,8 @@ pub use append::{Append, Appended};
 pub use create::{Create, Created, RetentionLimits};
 pub use erase::Erased;
 pub use metadata::Metadata;
+#[cfg(feature = "json")]
+pub(crate) use read::ReadPage;
 pub use trim::Trimmed;
 
 use crate::request::Call;

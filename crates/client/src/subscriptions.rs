@@ -24,7 +24,7 @@ pub use worker::{Worker, WorkerEvent, WorkerExit};
 use crate::error::BufferedResponse;
 use crate::request::Call;
 use crate::transport::Expected;
-use crate::{Client, RequestError, RetryPolicy, Stream};
+use crate::{Client, RequestError, RetryPolicy, Stream, StreamOffset};
 
 /// A handle for one subscription. Nothing is sent until an operation is awaited.
 ///
@@ -55,8 +55,8 @@ pub struct Subscription {
 enum Delivery {
     /// The server sends each wake to this URL.
     Webhook { url: String },
-    /// The server appends each wake to this stream, and workers claim it. The stream must exist.
-    PullWake { wake_stream: String },
+    /// Workers ask for work. The server also appends each wake to this stream, which must exist.
+    PullWake { wake_stream: Option<String> },
 }
 
 /// The configuration of a subscription. It needs a pattern or at least one stream.
@@ -69,8 +69,7 @@ enum Delivery {
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use streamkeeper_client::SubscriptionSpec;
 ///
-/// client.stream("wakes").create().content_type("application/json").await?;
-/// let spec = SubscriptionSpec::pull_wake("wakes").pattern("images/*");
+/// let spec = SubscriptionSpec::workers().pattern("images/*").from("-1");
 /// let info = client.subscription("resize").create(&spec).await?;
 /// assert_eq!(info.pattern.as_deref(), Some("images/*"));
 /// # Ok(())
@@ -83,12 +82,20 @@ pub struct SubscriptionSpec {
     streams: Vec<String>,
     lease: Option<Duration>,
     description: Option<String>,
+    from: Option<StreamOffset>,
 }
 
 impl SubscriptionSpec {
-    /// A subscription that appends wakes to `wake_stream`, for workers that claim them.
+    /// A pull-wake subscription without a wake stream, which a [`Worker`] does not need. Only
+    /// Streamkeeper accepts it.
+    pub fn workers() -> Self {
+        Self::new(Delivery::PullWake { wake_stream: None })
+    }
+
+    /// A subscription that also appends wakes to `wake_stream`, for programs that
+    /// [`claim`](Subscription::claim) them.
     pub fn pull_wake(wake_stream: impl Into<String>) -> Self {
-        Self::new(Delivery::PullWake { wake_stream: wake_stream.into() })
+        Self::new(Delivery::PullWake { wake_stream: Some(wake_stream.into()) })
     }
 
     /// A subscription that sends wakes to `url`.
@@ -97,7 +104,14 @@ impl SubscriptionSpec {
     }
 
     fn new(delivery: Delivery) -> Self {
-        Self { delivery, pattern: None, streams: Vec::new(), lease: None, description: None }
+        Self {
+            delivery,
+            pattern: None,
+            streams: Vec::new(),
+            lease: None,
+            description: None,
+            from: None,
+        }
     }
 
     /// Includes all streams whose paths match: `*` matches one segment, `**` any number of
@@ -115,7 +129,17 @@ impl SubscriptionSpec {
         self
     }
 
-    /// Time after which a silent worker loses its claim. Default: 30 s; from 1 s to 10 min.
+    /// The start in streams that already contain data: `"-1"` delivers that data, and `"now"` skips
+    /// it. Without this choice, Streamkeeper creates the subscription only if there is no such data.
+    /// It has no effect on an existing subscription. Other servers always skip the data.
+    #[must_use]
+    pub fn from(mut self, offset: impl Into<StreamOffset>) -> Self {
+        self.from = Some(offset.into());
+        self
+    }
+
+    /// Time after which a silent worker loses its work, unless it has its own
+    /// [`lease`](Worker::lease). Default: 30 s; from 1 s to 10 min.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = Some(lease);
@@ -132,7 +156,7 @@ impl SubscriptionSpec {
     fn wire(&self) -> wire::CreateBody<'_> {
         let (kind, webhook, wake_stream) = match &self.delivery {
             Delivery::Webhook { url } => ("webhook", Some(wire::WebhookBody { url }), None),
-            Delivery::PullWake { wake_stream } => ("pull-wake", None, Some(wake_stream.as_str())),
+            Delivery::PullWake { wake_stream } => ("pull-wake", None, wake_stream.as_deref()),
         };
         wire::CreateBody {
             kind,
@@ -142,6 +166,7 @@ impl SubscriptionSpec {
             wake_stream,
             lease_ttl_ms: self.lease.map(|lease| lease.as_millis()),
             description: self.description.as_deref(),
+            from: self.from.as_ref().map_or("empty", StreamOffset::as_str),
         }
     }
 }
@@ -164,7 +189,8 @@ impl Subscription {
     /// # Errors
     ///
     /// It exists with another configuration, the server rejects the configuration, or the request
-    /// failed.
+    /// failed. If matching streams contain data and `spec` has no [`from`](SubscriptionSpec::from),
+    /// the error is a [`Conflict`](SubscriptionError::Conflict) with the code `from_required`.
     pub async fn create(
         &self,
         spec: &SubscriptionSpec,
@@ -225,7 +251,7 @@ impl Subscription {
         Ok(Lease::new(self.clone(), claimed))
     }
 
-    /// Returns a worker that claims and processes work continuously.
+    /// Returns a worker that processes work continuously. Several workers may have the same name.
     pub fn worker(&self, name: impl Into<String>) -> Worker {
         Worker::new(self.clone(), name.into())
     }

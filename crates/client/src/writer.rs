@@ -6,6 +6,7 @@
 mod builder;
 mod driver;
 mod error;
+mod fence;
 mod item;
 mod machine;
 mod notes;
@@ -25,6 +26,8 @@ use tokio::sync::oneshot;
 pub use builder::WriterBuilder;
 use driver::Shared;
 pub use error::{Unwritten, WriterError};
+#[cfg(feature = "json")]
+pub(crate) use fence::Fence;
 
 use crate::{InvalidOption, Stream, StreamError, StreamOffset};
 
@@ -261,7 +264,8 @@ impl Writer {
 
     /// The number of items that writers of this name have stored in the stream, including this
     /// writer's confirmed ones. A restarted job can continue there. The first call claims the name,
-    /// and so stops an earlier writer.
+    /// and so stops an earlier writer. A worker's writer counts only the items for its
+    /// input message.
     ///
     /// `None` if the writer is temporary or has a chosen epoch, if the name has ever written
     /// without a count, or if the server keeps none.
@@ -331,6 +335,13 @@ impl Writer {
     /// Binds the writer now instead of with its first item.
     pub(crate) async fn bind(&self) -> Result<(), StreamError> {
         self.shared.bind().await.map(drop)
+    }
+
+    /// Ends the writer without sending its unconfirmed items.
+    #[cfg(feature = "json")]
+    pub(crate) fn discard(&self) {
+        self.shared.end(WriterError::Stopped);
+        self.shared.stop_taking();
     }
 }
 

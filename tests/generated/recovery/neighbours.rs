@@ -162,10 +162,9 @@ async fn start(keeper: &Streamkeeper, program: Program) {
         }
         Reader::Group => drop(spawn(program.follow(keeper.clone()))),
         Reader::Worker => {
-            keeper.create("wakes", CreateRequest::json()).await.unwrap();
             let service = StreamService::open(keeper.clone(), HttpConfig::default());
             let jobs = Client::embedded(service).unwrap().subscription("jobs");
-            jobs.create(&SubscriptionSpec::pull_wake("wakes").pattern("s/*")).await.unwrap();
+            jobs.create(&SubscriptionSpec::workers().pattern("s/*").from("now")).await.unwrap();
             let handle = async move |item: &WorkItem, batch: &DataBatch| {
                 program.handle(&item.path, &batch.items()?).await
             };

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use rand::RngExt;
-use streamkeeper::CreateRequest;
 use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{Client, DataBatch, SubscriptionSpec};
@@ -37,17 +36,16 @@ async fn worked(case: Case, faults: Arc<Faults>) {
     let env = Environment::start(&case, faults, &[BAD, GOOD], Feed::Late).await;
     let service = StreamService::open(env.keeper.clone(), HttpConfig::default());
     let direct = Client::embedded(service).unwrap();
-    env.keeper.create("wakes", CreateRequest::json()).await.unwrap();
-    let spec = SubscriptionSpec::pull_wake("wakes").pattern("jobs/*").lease(LEASE);
+    let spec = SubscriptionSpec::workers().pattern("jobs/*").lease(LEASE);
     direct.subscription("jobs").create(&spec).await.unwrap();
     env.ledger(GOOD).due_from(FIRST);
     env.add_unused_stream(&case, "jobs/unused").await;
 
     let has_rival = case.random().random();
     let has_outage = case.plan.count(OUTAGES) > 0;
-    // An acknowledgement is lost only if its worker ends, or loses its lease to the rival.
+    // An acknowledgement is lost only if its worker ends, or if an outage outlasts the lease.
     let is_stopped = case.plan.count(&[Fault::KillSubject]) > 0;
-    let may_repeat = (has_rival && has_outage) || (is_stopped && case.plan.at_steps.len() > 1);
+    let may_repeat = has_outage || (is_stopped && case.plan.at_steps.len() > 1);
     let program = Program { case: &case, env: &env, may_repeat };
     let client = network::client(&case, &env, HttpConfig::default());
     let restarting = async {

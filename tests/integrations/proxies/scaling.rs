@@ -77,7 +77,7 @@ async fn a_second_group_works_beside_the_first_server() {
         let line = first_line(url, "tail --prefix users/").await;
         assert!(line.contains(&jobs), "{line}");
 
-        output(url, "sub create jobs --pattern users/*/jobs --wake-stream wakes").await;
+        output(url, "sub create jobs --pattern users/*/jobs --from now").await;
         output(url, &format!("append {jobs} --json 2")).await;
         let line = first_line(url, "sub work jobs -- sed -n s/$/\\n/p").await;
         assert_eq!(line, "[2]");

@@ -390,9 +390,11 @@ impl From<WorkerExit> for Failure {
     fn from(exit: WorkerExit) -> Self {
         match exit {
             WorkerExit::Subscription(error) => error.into(),
-            WorkerExit::WakeStream(error) => {
-                Self::from(error).after("the wake stream cannot be read")
-            }
+            WorkerExit::NoHolds { context, .. } => Self::general(format!(
+                "{}: the server does not support holds, which `sub work` needs. Upgrade it to \
+                 Streamkeeper 0.3 or later",
+                context.url
+            )),
             exit => Self::general(exit),
         }
     }
@@ -414,6 +416,13 @@ impl From<SubscriptionError> for Failure {
                 ),
                 "Otherwise check --url",
             ),
+            SubscriptionError::Conflict { context, code: Some(code), .. }
+                if code == "from_required" =>
+            {
+                let url = context.url;
+                Self::new(Code::Conflict, format!("{url}: matching streams already contain data"))
+                    .then("Add --from -1 to deliver that data, or --from now to skip it")
+            }
             SubscriptionError::Conflict { context, detail, .. } => Self::new(
                 Code::Conflict,
                 format!(

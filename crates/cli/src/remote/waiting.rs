@@ -137,8 +137,10 @@ impl Transport for ReportingTransport {
     ) -> BoxFuture<'static, Result<Response<TransportBody>, TransportError>> {
         let uri = request.uri();
         let server = server(uri);
-        // A live read waits for data, and a large body takes its time.
+        let is_work = uri.path().contains("/__ds/subscriptions/") && uri.path().ends_with("/work");
+        // A live read and a worker wait for data, and a large body takes its time.
         let may_take_long = uri.query().is_some_and(|query| query.contains("live="))
+            || is_work
             || request.body().len() > LARGE;
         let sent = self.inner.send(request);
         let outage_reporter = self.outage_reporter.clone();

@@ -3,8 +3,6 @@
 mod process_group;
 mod work;
 
-use std::num::NonZeroUsize;
-
 use clap::{ArgGroup, Args, Subcommand};
 use futures::TryStreamExt;
 use serde_json::json;
@@ -60,51 +58,14 @@ enum Action {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Wait for work, and run a command for each batch of data
-    ///
-    /// The command receives the data on standard input. STREAM_PATH contains the stream's name, and
-    /// STREAM_START_OFFSET and STREAM_NEXT_OFFSET the offsets before and after the data. If the
-    /// command exits with 0, the data is acknowledged. Otherwise other streams continue, and the
-    /// command runs again after 1 s to 60 s, here or at another worker. It then receives the data
-    /// from the same start offset, including newer data.
-    ///
-    /// At Ctrl-C or SIGTERM, the worker sends SIGTERM to the command and its child processes, kills
-    /// them after 5 s, and releases the work without acknowledging it. They are killed at once if
-    /// the worker dies or loses its lease, and so are the children of a failed command. The
-    /// background processes of a successful command continue, even after the worker has ended.
-    ///
-    /// The command runs in its own process group, so it cannot read from the terminal. It also
-    /// continues if you suspend the worker with Ctrl-Z or SIGSTOP. Once the lease ends, another
-    /// worker can then run the same job at the same time.
-    Work {
-        /// Name of the subscription
-        id: String,
-        /// Name of this worker
-        #[arg(long, value_name = "NAME", default_value = "streamkeeper-cli")]
-        worker: String,
-        /// Number of streams for which the command runs at the same time. The batches of one
-        /// stream always run in order
-        #[arg(long, value_name = "COUNT", default_value = "1")]
-        concurrency: NonZeroUsize,
-        #[command(flatten)]
-        connection: Connection,
-        /// The command and its arguments. It receives the data on standard input, and the variables
-        /// STREAM_PATH, STREAM_START_OFFSET and STREAM_NEXT_OFFSET
-        #[arg(
-            required = true,
-            trailing_var_arg = true,
-            value_name = "COMMAND",
-            help_heading = None::<&str>
-        )]
-        command: Vec<String>,
-    },
+    Work(work::Work),
 }
 
 /// Create a subscription, or confirm that it exists with the same configuration
 #[derive(Debug, Args)]
 #[command(
     group = ArgGroup::new("streams").required(true).multiple(true),
-    group = ArgGroup::new("wake").required(true),
+    group = ArgGroup::new("wake"),
 )]
 struct Create {
     /// Name of the subscription
@@ -115,14 +76,19 @@ struct Create {
     /// A stream; may be repeated
     #[arg(long, value_name = "STREAM", group = "streams")]
     stream: Vec<String>,
-    /// Stream that announces wakes; created if it does not exist, as JSON with a limit of
-    /// 1,000 messages
+    /// Start in streams that already contain data: -1 delivers that data, and now skips it.
+    /// Required if there is such data
+    #[arg(long, value_name = "OFFSET", value_parser = ["-1", "now"], allow_negative_numbers = true)]
+    from: Option<String>,
+    /// Stream that announces wakes, for workers that only know the protocol; created if it does not
+    /// exist, as JSON with a limit of 1,000 messages
     #[arg(long, value_name = "STREAM", group = "wake")]
     wake_stream: Option<String>,
-    /// Post wakes to this URL instead
+    /// Post wakes to this URL, instead of waiting for workers
     #[arg(long, value_name = "URL", group = "wake")]
     webhook: Option<String>,
-    /// Time after which a silent worker's work goes to another worker. Default: the server's, 30s
+    /// Time after which a silent worker's work goes to another worker. Default: the server's, 30s.
+    /// A worker can choose its own
     #[arg(long, value_name = "TIME")]
     lease: Option<humantime::Duration>,
     #[command(flatten)]
@@ -140,9 +106,7 @@ impl Sub {
             }
             Action::List { prefix, connection } => list(&prefix, &connection).await,
             Action::Delete { id, connection } => delete(&connection.client()?, &id).await,
-            Action::Work { id, worker, concurrency, connection, command } => {
-                work::run(&connection.worker_client()?, &id, worker, concurrency, &command).await
-            }
+            Action::Work(work) => work.run().await,
         }
     }
 }
@@ -155,10 +119,13 @@ impl Create {
         let mut spec = match (&wakes, &self.webhook) {
             (Some(wakes), _) => SubscriptionSpec::pull_wake(wakes),
             (None, Some(url)) => SubscriptionSpec::webhook(url),
-            (None, None) => return Err(Failure::usage("--wake-stream or --webhook")),
+            (None, None) => SubscriptionSpec::workers(),
         };
         if let Some(pattern) = &self.pattern {
             spec = spec.pattern(pattern);
+        }
+        if let Some(from) = &self.from {
+            spec = spec.from(from.as_str());
         }
         if let Some(lease) = self.lease {
             spec = spec.lease(*lease);

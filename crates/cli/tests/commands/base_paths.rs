@@ -61,7 +61,7 @@ fn a_prefix_with_dots_matches_nothing_and_stays_below_the_url() {
 fn only_commands_that_keep_running_wait_long_for_their_server() {
     let server = Server::in_memory(&[]);
     server.does(&["append", "logs/a", "--json", "1"]);
-    server.does(&["sub", "create", "logs", "--pattern", "logs/*", "--wake-stream", "wakes"]);
+    server.does(&["sub", "create", "logs", "--pattern", "logs/*", "--from", "now"]);
     server.does(&["append", "logs/a", "2"]);
     let proxy = Proxy::start(&server.url);
     proxy.set(|_| Some(("502 Bad Gateway", "text/plain", "")));

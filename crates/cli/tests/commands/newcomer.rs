@@ -153,7 +153,7 @@ fn errors_name_the_cause_and_the_next_step() {
             2,
             &["--format and --output json exclude each other"],
         ),
-        (&["sub", "create", "x"], 2, &["--pattern", "--stream", "--wake-stream", "--webhook"]),
+        (&["sub", "create", "x"], 2, &["--pattern", "--stream"]),
         (&["sub", "show", "x"], 3, &["the subscription does not exist", "sub list"]),
     ] {
         let failed = server.run(arguments);

@@ -11,7 +11,7 @@ use crate::kit::client::{Recorder, Started, command, succeeded, text};
 /// A server with the subscription `s` for `in/*`.
 fn server() -> Server {
     let server = Server::in_memory(&[]);
-    server.does(&["sub", "create", "s", "--pattern", "in/*", "--wake-stream", "wakes"]);
+    server.does(&["sub", "create", "s", "--pattern", "in/*"]);
     server
 }
 
@@ -113,4 +113,44 @@ fn a_key_with_a_tenant_is_told_that_it_cannot_use_subscriptions() {
             assert!(text(&failed.stderr).contains(cause), "{failed:?}");
         }
     }
+}
+
+#[test]
+fn a_subscription_skips_existing_data_only_by_choice() {
+    let server = Server::in_memory(&[]);
+    server.does(&["append", "in/1", "--json", "1"]);
+    let refused = server.run(&["sub", "create", "s", "--pattern", "in/*"]);
+    let said = text(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(4), "{said}");
+    assert!(said.contains("--from -1") && said.contains("--from now"), "{said}");
+    server.does(&["sub", "create", "s", "--pattern", "in/*", "--from", "-1"]);
+    let (_worker, mut output) = work(&server, "cat; echo");
+    assert_eq!(next_line(&mut output), "[1]");
+}
+
+#[test]
+fn a_command_counts_the_attempts_at_a_single_message() {
+    let server = server();
+    for job in ["1", "2"] {
+        server.does(&["append", "in/1", "--json", job]);
+    }
+    let script = "job=$(cat); echo \"$job $STREAM_ATTEMPT\"; test \"$job$STREAM_ATTEMPT\" != [1]1";
+    let (_worker, mut output) = work_with(&server, &["--single"], script);
+    for expected in ["[1] 1", "[1] 2", "[2] 1"] {
+        assert_eq!(next_line(&mut output), expected);
+    }
+}
+
+#[test]
+fn a_stopped_worker_finishes_its_command_within_the_grace() {
+    let server = server();
+    for job in ["1", "2"] {
+        server.does(&["append", "in/1", "--json", job]);
+    }
+    let script = "cat; echo; kill $PPID; sleep 1; echo finished";
+    let (mut worker, output) = work_with(&server, &["--single", "--grace=10m"], script);
+    assert_eq!(rest(output), "[1]\nfinished\n");
+    assert!(worker.0.wait().expect("it ends").success());
+    let (_next, mut output) = work(&server, "cat; echo");
+    assert_eq!(next_line(&mut output), "[2]");
 }

@@ -144,7 +144,7 @@ impl Stream {
         ReadError::Items { context: self.call(Method::GET).context(), source }
     }
 
-    async fn read_page(&self, offset: &StreamOffset) -> Result<ReadPage, ReadError> {
+    pub(crate) async fn read_page(&self, offset: &StreamOffset) -> Result<ReadPage, ReadError> {
         self.page(&self.read_call(offset), offset).await
     }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use http::Method;
-use tokio::time::Instant;
 
 use super::wire::{AckBody, AckEntry, Acked, Claimed, ReleaseBody};
 use super::{Subscription, SubscriptionError, WorkItem};
@@ -133,11 +132,6 @@ impl Lease {
         let Claimed { wake_id, generation, token, .. } = &self.claimed;
         let body = ReleaseBody { wake_id, generation: *generation };
         self.subscription.post("/release", token, &body).await
-    }
-
-    /// See [`Client::note_silence`](crate::Client::note_silence).
-    pub(super) fn note_silence(&self, sent: Instant) {
-        self.subscription.client.note_silence(sent);
     }
 
     async fn send_acks(&self, acks: &[Ack], done: bool) -> Result<Acked, SubscriptionError> {

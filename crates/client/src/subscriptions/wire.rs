@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::worker::Outputs;
 use crate::StreamOffset;
 
 #[derive(Debug, Serialize)]
@@ -20,6 +21,7 @@ pub(super) struct CreateBody<'a> {
     pub(super) lease_ttl_ms: Option<u128>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) description: Option<&'a str>,
+    pub(super) from: &'a str,
 }
 
 #[derive(Debug, Serialize)]
@@ -73,7 +75,7 @@ pub(super) struct Claimed {
     pub(super) lease_ttl_ms: u64,
 }
 
-/// A stream in a wake, with its acknowledged offset and its end.
+/// A stream that a worker or a lease has received, with the offsets of its pending data.
 ///
 /// ```
 /// use streamkeeper_client::subscriptions::WorkItem;
@@ -93,10 +95,19 @@ pub struct WorkItem {
     /// The offset after the last acknowledged data.
     pub acked_offset: StreamOffset,
     #[serde(deserialize_with = "offset")]
-    /// The end of the stream when it was claimed.
+    /// The end of a worker's batch, or the end of the stream when a lease has claimed it.
     pub tail_offset: StreamOffset,
     /// Whether there is data between the two offsets.
     pub has_pending: bool,
+    /// 1, plus the failures and crashes of all workers at this offset. Always 1 in a lease.
+    #[serde(skip, default = "first_attempt")]
+    pub attempt: u32,
+    #[serde(skip)]
+    pub(super) outputs: Outputs,
+}
+
+fn first_attempt() -> u32 {
+    1
 }
 
 /// A subscription as described by the server.
@@ -171,6 +182,8 @@ pub struct SubscriptionLink {
     pub acked_offset: StreamOffset,
 }
 
-fn offset<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<StreamOffset, D::Error> {
+pub(super) fn offset<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<StreamOffset, D::Error> {
     String::deserialize(deserializer).map(StreamOffset::from)
 }

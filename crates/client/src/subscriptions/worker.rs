@@ -1,38 +1,57 @@
-//! A worker for a pull-wake subscription: claims work, extends the lease, and acknowledges.
+//! A worker for a pull-wake subscription. `docs/reference/holds.md` describes its requests.
 //!
-//! The server gives one lease for all streams of a subscription, and wakes the workers whenever
-//! work is pending and no lease is held. A worker repeats these steps (`run`):
+//! The server gives the next batch of a stream to one worker, as a *hold*, and remembers failures.
+//! So a worker keeps nothing about a stream whose hold has ended. Its loop (`run`) repeats these
+//! steps:
 //!
-//! 1. It claims the work, and extends the lease in the background (`heartbeat`).
-//! 2. It passes each batch to the handler, and queues its acknowledgement at once (`claim`).
-//! 3. It skips a stream that has failed until its pause has ended (`unfinished`).
-//! 4. It ends the lease. If no cursor has moved, it first waits for up to a second, because the
-//!    failing streams cause the next wake immediately.
+//! 1. It sends the request `work`, which carries results, extends all holds and receives new ones
+//!    (`link`, `exchange`).
+//! 2. It compares the response with what it knows, and cancels the work of lost holds (`holds`).
+//! 3. For each new hold, it calls a handler (`step`), and flushes the handler's writers (`outputs`).
 //!
-//! The handler never runs without a lease, and data is never acknowledged before it was handled or
+//! A handler never runs without a hold, and data is never acknowledged before it was handled or
 //! reported as skipped.
 
-mod claim;
 mod event;
-mod heartbeat;
+mod exchange;
+mod holds;
+mod link;
+mod outputs;
 mod run;
-mod unfinished;
+mod step;
+mod wire;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use streamkeeper_protocol::subscription::MAX_WAKE_STREAMS;
+use tokio::time::sleep;
 
 pub use self::event::WorkerEvent;
+pub(super) use self::outputs::Outputs;
 
 use self::event::EventListener;
-use self::run::Run;
+use self::wire::Settings;
 use super::{Subscription, SubscriptionError, WorkItem};
+use crate::random::Random;
 use crate::transport::BoxError;
-use crate::{DataBatch, ReadError};
+use crate::{DataBatch, RequestContext};
 
-/// Claims work continuously and passes it to a function, batch by batch.
+/// The most holds that the server grants to one worker.
+const MAX_CONCURRENCY: usize = 10_000;
+
+/// The part of a name that fits into a worker's id, beside its random digits.
+const MAX_NAME_BYTES: usize = 239;
+
+/// The range of the first pause that the server accepts.
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(1);
+const MAX_RETRY_PAUSE: Duration = Duration::from_hours(24);
+
+/// Passes the data of a subscription to a function, batch by batch. Any number of workers can share
+/// a subscription. Each stream is handled in order, by one worker at a time, and waits for no other
+/// stream while a handler is free.
+///
+/// It needs Streamkeeper 0.3 or later. With another server, use [`Subscription::claim`].
 ///
 /// ```
 /// use streamkeeper_client::SubscriptionSpec;
@@ -43,9 +62,8 @@ use crate::{DataBatch, ReadError};
 /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
-/// client.stream("wakes").create().content_type("application/json").await?;
 /// let subscription = client.subscription("resize-images");
-/// subscription.create(&SubscriptionSpec::pull_wake("wakes").pattern("images/*")).await?;
+/// subscription.create(&SubscriptionSpec::workers().pattern("images/*")).await?;
 /// client.stream("images/1").create().data("a cat").await?;
 ///
 /// let (done, all_done) = tokio::sync::oneshot::channel();
@@ -68,6 +86,11 @@ pub struct Worker {
     subscription: Subscription,
     name: String,
     retry_pause: Duration,
+    page_size: usize,
+    is_single: bool,
+    grace: Duration,
+    lease: Option<Duration>,
+    is_exclusive: bool,
     listener: Option<EventListener>,
 }
 
@@ -76,24 +99,28 @@ pub struct Worker {
 /// ```
 /// use streamkeeper_client::subscriptions::WorkerExit;
 ///
-/// let exit = WorkerExit::WakeStreamClosed;
-/// assert_eq!(exit.to_string(), "the wake stream was closed");
+/// let exit = WorkerExit::Stopped;
+/// assert_eq!(exit.to_string(), "the worker was stopped");
 /// ```
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WorkerExit {
-    /// The worker was stopped. Its claimed work was released.
+    /// The worker was stopped. It has returned its unfinished work.
     #[error("the worker was stopped")]
     Stopped,
-    /// An operation on the subscription failed.
+    /// The subscription is gone, or the server refuses the worker.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
-    /// The wake stream cannot be read.
-    #[error("the wake stream cannot be read: {0}")]
-    WakeStream(#[source] ReadError),
-    /// The wake stream was closed.
-    #[error("the wake stream was closed")]
-    WakeStreamClosed,
+    /// The server is not Streamkeeper 0.3 or later.
+    #[error(
+        "{context}: the server does not support holds, which a worker needs. Upgrade it to \
+         Streamkeeper 0.3 or later. With another server, use `Subscription::claim`"
+    )]
+    #[non_exhaustive]
+    NoHolds {
+        /// The refused request.
+        context: RequestContext,
+    },
     /// The subscription delivers by webhook, so there is nothing to claim.
     #[error("the subscription {0} delivers by webhook; only pull-wake subscriptions have workers")]
     NotPullWake(String),
@@ -101,13 +128,56 @@ pub enum WorkerExit {
 
 impl Worker {
     pub(super) fn new(subscription: Subscription, name: String) -> Self {
-        Self { subscription, name, retry_pause: Duration::from_secs(1), listener: None }
+        Self {
+            subscription,
+            name,
+            retry_pause: Duration::from_secs(1),
+            page_size: 64 << 10,
+            is_single: false,
+            grace: Duration::ZERO,
+            lease: None,
+            is_exclusive: false,
+            listener: None,
+        }
     }
 
-    /// Delay before the worker tries a failed stream again. It doubles with each further failure,
-    /// up to 60 s. Default: 1 s.
+    /// Passes one message in each batch. A repeated batch is then the same, so the handler can use
+    /// [`WorkItem::writer`], and can give up by its [`attempt`](WorkItem::attempt).
+    pub fn single(mut self) -> Self {
+        self.is_single = true;
+        self
+    }
+
+    /// Maximum bytes of a batch, unless one message is larger. Default: 64 KiB.
+    pub fn page_size(mut self, bytes: usize) -> Self {
+        self.page_size = bytes.max(1);
+        self
+    }
+
+    /// Time for which running calls may continue after a stop. The worker takes nothing new
+    /// meanwhile. Default: 0.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.grace = grace;
+        self
+    }
+
+    /// Time after which the streams of this worker go to others if it is silent, from 1 s to
+    /// 10 min. Running calls outlast an outage of half this time. Default: the subscription's.
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.lease = Some(lease);
+        self
+    }
+
+    /// Lets this worker work only while no other does, and the reverse.
+    pub fn exclusive(mut self) -> Self {
+        self.is_exclusive = true;
+        self
+    }
+
+    /// Delay before any worker tries a stream again that has failed at this one, from 1 ms to a
+    /// day. It doubles with each further failure, up to 60 s. Default: 1 s.
     pub fn retry_pause(mut self, pause: Duration) -> Self {
-        self.retry_pause = pause;
+        self.retry_pause = pause.clamp(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         self
     }
 
@@ -120,17 +190,18 @@ impl Worker {
     }
 
     /// Runs until the subscription is gone. `handle` receives the batches of each stream in order,
-    /// one at a time. A batch is acknowledged when `handle` returns `Ok`. The next stream does not
-    /// wait for that, so several streams share one request.
+    /// one at a time. A batch is acknowledged when `handle` returns `Ok`.
     ///
-    /// After an `Err`, the worker continues with other streams. This or another worker later reads
-    /// again from the same [`start_offset`](DataBatch::start_offset), so the repeated batch may
-    /// contain newer data as well.
+    /// After an `Err` or a panic, only that stream pauses. This or another worker later reads again
+    /// from the same [`start_offset`](DataBatch::start_offset). Without [`single`](Self::single),
+    /// the repeated batch may contain newer data as well.
     ///
     /// The lease is extended while `handle` runs, so `handle` must not block the thread. If the
     /// server does not extend the lease, the running call is dropped before another worker can
-    /// claim its work. A finished batch is handled again only if this worker ends, or another one
-    /// claims the batch, before the server receives the acknowledgement.
+    /// receive its stream. A finished batch is handled again only if its lease ends before the
+    /// server receives the acknowledgement.
+    ///
+    /// To spawn the worker, pass an `async move` closure that borrows nothing.
     pub async fn run<F>(self, handle: F) -> WorkerExit
     where
         F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
@@ -138,14 +209,17 @@ impl Worker {
         self.run_until(handle, std::future::pending()).await
     }
 
-    /// Like [`run`](Self::run), but stops when `stop` completes. A running call of `handle` is then
-    /// dropped and its work released, so that another worker can claim it before the lease ends.
-    /// Returns within 5 s, even if the server is unavailable.
+    /// Like [`run`](Self::run), but stops when `stop` completes. After the
+    /// [`grace`](Self::grace), a running call of `handle` is dropped, and another worker receives its
+    /// batch at once. Returns within 5 s of that, even if the server is unavailable.
+    ///
+    /// `handle` must not watch `stop` itself: an `Ok` during the grace acknowledges the batch.
     pub async fn run_until<F>(self, handle: F, stop: impl Future<Output = ()>) -> WorkerExit
     where
         F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
     {
-        Run::new(self, vec![handle]).until(stop).await
+        let grace = after(self.grace);
+        run::run(self, vec![handle], stop, grace).await
     }
 
     /// Like [`run_until`](Self::run_until), but calls `handle` for up to `concurrency` streams at
@@ -159,8 +233,39 @@ impl Worker {
     where
         F: AsyncFn(&WorkItem, &DataBatch) -> Result<(), BoxError> + Clone,
     {
-        let handlers = vec![handle; concurrency.get().min(MAX_WAKE_STREAMS)];
-        Run::new(self, handlers).until(stop).await
+        let grace = after(self.grace);
+        self.run_with_grace(concurrency, handle, stop, grace).await
+    }
+
+    /// Like [`run_concurrently`](Self::run_concurrently), but the grace lasts until `grace`
+    /// completes, which is first polled after `stop`. For handlers that need time to be cancelled.
+    #[doc(hidden)]
+    pub async fn run_with_grace<F>(
+        self,
+        concurrency: NonZeroUsize,
+        handle: F,
+        stop: impl Future<Output = ()>,
+        grace: impl Future<Output = ()>,
+    ) -> WorkerExit
+    where
+        F: AsyncFn(&WorkItem, &DataBatch) -> Result<(), BoxError> + Clone,
+    {
+        let handlers = vec![handle; concurrency.get().min(MAX_CONCURRENCY)];
+        run::run(self, handlers, stop, grace).await
+    }
+
+    /// The settings of one run.
+    fn settings(&self) -> Settings {
+        let name = &self.name[..self.name.floor_char_boundary(MAX_NAME_BYTES)];
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        Settings {
+            // Not the client's generator: two clients may have the same seed.
+            worker: format!("{name}.{:016x}", Random::unpredictable().next()),
+            page_size: if self.is_single { 1 } else { self.page_size },
+            retry_pause_ms: millis(self.retry_pause),
+            exclusive: self.is_exclusive,
+            lease_ms: self.lease.map(millis),
+        }
     }
 
     fn report(&self, event: &WorkerEvent) {
@@ -171,12 +276,9 @@ impl Worker {
     }
 }
 
-impl WorkerExit {
-    fn is_transient(&self) -> bool {
-        match self {
-            Self::Subscription(error) => error.is_retryable(),
-            Self::WakeStream(error) => error.is_retryable(),
-            Self::Stopped | Self::WakeStreamClosed | Self::NotPullWake(_) => false,
-        }
+/// Waits for `time` after its first poll. Unlike a timer, it is ready at once if that is zero.
+async fn after(time: Duration) {
+    if !time.is_zero() {
+        sleep(time).await;
     }
 }

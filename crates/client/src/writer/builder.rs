@@ -55,6 +55,7 @@ impl WriterBuilder {
             epoch: None,
             auto_claim: false,
             replay: Replay::Nothing,
+            fence: None,
             limits: BatchLimits { max_items: 10_000, max_bytes: 1 << 20, max_in_flight: 5 },
             max_item_bytes: usize::MAX,
             linger: Duration::from_millis(5),
@@ -268,6 +269,12 @@ impl WriterBuilder {
         let endless = client.0.retry.clone().max_retries(None).max_elapsed(None);
         options.stream.client = client.with_retry(endless)?;
         Ok(driver::child_spec(id.into(), options))
+    }
+
+    /// Starts the writer of a worker's attempt, with the default options.
+    #[cfg(feature = "json")]
+    pub(crate) fn start_fenced(self, fence: super::Fence) -> Writer {
+        driver::start(Options { auto_claim: true, fence: Some(fence), ..self.options })
     }
 
     fn checked_options(self) -> Result<Options, InvalidOption> {

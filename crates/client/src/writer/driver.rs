@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use self::claim::Claim;
 #[cfg(feature = "ractor")]
 pub(super) use self::supervised::child_spec;
+use super::fence::Fence;
 use super::machine::{BatchLimits, BatchResult, Machine, Outcome};
 use super::notes::Replay;
 use super::open_batch::{Encoding, SealedBatch};
@@ -46,6 +47,7 @@ pub(super) struct Options {
     /// Whether the writer takes a later epoch if the server already knows `epoch`.
     pub(super) auto_claim: bool,
     pub(super) replay: Replay,
+    pub(super) fence: Option<Fence>,
     pub(super) limits: BatchLimits,
     pub(super) max_item_bytes: usize,
     pub(super) linger: Duration,

@@ -52,6 +52,9 @@ pub enum WriterError {
         /// The number of items that the name has stored.
         stored: u64,
     },
+    /// The output of a worker's handler cannot be fenced, so nothing was written.
+    #[error("the output cannot be fenced: {0}")]
+    Unfenced(&'static str),
     /// The task of the writer panicked, perhaps in a function of the caller, such as one that
     /// computes a header.
     #[error("the task of the writer panicked: {panic}{}", doubt(*outcome_unknown))]

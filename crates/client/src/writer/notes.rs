@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | `200` | a writer in any language | the name has stored 200 items |
 //! | `200:1c291ca3` | [`Replay::Verified`] | the name has stored 200 items with this [digest](Progress::add) |
+//! | `3:OFFSET` | a worker's fenced writer | the attempts at the input message that ends at this offset have stored 3 items |
 //! | `finished` | `append --producer` of 0.2.0 | the count is unknown, as with any other text |
 
 use crc_fast::{CrcAlgorithm, Digest};
@@ -78,6 +79,18 @@ impl Replay {
     }
 }
 
+/// Reads the note that a fenced claim has returned. Another input message has stored nothing of
+/// the output for this one.
+pub(super) fn stored_for(input_end: &str, note: Option<&str>) -> Progress {
+    let own = note.and_then(|note| note.split_once(':')).filter(|(_, end)| *end == input_end);
+    Replay::Nothing.stored(own.map(|(count, _)| count)).unwrap_or_default()
+}
+
+/// The note of a fenced writer's batch.
+pub(super) fn note_for(input_end: &str, stored: Progress, received: Progress) -> String {
+    format!("{}:{input_end}", Replay::Nothing.note(stored, received))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -103,6 +116,15 @@ mod tests {
             assert_eq!(job.stored(note), verified, "{note:?}");
         }
         assert_ne!(after(job, &["1", "23"]), after(job, &["12", "3"]));
+    }
+
+    #[test]
+    fn a_fenced_note_counts_only_for_its_input_message() {
+        let note = note_for("1_2", after(Replay::Nothing, &["1"]), after(Replay::Nothing, &["2"]));
+        assert_eq!(note, "2:1_2");
+        for (note, count) in [(Some(&*note), 2), (Some("2:1_3"), 0), (Some("2"), 0), (None, 0)] {
+            assert_eq!(stored_for("1_2", note).items, count, "{note:?}");
+        }
     }
 
     #[test]

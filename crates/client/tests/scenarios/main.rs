@@ -28,5 +28,6 @@ mod temporary;
 #[cfg(feature = "webhooks")]
 mod webhooks;
 mod worker_failures;
+mod worker_outputs;
 mod working;
 mod writing;

@@ -1,93 +1,19 @@
-//! A worker whose handler fails, whose server is unavailable, or whose data was removed. The tests
-//! run in paused time, and the server's clock moves only when a test moves it.
+//! A worker whose handler fails, whose server is unavailable, or whose data was removed.
 
 use std::assert_matches;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, pending};
+use futures::future::pending;
 use parking_lot::Mutex;
-use streamkeeper_client::subscriptions::{WorkerEvent, WorkerExit};
-use streamkeeper_client::transport::{ServiceTransport, TransportBody, TransportError};
-use streamkeeper_client::{Client, StreamOffset, SubscriptionSpec, Transport, Worker};
-use streamkeeper_http::{HttpConfig, StreamService};
+use streamkeeper_client::StreamOffset;
+use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
 use streamkeeper_testkit::spawn;
-use streamkeeper_testkit_http::{InProcess, Setup};
 use tokio::time::{Instant, sleep};
 
-const SECOND: Duration = Duration::from_secs(1);
-const LEASE: Duration = Duration::from_secs(30);
-
-/// The connection of the worker to its server.
-#[derive(Default)]
-struct Network {
-    is_down: AtomicBool,
-    claims: AtomicUsize,
-    acks: AtomicUsize,
-    /// A stream whose acknowledgements the server refuses.
-    refused: Mutex<Option<&'static str>>,
-}
-
-struct Unreliable(ServiceTransport<StreamService>, Arc<Network>);
-
-impl Transport for Unreliable {
-    fn send(
-        &self,
-        mut request: http::Request<Bytes>,
-    ) -> BoxFuture<'static, Result<http::Response<TransportBody>, TransportError>> {
-        if request.uri().path().ends_with("/claim") {
-            self.1.claims.fetch_add(1, Ordering::SeqCst);
-        }
-        if request.uri().path().ends_with("/ack") {
-            self.1.acks.fetch_add(1, Ordering::SeqCst);
-        }
-        if let Some(path) = *self.1.refused.lock() {
-            let body = String::from_utf8_lossy(request.body()).replace(path, "not/linked");
-            *request.body_mut() = body.into();
-        }
-        if self.1.is_down.load(Ordering::SeqCst) {
-            return Box::pin(async { Err(TransportError::not_sent("the network is down")) });
-        }
-        self.0.send(request)
-    }
-}
-
-/// A subscription for `jobs/*`, with a worker that is not running yet.
-struct Queue {
-    server: InProcess,
-    client: Client,
-    network: Arc<Network>,
-    worker: Worker,
-}
-
-impl Queue {
-    async fn new() -> Self {
-        let server = Setup { manual_clock: true, ..Setup::default() }.start().await;
-        let service = StreamService::open(server.keeper.clone(), HttpConfig::default());
-        let client = Client::embedded(service.clone()).unwrap();
-        client.stream("wakes").create().content_type("application/json").await.unwrap();
-        let spec = SubscriptionSpec::pull_wake("wakes").pattern("jobs/*").lease(LEASE);
-        client.subscription("jobs").create(&spec).await.unwrap();
-        let network = Arc::new(Network::default());
-        let transport = Unreliable(ServiceTransport::new(service), network.clone());
-        let remote = Client::builder("http://localhost").transport(transport).build().unwrap();
-        Self { server, client, network, worker: remote.subscription("jobs").worker("w") }
-    }
-
-    async fn add(&self, path: &str) {
-        self.client.stream(path).create().content_type("text/plain").data("a").await.unwrap();
-    }
-
-    async fn is_acknowledged(&self, path: &str) -> bool {
-        let end = self.client.stream(path).head().await.unwrap().next_offset;
-        let links = self.client.subscription("jobs").get().await.unwrap().streams;
-        links.iter().any(|link| link.path == path && link.acked_offset == end)
-    }
-}
+use crate::kit::queue::{LEASE, Queue, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_stream_backs_off_while_the_others_run_once() {
@@ -111,9 +37,9 @@ async fn a_failing_stream_backs_off_while_the_others_run_once() {
     };
     assert_eq!([times("jobs/a"), times("jobs/c")], [[0], [0]]);
     assert_eq!(times("jobs/bad"), [0, 1, 3, 7, 15, 31, 63, 123, 183]);
-    assert_matches!(times("jobs/late")[..], [100 | 101], "{:?}", times("jobs/late"));
-    let claims = queue.network.claims.load(Ordering::SeqCst);
-    assert!(claims < 220, "the worker spins: {claims} claims in 190 s");
+    assert_eq!(times("jobs/late"), [100]);
+    let requests = queue.network.works.load(Ordering::SeqCst);
+    assert!(requests < 80, "the worker spins: {requests} requests in 190 s");
 }
 
 #[tokio::test(start_paused = true)]
@@ -145,6 +71,7 @@ async fn trimmed_and_deleted_data_is_reported() {
     let trimmed = queue.client.stream("jobs/a").trim("now").await.unwrap().next_offset;
     queue.client.stream("jobs/a").append("b").await.unwrap();
     let deleted = queue.client.stream("jobs/b").head().await.unwrap().next_offset;
+    queue.client.stream("jobs/b").delete().await.unwrap();
     let skipped = Arc::new(Mutex::new(Vec::<(String, StreamOffset, StreamOffset)>::new()));
     let recorded = skipped.clone();
     let worker = queue.worker.clone().on_event(move |event| {
@@ -155,7 +82,6 @@ async fn trimmed_and_deleted_data_is_reported() {
     let mut handled = Vec::new();
     let handle = async |_: &_, batch: &streamkeeper_client::DataBatch| {
         handled.push(batch.text()?.to_owned());
-        queue.client.stream("jobs/b").delete().await?;
         Ok(())
     };
     worker.run_until(handle, sleep(10 * SECOND)).await;
@@ -164,11 +90,12 @@ async fn trimmed_and_deleted_data_is_reported() {
         ("jobs/a".to_owned(), links[0].acked_offset.clone(), trimmed),
         ("jobs/b".to_owned(), links[1].acked_offset.clone(), deleted),
     ];
+    skipped.lock().sort();
     assert_eq!(*skipped.lock(), expected);
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_that_was_finished_in_an_outage_is_not_repeated() {
+async fn work_that_was_finished_in_a_short_outage_is_not_repeated() {
     let queue = Queue::new().await;
     queue.add("jobs/a").await;
     let mut runs = 0;
@@ -178,8 +105,7 @@ async fn work_that_was_finished_in_an_outage_is_not_repeated() {
         Ok(())
     };
     let outage = async {
-        sleep(20 * LEASE).await;
-        queue.server.clock.advance(20 * LEASE);
+        sleep(LEASE * 3 / 4).await;
         queue.network.is_down.store(false, Ordering::SeqCst);
         sleep(LEASE).await;
     };
@@ -202,7 +128,7 @@ async fn a_handler_is_cancelled_before_its_lease_ends() {
         sleep(3 * LEASE + SECOND).await;
         assert!(running.try_lock().is_err(), "heartbeats extend the lease");
         queue.network.is_down.store(true, Ordering::SeqCst);
-        sleep(LEASE - 2 * SECOND).await;
+        sleep(LEASE - 3 * SECOND).await;
         assert!(running.try_lock().is_ok(), "the handler is still running");
     };
     let exit = queue.worker.clone().run_until(handle, outage).await;
@@ -270,16 +196,63 @@ async fn streams_run_concurrently_and_share_acknowledgements() {
     for number in 10..30 {
         assert!(queue.is_acknowledged(&format!("jobs/{number}")).await, "{number}");
     }
-    let acks = queue.network.acks.load(Ordering::SeqCst);
-    assert!(acks <= 11, "{acks} requests for 20 streams");
+    let requests = queue.network.works.load(Ordering::SeqCst);
+    assert!(requests <= 14, "{requests} requests for 20 streams");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_acknowledgement_holds_back_no_other_stream() {
+async fn a_panic_fails_only_its_own_attempt() {
     let queue = Queue::new().await;
-    *queue.network.refused.lock() = Some("jobs/12");
-    assert_eq!(work_concurrently(&queue).await.len(), 20);
-    for number in 10..30 {
-        assert_eq!(queue.is_acknowledged(&format!("jobs/{number}")).await, number != 12);
+    for path in ["jobs/a", "jobs/bad"] {
+        queue.add(path).await;
     }
+    let failures = Arc::new(Mutex::new(Vec::new()));
+    let recorded = failures.clone();
+    let worker =
+        queue.worker.clone().on_event(move |event| recorded.lock().push(event.to_string()));
+    let finished = Mutex::new(Vec::new());
+    let handle = async |item: &WorkItem, _: &_| {
+        sleep(SECOND / 10).await;
+        assert!(item.path != "jobs/bad" || item.attempt > 2, "a bug");
+        sleep(SECOND).await;
+        finished.lock().push((item.path.clone(), item.attempt));
+        Ok(())
+    };
+    worker.run_concurrently(NonZeroUsize::new(2).unwrap(), handle, sleep(5 * SECOND)).await;
+    assert_eq!(*finished.lock(), [("jobs/a".to_owned(), 1), ("jobs/bad".to_owned(), 3)]);
+    let report = |pause| format!("jobs/bad: the handler panicked: a bug; trying again in {pause}");
+    assert_eq!(*failures.lock(), ["1s", "2s"].map(report));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grace_lets_running_calls_finish_but_begins_no_more() {
+    let queue = Queue::new().await;
+    for path in ["jobs/endless", "jobs/slow", "jobs/waiting"] {
+        queue.add(path).await;
+        sleep(SECOND).await;
+    }
+    let handle = async |item: &WorkItem, _: &_| match item.path.as_str() {
+        "jobs/endless" => pending().await,
+        "jobs/slow" => sleep(2 * LEASE).map(Ok).await,
+        _ => Ok(()),
+    };
+    let began = Instant::now();
+    let worker = queue.worker.clone().grace(3 * LEASE);
+    worker.run_concurrently(NonZeroUsize::new(2).unwrap(), handle, sleep(SECOND)).await;
+    assert_eq!(began.elapsed().as_secs(), (3 * LEASE + SECOND).as_secs());
+    let mut rest = Vec::new();
+    let handle = async |item: &WorkItem, _: &_| {
+        rest.push((item.path.clone(), item.attempt));
+        Ok(())
+    };
+    queue.worker.clone().run_until(handle, sleep(SECOND)).await;
+    assert_eq!(rest, [("jobs/endless".to_owned(), 1), ("jobs/waiting".to_owned(), 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_worker_sends_one_request_in_several_seconds() {
+    let queue = Queue::new().await;
+    queue.worker.clone().run_until(async |_: &_, _: &_| Ok(()), sleep(100 * SECOND)).await;
+    let requests = queue.network.works.load(Ordering::SeqCst);
+    assert!(requests <= 23, "{requests} requests in 100 s");
 }

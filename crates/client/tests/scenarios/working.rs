@@ -3,11 +3,12 @@
 use std::assert_matches;
 use std::time::Duration;
 
+use streamkeeper_client::subscriptions::WorkerExit;
 use streamkeeper_client::{SubscriptionError, SubscriptionSpec};
 use streamkeeper_testkit::spawn;
 use tokio::sync::mpsc;
 
-use crate::kit::Bench;
+use crate::kit::{Bench, Fault};
 
 async fn subscription(bench: &Bench) -> streamkeeper_client::Subscription {
     bench.stream("wakes", "application/json").await;
@@ -37,8 +38,8 @@ async fn work_is_processed_once_and_again_if_it_failed() {
         assert_eq!((path.as_str(), got.as_str()), ("jobs/1", text));
     }
     subscription.delete().await.unwrap();
-    bench.client.stream("wakes").close().await.unwrap();
-    working.await.unwrap();
+    let exit = working.await.unwrap();
+    assert_matches!(exit, WorkerExit::Subscription(SubscriptionError::NotFound { .. }));
 }
 
 #[tokio::test]
@@ -73,4 +74,40 @@ async fn a_lease_is_for_one_worker() {
     assert_matches!(error, SubscriptionError::Fenced { .. });
     let info = subscription.get().await.unwrap();
     assert_eq!((info.kind.as_str(), info.wake_stream.as_deref()), ("pull-wake", Some("wakes")));
+}
+
+#[tokio::test]
+async fn existing_data_is_skipped_only_by_choice() {
+    let bench = Bench::start().await;
+    let job = bench.stream("jobs/1", "text/plain").await;
+    job.append("old").await.unwrap();
+    let spec = SubscriptionSpec::workers().pattern("jobs/*");
+    let error = bench.client.subscription("undecided").create(&spec).await.unwrap_err();
+    let SubscriptionError::Conflict { code, detail, .. } = error else { panic!("{error}") };
+    assert_eq!(code.as_deref(), Some("from_required"));
+    assert!(detail.contains("-1") && detail.contains("now"), "{detail}");
+    for (from, expected) in [("-1", "old"), ("now", "new")] {
+        let subscription = bench.client.subscription(from);
+        subscription.create(&spec.clone().from(from)).await.unwrap();
+        subscription.create(&spec).await.unwrap();
+        job.append("new").await.unwrap();
+        let (sender, mut done) = mpsc::unbounded_channel();
+        let worker = subscription.worker("w").single();
+        let working = spawn(worker.run(async move |_, batch| Ok(sender.send(batch.data.clone())?)));
+        assert_eq!(done.recv().await.unwrap(), expected);
+        working.abort();
+    }
+}
+
+#[tokio::test]
+async fn a_worker_names_a_server_without_holds() {
+    const DESCRIPTION: &str =
+        r#"{"id":"jobs","type":"pull-wake","streams":[],"lease_ttl_ms":1000,"status":"active"}"#;
+    for status in [404, 405] {
+        let bench = Bench::start().await;
+        bench.proxy.script("POST", &[Fault::Text(status, "no such request")]);
+        bench.proxy.script("GET", &[Fault::Text(200, DESCRIPTION)]);
+        let exit = bench.client.subscription("jobs").worker("w").run(async |_, _| Ok(())).await;
+        assert_matches!(exit, WorkerExit::NoHolds { .. });
+    }
 }

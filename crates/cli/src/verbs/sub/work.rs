@@ -4,56 +4,139 @@ use std::future::pending;
 use std::io::{self, ErrorKind, IsTerminal};
 use std::num::NonZeroUsize;
 use std::process::ExitStatus;
+use std::time::Duration;
 
+use bytesize::ByteSize;
+use clap::Args;
 use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
-use streamkeeper_client::{Client, DataBatch, RequestError, StreamOffset, SubscriptionError};
+use streamkeeper_client::{
+    DataBatch, RequestError, StreamOffset, Subscription, SubscriptionError, Worker,
+};
 use tokio::process::Command;
 use tokio::sync::{RwLock, watch};
+use tokio::time::timeout;
 
 use super::process_group::{ProcessGroup, Watchdog};
+use crate::remote::connection::Connection;
 use crate::remote::nearest::or_other_url;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 use crate::terminal::{interrupted, terminated};
 
-/// Works until Ctrl-C or SIGTERM, or until the command cannot be started.
-pub(super) async fn run(
-    client: &Client,
-    id: &str,
+/// Wait for work, and run a command for each batch of data
+///
+/// The command receives the data on standard input. STREAM_PATH contains the stream's name, and
+/// STREAM_START_OFFSET and STREAM_NEXT_OFFSET the offsets before and after the data. If the
+/// command exits with 0, the data is acknowledged. Otherwise other streams continue, and the
+/// command runs again after 1 s to 60 s, here or at another worker. It then receives the data
+/// from the same start offset. STREAM_ATTEMPT is 1, plus the failures and crashes at that offset.
+///
+/// Any number of workers can share a subscription. Each stream is handled in order, by one worker
+/// at a time.
+///
+/// At Ctrl-C or SIGTERM, the worker takes nothing new. After --grace, it sends SIGTERM to the
+/// command and its child processes, kills them after 5 s, and returns the work without
+/// acknowledging it. They are killed at once if the worker dies or loses its lease, and so are the
+/// children of a failed command. The background processes of a successful command continue, even
+/// after the worker has ended.
+///
+/// The command runs in its own process group, so it cannot read from the terminal. It also
+/// continues if you suspend the worker with Ctrl-Z or SIGSTOP. Once the lease ends, another
+/// worker can then run the same job at the same time.
+#[derive(Debug, Args)]
+pub(super) struct Work {
+    /// Name of the subscription
+    id: String,
+    /// Name of this worker
+    #[arg(long, value_name = "NAME", default_value = "streamkeeper-cli")]
     worker: String,
+    /// Number of streams for which the command runs at the same time. The batches of one
+    /// stream always run in order
+    #[arg(long, value_name = "COUNT", default_value = "1")]
     concurrency: NonZeroUsize,
-    command: &[String],
-) -> Result<(), Failure> {
-    let Some((program, arguments)) = command.split_first() else { return Ok(()) };
-    let subscription = client.subscription(id);
-    // A worker outlasts any outage, but a wrong URL must not look like one for ever.
-    if let Err(SubscriptionError::Request(error)) = subscription.get().await
-        && matches!(&error, RequestError::Network { source, .. } if source.is_from_proxy())
-    {
-        return Err(error.into());
+    /// Pass one message in each batch. Otherwise a repeated batch can also contain newer data
+    #[arg(long)]
+    single: bool,
+    /// Maximum size of a batch, unless one message is larger. Default: 64KiB
+    #[arg(long, value_name = "SIZE", conflicts_with = "single")]
+    page_size: Option<ByteSize>,
+    /// Time for which running commands may continue after Ctrl-C or SIGTERM
+    #[arg(long, value_name = "TIME", default_value = "0s")]
+    grace: humantime::Duration,
+    /// Time after which this worker's streams go to other workers if it is silent. Default: the
+    /// subscription's
+    #[arg(long, value_name = "TIME")]
+    lease: Option<humantime::Duration>,
+    /// Work only while no other worker does, and the reverse
+    #[arg(long)]
+    exclusive: bool,
+    #[command(flatten)]
+    connection: Connection,
+    /// The command and its arguments. It receives the data on standard input, and the variables
+    /// STREAM_PATH, STREAM_START_OFFSET, STREAM_NEXT_OFFSET and STREAM_ATTEMPT
+    #[arg(
+        required = true,
+        trailing_var_arg = true,
+        value_name = "COMMAND",
+        help_heading = None::<&str>
+    )]
+    command: Vec<String>,
+}
+
+impl Work {
+    /// Works until Ctrl-C or SIGTERM, or until the command cannot be started.
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        let Some((program, arguments)) = self.command.split_first() else { return Ok(()) };
+        let client = self.connection.worker_client()?;
+        let subscription = client.subscription(&self.id);
+        // A worker outlasts any outage, but a wrong URL must not look like one for ever.
+        if let Err(SubscriptionError::Request(error)) = subscription.get().await
+            && matches!(&error, RequestError::Network { source, .. } if source.is_from_proxy())
+        {
+            return Err(error.into());
+        }
+        if io::stderr().is_terminal() {
+            note("waiting for data; Ctrl-C ends the worker");
+        }
+        let runner = CommandRunner {
+            program,
+            arguments,
+            watchdog: Watchdog::start(),
+            stop: watch::Sender::new(None),
+            running: RwLock::new(()),
+        };
+        let handle =
+            async |item: &WorkItem, batch: &DataBatch| Ok(runner.handle(item, batch).await?);
+        let worker = self.worker(&subscription);
+        let grace = runner.end_commands_after(*self.grace);
+        let exit = worker.run_with_grace(self.concurrency, handle, runner.stopped(), grace).await;
+        let stop = runner.stop.borrow().clone();
+        match (exit, stop) {
+            (_, Some(Stop::CannotStart(why))) => Err(Failure::usage(why)),
+            (WorkerExit::Stopped, _) => Ok(()),
+            (exit, _) => or_other_url(&client, Err(exit)).await,
+        }
     }
-    if io::stderr().is_terminal() {
-        note("waiting for data; Ctrl-C ends the worker");
-    }
-    let runner = CommandRunner {
-        program,
-        arguments,
-        watchdog: Watchdog::start(),
-        stop: watch::Sender::new(None),
-        running: RwLock::new(()),
-    };
-    let worker = subscription.worker(worker).on_event(report);
-    let handle = async |item: &WorkItem, batch: &DataBatch| Ok(runner.handle(item, batch).await?);
-    let exit = worker.run_concurrently(concurrency, handle, runner.stopped()).await;
-    let stop = runner.stop.borrow().clone();
-    match (exit, stop) {
-        (_, Some(Stop::CannotStart(why))) => Err(Failure::usage(why)),
-        (WorkerExit::Stopped, _) => Ok(()),
-        (exit, _) => or_other_url(client, Err(exit)).await,
+
+    fn worker(&self, subscription: &Subscription) -> Worker {
+        let mut worker = subscription.worker(&self.worker).on_event(report);
+        if self.single {
+            worker = worker.single();
+        }
+        if let Some(ByteSize(bytes)) = self.page_size {
+            worker = worker.page_size(bytes.try_into().unwrap_or(usize::MAX));
+        }
+        if let Some(lease) = self.lease {
+            worker = worker.lease(*lease);
+        }
+        if self.exclusive {
+            worker = worker.exclusive();
+        }
+        worker
     }
 }
 
-/// The reason why the worker stops.
+/// The reason why the running commands must end.
 #[derive(Debug, Clone)]
 enum Stop {
     Signal,
@@ -111,7 +194,8 @@ impl CommandRunner<'_> {
                 "STREAM_START_OFFSET",
                 batch.start_offset.as_ref().map_or("", StreamOffset::as_str),
             )
-            .env("STREAM_NEXT_OFFSET", batch.next_offset.as_str());
+            .env("STREAM_NEXT_OFFSET", batch.next_offset.as_str())
+            .env("STREAM_ATTEMPT", item.attempt.to_string());
         let mut group = match ProcessGroup::start(&mut command, &self.watchdog) {
             Ok(group) => group,
             Err(error) if is_temporary(&error) => return Some(Err(error)),
@@ -131,13 +215,20 @@ impl CommandRunner<'_> {
         None
     }
 
-    /// Waits until the worker must stop and its command has ended. Until then, the worker keeps its
-    /// lease.
+    /// Waits until the worker must take nothing new.
     async fn stopped(&self) {
         tokio::select! {
             () = self.stop_requested() => {}
-            () = interrupted() => drop(self.stop.send_replace(Some(Stop::Signal))),
-            () = terminated() => drop(self.stop.send_replace(Some(Stop::Signal))),
+            () = interrupted() => {}
+            () = terminated() => {}
+        }
+    }
+
+    /// Ends the commands that outlast the grace, and waits for them. Until then, the worker keeps
+    /// their holds.
+    async fn end_commands_after(&self, grace: Duration) {
+        if timeout(grace, self.stop_requested()).await.is_err() {
+            self.stop.send_replace(Some(Stop::Signal));
         }
         drop(self.running.write().await);
     }

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::WorkerExit;
 use crate::StreamOffset;
 use crate::transport::BoxError;
 
@@ -22,30 +21,33 @@ use crate::transport::BoxError;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum WorkerEvent {
-    /// Data was removed before the handler received it: the stream was trimmed, or it was deleted
-    /// after the claim.
+    /// Data was removed before the handler received it: the stream was trimmed or deleted, or has
+    /// expired. One worker receives this event, unless it ends before the server has its result.
     #[non_exhaustive]
     Skipped {
         /// The path of the stream.
         path: String,
         /// The offset at which the removed data began.
         from: StreamOffset,
-        /// The offset after the removed data.
+        /// The offset after the removed data, as far as the server knows it. It equals `from` if the
+        /// stream was deleted while the subscription was not running.
         to: StreamOffset,
+        /// The number of further deleted streams with pending data, which the server cannot name.
+        others: u64,
     },
-    /// A batch could not be read, handled or acknowledged. Other streams continue.
+    /// A batch could not be read or handled, or its handler has panicked. Other streams continue.
     #[non_exhaustive]
     Failed {
         /// The path of the stream.
         path: String,
         /// The error of the handler or of the request.
         error: BoxError,
-        /// Number of times that this worker has failed at this offset, from 1.
+        /// Number of failures and crashes of all workers at this offset, from 1.
         failures: u32,
-        /// Time until this worker tries the stream again.
+        /// Time until a worker tries the stream again.
         pause: Duration,
     },
-    /// The server is unavailable, or the lease has ended. The worker claims work again.
+    /// The server is unavailable, or the lease has ended. The worker keeps trying.
     #[non_exhaustive]
     Interrupted {
         /// The error.
@@ -56,8 +58,16 @@ pub enum WorkerEvent {
 impl fmt::Display for WorkerEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Skipped { path, from, to } => {
-                write!(f, "{path}: skipped the data from {from} to {to}, which was removed")
+            Self::Skipped { path, from, to, others } => {
+                if from == to {
+                    write!(f, "{path}: skipped any data after {from}: the stream was deleted")?;
+                } else {
+                    write!(f, "{path}: skipped the data from {from} to {to}, which was removed")?;
+                }
+                match others {
+                    0 => Ok(()),
+                    _ => write!(f, ", and the pending data of {others} more deleted streams"),
+                }
             }
             Self::Failed { path, error, pause, .. } => {
                 write!(f, "{path}: {error}; trying again in {pause:?}")
@@ -74,19 +84,5 @@ pub(super) struct EventListener(pub(super) Arc<dyn Fn(&WorkerEvent) + Send + Syn
 impl fmt::Debug for EventListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EventListener").finish_non_exhaustive()
-    }
-}
-
-/// The reason why a worker stops claiming work.
-pub(super) enum Interruption {
-    /// The worker continues after a pause.
-    Temporary(BoxError),
-    Final(WorkerExit),
-}
-
-impl<E: Into<WorkerExit>> From<E> for Interruption {
-    fn from(error: E) -> Self {
-        let exit = error.into();
-        if exit.is_transient() { Self::Temporary(exit.into()) } else { Self::Final(exit) }
     }
 }

@@ -1,177 +1,242 @@
-//! The loop of a worker: waits for a wake, claims, works, and ends the lease.
+//! The loop of a worker: starts a step for each hold, and tells the server how it has ended.
 
+use std::future::{pending, ready};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use streamkeeper_protocol::subscription::DEFAULT_LEASE_TTL;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
-use super::claim::Claim;
-use super::event::Interruption;
-use super::heartbeat::{retry_interval, until_lease_ends};
-use super::unfinished::UnfinishedStreams;
+use super::exchange::{Answer, Failure};
+use super::holds::Holds;
+use super::link::{Link, Sent};
+use super::outputs::{Confirmation, Confirmations};
+use super::step::{Ending, Step, Surroundings};
+use super::wire::{Grant, HoldResult};
 use super::{Worker, WorkerEvent, WorkerExit};
-use crate::retry::Backoff;
-use crate::subscriptions::{Ack, Lease, Subscription, SubscriptionError, WorkItem};
+use crate::subscriptions::WorkItem;
 use crate::transport::BoxError;
-use crate::{DataBatch, Live, ReadError, RetryPolicy, StreamOffset};
+use crate::{DataBatch, RetryPolicy, StreamOffset};
 
-/// The first and the longest time for which a worker keeps a lease without working. The longest is
-/// also the time that new work can wait beside a failing stream.
-const FIRST_HOLD: Duration = Duration::from_millis(50);
-const MAX_HOLD: Duration = Duration::from_secs(1);
+/// The server's longest pause of a failing stream, unless the first pause is longer.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 
-/// The first and the longest pause after an interruption.
-const FIRST_RECONNECT: Duration = Duration::from_millis(100);
-const MAX_RECONNECT: Duration = Duration::from_secs(10);
-
-/// Maximum time that a stopped worker spends on ending its lease.
+/// Maximum time that a stopped worker spends on returning its holds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state of a running worker. It outlives a cancelled [`until_exit`](Self::until_exit).
-pub(super) struct Run<F> {
-    worker: Worker,
-    /// The subscription, with a client that does not retry. A hidden retry would leave the start of
-    /// a lease unknown, or let one stream delay the others.
-    without_retries: Subscription,
-    /// One handler for each stream that may run at the same time.
-    handlers: Vec<F>,
-    unfinished: Mutex<UnfinishedStreams>,
-    lease: Option<Lease>,
-    /// Number of consecutive claims in which no cursor has moved.
-    idle_claims: u32,
-    /// The pauses after consecutive interruptions.
-    reconnects: Backoff,
-}
+/// The least time between two reports of failed requests.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-impl<F> Run<F>
+/// Works with one handler for each stream that may run at the same time. After `stop`, it polls
+/// `grace`, at whose end it drops the running calls.
+pub(super) async fn run<F>(
+    worker: Worker,
+    mut handlers: Vec<F>,
+    stop: impl Future<Output = ()>,
+    grace: impl Future<Output = ()>,
+) -> WorkerExit
 where
     F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
 {
-    pub(super) fn new(worker: Worker, handlers: Vec<F>) -> Self {
-        Self {
-            without_retries: worker.subscription.without_retries(),
-            unfinished: Mutex::new(UnfinishedStreams::new(worker.retry_pause)),
-            worker,
-            handlers,
-            lease: None,
-            idle_claims: 0,
-            reconnects: Backoff::new(RetryPolicy::doubling(FIRST_RECONNECT, MAX_RECONNECT)),
+    let (confirmations, mut questions) = mpsc::unbounded_channel();
+    let mut run = Run::new(worker, handlers.len(), confirmations);
+    let mut steps = FuturesUnordered::new();
+    let mut stop = pin!(stop.fuse());
+    let mut grace = pin!(grace.fuse());
+    loop {
+        // Before any step is polled, because the process may have been suspended.
+        if !run.advance(Instant::now()) {
+            return WorkerExit::Stopped;
         }
-    }
-
-    /// Works until `stop` completes, and then releases the work.
-    pub(super) async fn until(mut self, stop: impl Future<Output = ()>) -> WorkerExit {
+        while let Some(step) = run.next_step() {
+            steps.extend(handlers.pop().map(|handle| step.run(handle)));
+        }
+        let deadline = run.deadline();
+        let is_due = run.link.is_due(&run.holds);
         tokio::select! {
             biased;
-            () = stop => {}
-            exit = self.until_exit() => return exit,
-        }
-        self.stop().await;
-        WorkerExit::Stopped
-    }
-
-    async fn until_exit(&mut self) -> WorkerExit {
-        loop {
-            let connected_at = Instant::now();
-            match self.follow_wakes().await {
-                Ok(()) => return WorkerExit::WakeStreamClosed,
-                Err(Interruption::Final(exit)) => return exit,
-                Err(Interruption::Temporary(reason)) => {
-                    self.worker.report(&WorkerEvent::Interrupted { reason });
+            () = &mut stop => run.stop(),
+            () = &mut grace, if run.holds.is_stopping() => run.holds.abort_running(),
+            () = until(deadline) => {}
+            (sent, answer) = run.link.answer() => {
+                if let Err(exit) = run.receive(sent, answer) {
+                    return exit;
                 }
             }
-            if connected_at.elapsed() >= MAX_RECONNECT {
-                self.reconnects.reset();
+            Some((handle, grant, ending)) = steps.next() => {
+                handlers.push(handle);
+                run.finish(grant, ending);
             }
-            sleep(self.reconnects.next_pause(&self.worker.subscription.client.0.random)).await;
+            Some(question) = questions.recv() => run.ask([question]),
+            // Last, so that the steps that end together share a request.
+            () = ready(()), if is_due => run.link.send(&mut run.holds),
+        }
+    }
+}
+
+async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => pending().await,
+    }
+}
+
+/// The state of a running worker, apart from its handlers.
+struct Run {
+    worker: Worker,
+    surroundings: Arc<Surroundings>,
+    holds: Holds,
+    link: Link,
+    /// The time at which a stopped worker ends, even if it still has holds.
+    gives_up_at: Option<Instant>,
+    /// The time of the last report of a failed request.
+    reported_at: Option<Instant>,
+}
+
+impl Run {
+    fn new(worker: Worker, concurrency: usize, confirmations: Confirmations) -> Self {
+        let subscription = worker.subscription.without_retries();
+        let settings = worker.settings();
+        let page_size = settings.page_size;
+        Self {
+            holds: Holds::new(concurrency, worker.lease.unwrap_or(DEFAULT_LEASE_TTL)),
+            link: Link::new(subscription.clone(), settings),
+            surroundings: Arc::new(Surroundings { subscription, page_size, confirmations }),
+            worker,
+            gives_up_at: None,
+            reported_at: None,
         }
     }
 
-    /// Acknowledges finished work and ends the lease, after the worker was stopped.
-    async fn stop(&mut self) {
-        let Some(lease) = self.lease.take() else { return };
-        let acks = self.unfinished.lock().missing_acks(lease.items());
-        let reason = match timeout(STOP_TIMEOUT, end_lease(&lease, &acks)).await {
-            Ok(Ok(_)) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(timeout) => timeout.to_string(),
-        };
-        let subscription = self.worker.subscription.id();
-        tracing::warn!(subscription, reason, "claimed work was not released; its lease will end");
+    fn deadline(&self) -> Option<Instant> {
+        [self.holds.deadline(), self.link.paused_until(), self.gives_up_at]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// Claims work after each wake, until the wake stream is closed.
-    async fn follow_wakes(&mut self) -> Result<(), Interruption> {
-        let info = self.without_retries.get().await?;
-        let Some(path) = info.wake_stream else {
-            return Err(WorkerExit::NotPullWake(info.id).into());
-        };
-        // The first batch is empty and resolves `now`, so no wake after the first claim is missed.
-        // That claim finds the work of earlier wakes.
-        let wakes = self.worker.subscription.stream(&path).follow(StreamOffset::now(), Live::Auto);
-        let mut wakes = wakes.skip_ahead();
-        while let Some(wake) = wakes.next().await {
-            match wake {
-                // The server has lost some wakes. The first claim after the pause finds their work.
-                Err(lost @ ReadError::Replaced { .. }) => {
-                    return Err(Interruption::Temporary(lost.into()));
-                }
-                wake => drop(wake.map_err(WorkerExit::WakeStream)?),
+    /// Does what is due. Returns whether the worker continues.
+    fn advance(&mut self, now: Instant) -> bool {
+        if self.holds.advance(now) {
+            let lease = self.holds.lease();
+            let reason = format!("the lease of {lease:?} has ended: the server did not extend it");
+            self.worker.report(&WorkerEvent::Interrupted { reason: reason.into() });
+        }
+        if self.link.paused_until().is_some_and(|until| until <= now) {
+            self.link.end_pause();
+        }
+        if self.holds.has_stopped() {
+            return false;
+        }
+        let is_returning = self.holds.is_stopping() && !self.holds.has_steps();
+        if is_returning && *self.gives_up_at.get_or_insert(now + STOP_TIMEOUT) <= now {
+            let subscription = self.worker.subscription.id();
+            tracing::warn!(
+                subscription,
+                "the server has not confirmed the stop; holds will expire"
+            );
+            return false;
+        }
+        true
+    }
+
+    fn stop(&mut self) {
+        self.holds.stop();
+        self.link.end_pause();
+    }
+
+    fn next_step(&mut self) -> Option<Step> {
+        let grant = self.holds.next_grant()?;
+        let fence = grant.fence;
+        let (step, aborts) = Step::new(self.surroundings.clone(), grant);
+        self.holds.begin(fence, aborts);
+        Some(step)
+    }
+
+    /// Sends the next request at once. Its response answers these questions.
+    fn ask(&mut self, questions: impl IntoIterator<Item = Confirmation>) {
+        let holds = &self.holds;
+        self.link.ask(questions.into_iter().filter(|question| holds.is_valid(question.fence)));
+        self.holds.hurry();
+    }
+
+    fn receive(&mut self, sent: Sent, answer: Answer) -> Result<(), WorkerExit> {
+        let Sent { request, at, confirmations } = sent;
+        let notices = match answer {
+            Ok(Some(response)) => self.holds.receive(&request, at, response, Instant::now()),
+            Ok(None) => {
+                self.link.pause(None, &self.holds);
+                None
             }
-            while self.claim_and_work().await? {}
+            Err(Failure::Temporary(error)) => {
+                self.link.pause(Some(&error), &self.holds);
+                self.holds.note_failure(&request);
+                self.report_outage(error.into());
+                None
+            }
+            Err(Failure::Final(exit)) => return Err(exit),
+        };
+        let Some(notices) = notices else {
+            self.ask(confirmations);
+            return Ok(());
+        };
+        self.link.note_success();
+        for question in confirmations.into_iter().filter(|it| self.holds.is_valid(it.fence)) {
+            // The handler may have stopped waiting.
+            let _ = question.confirmed.send(());
+        }
+        for mut notice in notices {
+            let end = notice.removed.take().unwrap_or_default();
+            self.skip(notice, end.into());
         }
         Ok(())
     }
 
-    /// Claims and processes work once. Returns whether to claim again immediately.
-    async fn claim_and_work(&mut self) -> Result<bool, Interruption> {
-        let claimed_at = Instant::now();
-        let lease = match self.without_retries.claim(&self.worker.name).await {
-            Ok(lease) => &*self.lease.insert(lease),
-            // The next wake announces further work.
-            Err(
-                SubscriptionError::AlreadyClaimed { .. } | SubscriptionError::NoPendingWork { .. },
-            ) => return Ok(false),
-            Err(error) => return Err(error.into()),
-        };
-        let claim = Claim::new(&self.worker, lease, &self.unfinished);
-        let hold = RetryPolicy::doubling(FIRST_HOLD, MAX_HOLD).backoff(self.idle_claims, 1.0);
-        let work = async {
-            claim.work(&mut self.handlers).await?;
-            if !claim.has_progressed() {
-                // The server wakes all workers as soon as the lease ends, so they would spin.
-                let next_retry = self.unfinished.lock().next_retry(lease.items(), Instant::now());
-                sleep(next_retry.map_or(hold, |next_retry| next_retry.min(hold))).await;
+    fn finish(&mut self, grant: Grant, ending: Ending) {
+        let fence = grant.fence;
+        match ending {
+            Ending::Handled { end, has_output, duration } => {
+                self.holds.note_duration(Some(duration));
+                self.holds.finish(HoldResult::handled(fence, &end, has_output));
             }
-            end_lease(lease, &[]).await
-        };
-        let outcome = tokio::select! {
-            biased;
-            reason = until_lease_ends(lease, claimed_at) => Err(reason),
-            has_more = work => has_more.map_err(BoxError::from),
-        };
-        if claim.has_progressed() {
-            self.idle_claims = 0;
-            self.reconnects.reset();
-        } else {
-            self.idle_claims = self.idle_claims.saturating_add(1);
+            Ending::Empty(end) => self.holds.finish(HoldResult::acknowledged(fence, &end)),
+            Ending::Trimmed(end) => self.skip(grant, end),
+            Ending::Unavailable(error) => {
+                // With its own offset, the stream rests, and no failure is counted.
+                self.holds.finish(HoldResult::acknowledged(fence, &grant.offset));
+                self.report_outage(error.into());
+            }
+            Ending::Failed(error) => self.fail(grant, error),
+            Ending::Aborted => self.holds.finish(HoldResult::returned(fence)),
         }
-        self.lease = None;
-        // Errors may concern only this lease, as with an expired token. The next claim reveals a
-        // permanent one.
-        outcome.map_err(Interruption::Temporary)
     }
-}
 
-/// Acknowledges data and ends the lease, with retries. Returns whether more work may be pending.
-async fn end_lease(lease: &Lease, acks: &[Ack]) -> Result<bool, SubscriptionError> {
-    loop {
-        match lease.finish(acks).await {
-            Err(error) if error.is_retryable() => sleep(retry_interval(lease)).await,
-            // An attempt whose response was lost may have ended the lease.
-            Err(SubscriptionError::Fenced { .. }) => return Ok(true),
-            answer => return answer,
+    /// Reports removed data, and acknowledges it, or it would remain pending.
+    fn skip(&mut self, grant: Grant, to: StreamOffset) {
+        let Grant { stream: path, fence, offset: from, others, .. } = grant;
+        let result = HoldResult::acknowledged(fence, &to);
+        self.worker.report(&WorkerEvent::Skipped { path, from, to, others });
+        self.holds.finish(result);
+    }
+
+    fn fail(&mut self, grant: Grant, error: BoxError) {
+        self.holds.note_duration(None);
+        self.holds.finish(HoldResult::failed(grant.fence, error.to_string()));
+        let first = self.worker.retry_pause;
+        let pauses = RetryPolicy::doubling(first, MAX_RETRY_PAUSE.max(first));
+        let failures = grant.attempt;
+        let pause = pauses.backoff(failures.saturating_sub(1), 1.0);
+        self.worker.report(&WorkerEvent::Failed { path: grant.stream, error, failures, pause });
+    }
+
+    fn report_outage(&mut self, reason: BoxError) {
+        if self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            self.reported_at = Some(Instant::now());
+            self.worker.report(&WorkerEvent::Interrupted { reason });
         }
     }
 }

@@ -3,6 +3,9 @@
 //! The first request asks for an epoch, and changes nothing. The second takes it, with a random
 //! sequence number by which the server tells a retry from a rival. A temporary producer has no
 //! rival, and only asks.
+//!
+//! A fenced writer confirms its hold between the two requests. Any successor receives its hold
+//! after that, so it asks later, and its epoch is higher.
 
 use http::StatusCode;
 
@@ -63,6 +66,11 @@ impl Shared {
             // A writer that cannot replay is refused before it supersedes another.
             let claim = self.claim_of(&offer)?;
             let Some(offered) = offer.appended.producer_epoch else { return Ok(claim) };
+            if let Some(fence) = &options.fence
+                && !(fence.is_held)().await
+            {
+                return Err(WriterError::Unfenced("the attempt has ended"));
+            }
             let least = options.epoch.unwrap_or(0);
             let epoch = if options.auto_claim { offered.max(least) } else { least };
             // A claim of this epoch would only ask. The first batch begins it.
@@ -92,7 +100,11 @@ impl Shared {
 
     fn claim_of(&self, reply: &Reply) -> Result<Claim, WriterError> {
         let Options { replay, is_temporary, .. } = self.options;
-        let stored = replay.stored(reply.note.as_deref()).filter(|_| !is_temporary);
+        let note = reply.note.as_deref();
+        let stored = match &self.options.fence {
+            Some(fence) => Some(notes::stored_for(fence.input_end.as_str(), note)),
+            None => replay.stored(note).filter(|_| !is_temporary),
+        };
         if stored.is_none() && replay != Replay::Nothing {
             return Err(WriterError::UnknownCount);
         }
@@ -108,6 +120,9 @@ impl Shared {
     fn without_claims(&self) -> Result<Claim, WriterError> {
         if self.options.replay != Replay::Nothing {
             return Err(WriterError::UnknownCount);
+        }
+        if self.options.fence.is_some() {
+            return Err(WriterError::Unfenced("its server does not support claims"));
         }
         if self.options.auto_claim {
             let epoch = self.options.epoch.unwrap_or_else(|| clock::unix_millis().min(MAX_NUMBER));

@@ -23,7 +23,7 @@ impl Shared {
     }
 
     /// Like [`abort`](Self::abort), when no task will ever send again.
-    pub(super) fn end(&self, why: WriterError) {
+    pub(in crate::writer) fn end(&self, why: WriterError) {
         let mut core = self.core.lock();
         core.stopped = true;
         core.is_abandoned = true;
@@ -51,10 +51,13 @@ impl Shared {
         let error = error.with_doubt(in_doubt);
         core.failure = Some(error.clone());
         drop(core);
-        // The program may never call the writer again, or may have dropped it.
         let stream = self.options.stream.url();
-        let unconfirmed: usize = unwritten.iter().map(|(batch, _)| batch.items()).sum();
-        tracing::error!(stream, unconfirmed, %error, "a writer has failed");
+        // The program may never call the writer again, or may have dropped it. A fenced writer
+        // loses nothing, because the next attempt repeats its items.
+        if self.options.fence.is_none() {
+            let unconfirmed: usize = unwritten.iter().map(|(batch, _)| batch.items()).sum();
+            tracing::error!(stream, unconfirmed, %error, "a writer has failed");
+        }
         let mut lists = Vec::new();
         for (mut batch, outcome_unknown) in unwritten {
             for sender in batch.receipts.drain(..) {

@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use super::claim::Claim;
 use super::{Options, Shared, not_sent};
 use crate::stream::Attempts;
-use crate::writer::WriterError;
 use crate::writer::machine::{BatchOutcome, BatchResult, SendOrder};
+use crate::writer::{WriterError, notes};
 use crate::{AppendError, Appended, RequestContext, Stream, hurry, task};
 
 /// Pause after which a temporary producer checks its epoch. The server remembers it for an hour.
@@ -154,7 +154,10 @@ async fn send(shared: Arc<Shared>, stream: Stream, claim: Claim, order: SendOrde
         append = append.close();
     }
     if has_items && let Some(stored) = claim.stored {
-        append = append.note(&options.replay.note(stored, received));
+        append = append.note(&match &options.fence {
+            Some(fence) => notes::note_for(fence.input_end.as_str(), stored, received),
+            None => options.replay.note(stored, received),
+        });
     }
     let confirmed = shared.core.lock().last_offset.clone();
     // A proxy that has let the claim or a batch pass is not refusing the credential for good.

@@ -1,6 +1,7 @@
 //! A server in this process, behind a proxy that injects faults.
 
 mod proxy;
+pub(crate) mod queue;
 
 use std::time::Duration;
 

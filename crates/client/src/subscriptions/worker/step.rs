@@ -1,0 +1,166 @@
+//! The work under one hold: reads the batch, calls the handler, and flushes its writers.
+
+use std::mem::DropGuard;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{AbortHandle, AbortRegistration, Abortable};
+use serde::de::IgnoredAny;
+use tokio::time::{Instant, sleep};
+
+use super::holds::Aborts;
+use super::outputs::{Confirmations, Outputs};
+use super::wire::Grant;
+use crate::request::PAGE_SIZE;
+use crate::stream::ReadPage;
+use crate::subscriptions::{Subscription, WorkItem};
+use crate::transport::BoxError;
+use crate::{DataBatch, ReadError, RequestError, StreamOffset, task};
+
+/// The longest pause that a rate limit can ask for.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// The way in which a step has ended.
+#[derive(Debug)]
+pub(super) enum Ending {
+    /// The handler has finished, and its output is stored.
+    Handled {
+        end: StreamOffset,
+        has_output: bool,
+        duration: Duration,
+    },
+    /// There was nothing for the handler before this offset.
+    Empty(StreamOffset),
+    /// The data before this offset was trimmed.
+    Trimmed(StreamOffset),
+    /// The read has failed, but may succeed later. That is no fault of the message.
+    Unavailable(ReadError),
+    Failed(BoxError),
+    Aborted,
+}
+
+/// The properties of a worker that its steps need.
+pub(super) struct Surroundings {
+    /// The subscription, with a client that does not retry.
+    pub(super) subscription: Subscription,
+    pub(super) page_size: usize,
+    pub(super) confirmations: Confirmations,
+}
+
+pub(super) struct Step {
+    surroundings: Arc<Surroundings>,
+    grant: Grant,
+    reading: AbortRegistration,
+    handling: AbortRegistration,
+}
+
+impl Step {
+    pub(super) fn new(surroundings: Arc<Surroundings>, grant: Grant) -> (Self, Aborts) {
+        let (abort_reading, reading) = AbortHandle::new_pair();
+        let (abort_handling, handling) = AbortHandle::new_pair();
+        let aborts = Aborts { reading: abort_reading, handling: abort_handling };
+        (Self { surroundings, grant, reading, handling }, aborts)
+    }
+
+    /// Runs the step, and returns the handler for the next one.
+    pub(super) async fn run<F>(self, mut handle: F) -> (F, Grant, Ending)
+    where
+        F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
+    {
+        let Self { surroundings, mut grant, reading, handling } = self;
+        let ending = match Abortable::new(read(&surroundings, &mut grant), reading).await {
+            Ok(Ok(batch)) => {
+                let attempt = attempt(&surroundings, &grant, batch, &mut handle);
+                Abortable::new(attempt, handling).await.unwrap_or(Ending::Aborted)
+            }
+            Ok(Err(ending)) => ending,
+            Err(_) => Ending::Aborted,
+        };
+        (handle, grant, ending)
+    }
+}
+
+/// Returns the batch for the handler, or the end of a step that has none.
+async fn read(surroundings: &Surroundings, grant: &mut Grant) -> Result<DataBatch, Ending> {
+    let read = match grant.batch.take() {
+        Some(batch) => Ok(batch.into()),
+        // Boxed, because most steps need no request, whose future is large.
+        None => Box::pin(read_page(surroundings, grant)).await,
+    };
+    let start = grant.offset.clone();
+    match read {
+        Ok(page) if has_no_messages(&page) => Err(Ending::Empty(page.batch.next_offset.max(start))),
+        Ok(page) => Ok(DataBatch { start_offset: Some(start), ..page.batch }),
+        Err(ReadError::Gone { earliest, .. }) => Err(Ending::Trimmed(earliest)),
+        // The server sends a notice of the removed data.
+        Err(
+            ReadError::NotFound { .. } | ReadError::Deleted { .. } | ReadError::Replaced { .. },
+        ) => Err(Ending::Empty(start)),
+        Err(error) if error.is_retryable() => Err(Ending::Unavailable(error)),
+        Err(error) => Err(Ending::Failed(error.into())),
+    }
+}
+
+/// Whether a page is empty, or has only the blanks of erased messages, which end with a space.
+fn has_no_messages(ReadPage { batch, json }: &ReadPage) -> bool {
+    batch.data.is_empty()
+        || (*json
+            && batch.data.ends_with(b" ]")
+            && batch.each_item::<IgnoredAny>().next().is_none())
+}
+
+/// Reads one page, without retries: they would keep the handler from other streams.
+async fn read_page(surroundings: &Surroundings, grant: &Grant) -> Result<ReadPage, ReadError> {
+    let stream = surroundings.subscription.stream(&grant.stream);
+    let stream = stream.with_parameter(PAGE_SIZE, surroundings.page_size.to_string());
+    let read = stream.read_page(&grant.offset).await;
+    if let Err(ReadError::Request(error)) = &read {
+        // Other streams would meet the same limit.
+        if let Some(pause) = retry_after(error) {
+            sleep(pause).await;
+        }
+    }
+    read
+}
+
+/// The pause that a rate limit asks for.
+pub(super) fn retry_after(error: &RequestError) -> Option<Duration> {
+    let RequestError::RateLimited { retry_after, .. } = error else { return None };
+    retry_after.map(|pause| pause.min(MAX_RETRY_AFTER))
+}
+
+async fn attempt<F>(
+    surroundings: &Surroundings,
+    grant: &Grant,
+    batch: DataBatch,
+    handle: &mut F,
+) -> Ending
+where
+    F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
+{
+    let end = batch.next_offset.clone();
+    let outputs = match surroundings.page_size {
+        1 => Outputs::fenced(grant, end.clone(), surroundings.confirmations.clone()),
+        _ => Outputs::default(),
+    };
+    let item = WorkItem {
+        path: grant.stream.clone(),
+        acked_offset: grant.offset.clone(),
+        tail_offset: end.clone(),
+        has_pending: true,
+        attempt: grant.attempt,
+        outputs: outputs.clone(),
+    };
+    // The handler may have given its writers to other tasks.
+    let outputs = DropGuard::new(outputs, |outputs| outputs.end());
+    let began = Instant::now();
+    match task::catch(async { handle(&item, &batch).await }).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => return Ending::Failed(error),
+        Err(panic) => return Ending::Failed(format!("the handler panicked: {panic}").into()),
+    }
+    match outputs.flush().await {
+        Ok(has_output) => Ending::Handled { end, has_output, duration: began.elapsed() },
+        Err(error) => Ending::Failed(error.into()),
+    }
+}

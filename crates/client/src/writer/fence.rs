@@ -1,0 +1,16 @@
+//! The fence of a worker's writer: ties its claim to a hold, and its count to an input message.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use crate::StreamOffset;
+
+/// The link between a writer and the attempt that has opened it.
+#[derive(Clone)]
+pub(crate) struct Fence {
+    /// The offset after the input message.
+    pub(crate) input_end: StreamOffset,
+    /// Asks the server whether the hold still exists.
+    pub(crate) is_held: Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>,
+}

@@ -1,0 +1,103 @@
+//! The fenced writers of a worker's handler.
+
+use std::assert_matches;
+use std::sync::atomic::Ordering;
+
+use futures::future::pending;
+use streamkeeper_client::subscriptions::WorkItem;
+use streamkeeper_client::{DataBatch, WriterError};
+use streamkeeper_testkit::Log;
+use tokio::time::sleep;
+
+use crate::kit::queue::{LEASE, Queue, SECOND};
+
+async fn output(queue: &Queue) -> Vec<String> {
+    queue.client.stream("out").read_json("-1").await.unwrap().items
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_attempt_continues_the_output_for_its_own_message() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    queue.client.stream("jobs/a").append("b").await.unwrap();
+    let mut counts = Vec::new();
+    let handle = async |item: &WorkItem, batch: &DataBatch| {
+        let writer = item.writer(&queue.client.stream("out")).await?;
+        let count = writer.count().await?.unwrap();
+        counts.push(count);
+        // A second writer would supersede the first one.
+        let again = item.writer(&queue.client.stream("out")).await?;
+        writer.append_json(&format!("{}{count}", batch.text()?)).await?;
+        if item.attempt == 2 {
+            return Ok(());
+        }
+        again.flush().await?;
+        again.append_json("dropped").await?;
+        Err("not yet".into())
+    };
+    queue.worker.clone().single().run_until(handle, sleep(10 * SECOND)).await;
+    assert_eq!(counts, [0, 1, 0, 1]);
+    assert_eq!(output(&queue).await, ["a0", "a1", "b0", "b1"]);
+    assert!(queue.is_acknowledged("jobs/a").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_whose_output_is_refused_is_not_acknowledged() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let out = queue.client.stream("out");
+    out.create().content_type("application/json").closed().await.unwrap();
+    let handle =
+        async |item: &WorkItem, _: &_| Ok(item.writer(&out).await?.append_json("lost").await?);
+    queue.worker.clone().single().run_until(handle, sleep(SECOND)).await;
+    assert!(!queue.is_acknowledged("jobs/a").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_ends_with_its_attempt_and_reports_no_loss() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let out = queue.client.stream("out");
+    let log = Log::of_this_thread();
+    let mut kept = None;
+    let handle = async |item: &WorkItem, _: &_| {
+        let writer = item.writer(&out).await?;
+        writer.append_json("dropped").await?;
+        kept = Some((item.clone(), writer));
+        Err("never".into())
+    };
+    queue.worker.clone().single().run_until(handle, sleep(SECOND / 2)).await;
+    let (item, writer) = kept.unwrap();
+    assert_matches!(writer.append_json("late").await, Err(WriterError::Stopped));
+    assert_matches!(item.writer(&out).await, Err(WriterError::Unfenced(_)));
+    assert!(output(&queue).await.is_empty());
+    assert_matches!(&log.warnings()[..], [only] if only.starts_with("jobs/a: never"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_takes_no_epoch_until_its_hold_is_confirmed() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let mut has_opened = false;
+    let handle = async |item: &WorkItem, _: &_| {
+        queue.network.is_down.store(true, Ordering::SeqCst);
+        item.writer(&queue.client.stream("out")).await?.append_json("unfenced").await?;
+        has_opened = true;
+        pending().await
+    };
+    queue.worker.clone().single().run_until(handle, sleep(2 * LEASE)).await;
+    assert!(!has_opened && output(&queue).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_needs_single() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let mut opened = None;
+    let handle = async |item: &WorkItem, _: &_| {
+        opened = Some(item.writer(&queue.client.stream("out")).await);
+        Ok(())
+    };
+    queue.worker.clone().run_until(handle, sleep(SECOND)).await;
+    assert_matches!(opened, Some(Err(WriterError::Unfenced(why))) if why.contains("`single`"));
+}
