@@ -23,5 +23,5 @@ def count(stream: str, batch: WorkBatch) -> None:
     print(f"{stream}: {total} messages", flush=True)
 
 
-logs = Subscription(pattern="jobs/log/**", wake_stream="jobs/wakes")
+logs = Subscription(pattern="jobs/log/**", start="-1")
 work(f"{BASE}/__ds/subscriptions/count", count, create=logs)

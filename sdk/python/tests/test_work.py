@@ -1,7 +1,9 @@
 """`work`: the shared trials, and what only this package has."""
 
 import asyncio
+import dataclasses
 import os
+import pickle
 import shutil
 import signal
 import subprocess
@@ -14,8 +16,10 @@ import httpx
 import pytest
 
 import streamkeeper
+from gateway import Gateway
 from kit import HERE, ROOT, install
-from streamkeeper.streams import Subscription, work
+from streamkeeper.streams import StreamError, Subscription, WorkBatch, work
+from work_kit import Jobs, work_as
 
 
 @pytest.fixture(scope="module")
@@ -37,27 +41,6 @@ def test_the_trials_pass_with_the_package_installed_outside_the_checkout(form, i
     adapter = [sys.executable, "-W", "error", HERE / "worker_adapter.py", form]
     trials = ROOT / "sdk/js/test/worker/trials.mjs"
     subprocess.run(["node", trials, *adapter], env=environment, check=True)
-
-
-class Jobs:
-    """A subscription with pending work in two streams."""
-
-    def __init__(self, server, name):
-        self.url = f"{server.url}/__ds/subscriptions/{name}"
-        self.names = [f"{name}/a", f"{name}/b"]
-        wakes = f"{name}/wakes"
-        body = {"type": "pull-wake", "streams": self.names, "wake_stream": wakes}
-        httpx.put(f"{server.url}/{wakes}", json=[]).raise_for_status()
-        httpx.put(self.url, json=body).raise_for_status()
-        for stream in self.names:
-            httpx.put(f"{server.url}/{stream}", json=[1]).raise_for_status()
-
-    def pending(self):
-        """Fails if a lease is still held."""
-        claimed = httpx.post(f"{self.url}/claim", json={"worker": "test"}).json()
-        if claimed.get("code") == "no_pending_work":
-            return []
-        return [stream["path"] for stream in claimed["streams"]]
 
 
 @pytest.fixture
@@ -165,6 +148,194 @@ def test_work_that_nobody_awaits_is_not_acknowledged(jobs):
     assert jobs.pending() == jobs.names
 
 
+def generator(*_):
+    yield
+
+
+async def async_generator(*_):
+    yield
+
+
+@pytest.mark.parametrize("form", ["sync", "async"])
+@pytest.mark.parametrize("unstarted", [generator, async_generator, lambda: asyncio.sleep(0)])
+def test_code_that_a_handler_only_returns_is_not_acknowledged(jobs, form, unstarted):
+    with pytest.raises(TypeError, match="has returned"):
+        work_as(form, jobs.url, lambda *_: unstarted())
+    assert jobs.pending() == jobs.names
+
+
+@pytest.mark.parametrize("form", ["sync", "async"])
+def test_an_exception_that_is_false_or_has_no_text_is_a_failure(jobs, form):
+    class Errors(Exception):
+        def __len__(self):
+            return 0
+
+        def __str__(self):
+            raise ValueError
+
+    errors = dict(zip(jobs.names, [Errors(), OSError("\ud800" + 1000 * "€")]))
+    stop = threading.Event()
+    failed = {}
+
+    def handle(stream, batch):
+        raise errors[stream]
+
+    def on_event(event):
+        failed[event.stream] = event.error
+        if len(failed) == 2:
+            stop.set()
+
+    work_as(form, jobs.url, handle, stop=stop, on_event=on_event, retry_pause=600)
+    assert failed == errors
+    assert jobs.pending() == jobs.names
+
+
+def test_each_thread_learns_that_its_subscription_is_gone(jobs):
+    all_running = threading.Barrier(2, action=lambda: httpx.delete(jobs.url))
+    lost = []
+
+    def handle(stream, batch):
+        assert not batch.lost.is_set()
+        all_running.wait(60)
+        lost.append(batch.lost.wait(60))
+
+    with pytest.raises(StreamError) as raised:
+        work(jobs.url, handle, concurrency=2)
+    assert (raised.value.code, lost) == ("not_found", [True, True])
+
+
+def test_a_cancellation_does_not_wait_for_the_grace(jobs):
+    async def main():
+        is_stuck = asyncio.Event()
+
+        async def handle(stream, batch):
+            is_stuck.set()
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+
+        asyncio.create_task(work(jobs.url, handle, grace=600))  # noqa: RUF006
+        await is_stuck.wait()
+
+    asyncio.run(main())
+    assert jobs.pending() == jobs.names
+
+
+def test_the_background_loop_calls_no_function_of_the_application(jobs):
+    stop = threading.Event()
+    loops = {}
+
+    def note(name):
+        with suppress(RuntimeError):
+            loops[name] = None
+            loops[name] = asyncio.get_running_loop()
+        if len(loops) == 3:
+            stop.set()
+        return {}
+
+    work(
+        jobs.url,
+        lambda *_: 1 / 0,
+        stop=stop,
+        headers=lambda: note("headers"),
+        on_event=lambda _: note("on_event"),
+        on_status=lambda _: note("on_status"),
+    )
+    assert loops == {"headers": None, "on_event": None, "on_status": None}
+
+
+def test_a_plain_worker_takes_async_callbacks(jobs):
+    stop = threading.Event()
+
+    async def headers():
+        return {}
+
+    async def on_event(_):
+        await asyncio.sleep(0)
+        stop.set()
+
+    work(jobs.url, lambda *_: 1 / 0, stop=stop, headers=headers, on_event=on_event)
+
+
+def test_a_batch_remains_a_value(jobs):
+    stop = threading.Event()
+    batches = []
+
+    def handle(stream, batch):
+        batches.append(batch)
+        stop.set()
+
+    work(jobs.url, handle, stop=stop)
+    [batch] = batches
+    copy = pickle.loads(pickle.dumps(batch))
+    assert batch == copy == WorkBatch(**dataclasses.asdict(batch)) == WorkBatch(**vars(batch))
+    assert not copy.lost.is_set()
+    with pytest.raises(RuntimeError, match="not a copy"):
+        copy.open_writer(f"{jobs.base}/out")
+    with pytest.raises(TypeError, match="`single`"):
+        batch.open_writer(f"{jobs.base}/out")
+
+
+def test_an_output_is_one_writer_that_stays_open_and_ends_with_its_attempt(jobs):
+    stop = threading.Event()
+    attempts = []
+
+    def handle(stream, batch):
+        with batch.open_writer(f"{jobs.base}/out") as output:
+            assert batch.open_writer(f"{jobs.base}/%6Fut") is output
+            output.append(stream)
+        attempts.append((batch, batch.open_writer(f"{jobs.base}/other")))
+        if len(attempts) == 2:
+            stop.set()
+
+    work(jobs.url, handle, single=True, stop=stop, grace=60)
+    assert jobs.pending() == []
+    stored = httpx.get(f"{jobs.base}/out")
+    assert (stored.json(), stored.headers.get("stream-closed")) == (jobs.names, None)
+    batch, output = attempts[0]
+    for late in [lambda: output.append(1), lambda: batch.open_writer(f"{jobs.base}/late")]:
+        with pytest.raises(StreamError, match="has ended"):
+            late()
+
+
+def test_an_async_handler_must_await_its_writer(jobs):
+    stop = threading.Event()
+    events = []
+
+    async def handle(stream, batch):
+        url = f"{jobs.base}/out"
+        assert await batch.open_writer(url) is await batch.open_writer(url)
+        batch.open_writer(f"{jobs.base}/other").append(1)
+
+    def on_event(event):
+        events.append(event)
+        stop.set()
+
+    asyncio.run(work(jobs.url, handle, single=True, stop=stop, on_event=on_event))
+    assert "await the result of `open_writer`" in str(events[0].error)
+
+
+def test_only_the_origin_of_the_subscription_receives_the_headers(server, jobs):
+    stop = threading.Event()
+
+    def handle(stream, batch):
+        for gateway in (own, other):
+            batch.open_writer(f"{gateway.url}/{stream}.{gateway.server_port}").append(1)
+        stop.set()
+
+    with Gateway(server.url) as own, Gateway(server.url) as other:
+        url = jobs.url.replace(server.url, own.url)
+        work(url, handle, single=True, stop=stop, grace=60, headers={"x-secret": "1"})
+    assert {request.headers["x-secret"] for request in own.requests} == {"1"}
+    assert {request.headers["x-secret"] for request in other.requests} == {None}
+
+
+def test_existing_data_needs_a_start(server, name):
+    httpx.put(f"{server.url}/{name}/a", json=[1]).raise_for_status()
+    url = f"{server.url}/__ds/subscriptions/{name}"
+    with pytest.raises(StreamError, match=r'start="-1".*start="now"'):
+        work(url, print, create=Subscription(pattern=f"{name}/*"))
+
+
 def test_invalid_arguments_fail_at_once(server):
     url = f"{server.url}/__ds/subscriptions/a"
 
@@ -177,6 +348,13 @@ def test_invalid_arguments_fail_at_once(server):
         "`Subscription`": lambda: work(url, print, create={"pattern": "*"}),
         "`pattern` or `streams`": lambda: Subscription("wakes"),
         "slash": lambda: Subscription("/wakes", pattern="*"),
+        "`start`": lambda: Subscription(pattern="*", start=-1),
+        "not be a generator": lambda: work(url, generator),
+        "would never run": lambda: work(url, async_generator),
+        "`page_size` must": lambda: work(url, print, page_size=0),
+        "exclude": lambda: work(url, print, single=True, page_size=10),
+        "`lease`": lambda: work(url, print, lease=30_000),
+        "`grace`": lambda: work(url, print, grace=-1),
         "%23": lambda: work(f"{url}#1", print),
         "block the event loop": lambda: asyncio.run(in_a_loop()),
     }.items():

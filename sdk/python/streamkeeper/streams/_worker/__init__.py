@@ -1,14 +1,13 @@
-"""A worker for a pull-wake subscription.
+"""A worker for a pull-wake subscription. docs/reference/holds.md describes its requests.
 
-The server gives one lease for all streams of a subscription, and wakes the workers whenever work is
-pending and no lease is held. A worker repeats these steps (`run`):
+The server gives the next batch of each stream to one worker, as a *hold*, and remembers failures.
+One request at a time returns results, asks for further holds, and extends the lease:
 
-1. It claims the work. In the background, it sends acknowledgements, which also extend the lease
-   (`lease`).
-2. It passes each batch to the handler, and then queues its acknowledgement (`claim`).
-3. It skips a stream that has failed until its pause has ended (`unfinished`).
-4. It ends the lease, when no handler is running any more.
+1. `run` sends these requests. `holds` decides what they contain, and what a response means.
+2. Each granted hold becomes a `step`, which waits in a queue for a free slot.
+3. `awaiting` performs steps in tasks, and `blocking` in threads. A step reads its batch, unless the
+   grant contains it, calls the handler, and flushes the handler's fenced writers.
 
-No handler starts without a lease, and data is never acknowledged before it was handled or reported
-as skipped. All of this is asynchronous; `blocking` passes the batches to a plain function.
+No handler starts without a hold. Only a step that has finished before any abort is acknowledged,
+and a hold is returned only when its handler has ended.
 """

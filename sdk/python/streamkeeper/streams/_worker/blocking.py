@@ -1,144 +1,201 @@
-"""Runs a worker for a plain function. The worker itself runs in the background, so it extends its
-lease while the function blocks. The caller's thread, and further ones for a higher concurrency,
-fetch its batches.
+"""Runs a worker for a plain function. Its loop runs in the background, so it extends the lease
+while the function blocks. The caller's thread, and further ones for a higher concurrency, perform
+the steps.
+
+A passage between threads costs more than a quick step. So a thread takes steps from the queue
+without a lock until that is empty, and a thread wakes one other thread while steps remain.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
-import signal
+import os
 import threading
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
-from typing import NoReturn
+from collections.abc import Callable
+from functools import partial
 
-from ..._client.loop import call
+from ..._client.loop import application_loop, call, call_in, waiting
+from ..._client.responses import LIMIT_SECONDS
+from ..._client.tasks import logger, spawn
+from .._writer.functions import Functions
+from .interrupts import Interrupts
 from .run import Run
-from .subscription import SubscriptionClient
-from .values import Settings, WorkBatch
+from .step import Step
+from .steps import Gap, Steps, mistake_in
+from .subscription import Page, SubscriptionClient
+from .values import Failed, Settings, Skipped, WorkBatch
+
+Handler = Callable[[str, WorkBatch], object]
+_Call = Callable[[Step, WorkBatch], object]
 
 
-@dataclass
-class _Job:
-    stream: str
-    batch: WorkBatch
-    outcome: asyncio.Future[Exception | None]
-    is_taken: bool = False
+def run_blocking(handler: Handler, settings: Settings) -> None:
+    functions = Functions(LIMIT_SECONDS, contextvars.copy_context())
+
+    async def create() -> _Threads:
+        return _Threads(handler, settings, functions)
+
+    call(create()).until_stopped()
 
 
-class _Handoff:
-    """Passes batches from the event loop to numbered threads. All methods run in that loop."""
+class _Sleepers:
+    """The threads that have found the queue empty."""
 
-    def __init__(self, client: SubscriptionClient, settings: Settings) -> None:
-        self._jobs: asyncio.Queue[_Job | None] = asyncio.Queue()
-        self._taken: dict[int, _Job] = {}
-        self._is_stopped = False
-        own = replace(settings, is_stopped=lambda: self._is_stopped or settings.is_stopped())
-        self._run = asyncio.ensure_future(Run(client, self._handle, own).until_stopped())
-        self._run.add_done_callback(lambda _: self._jobs.put_nowait(None))
+    def __init__(self) -> None:
+        self._wakes: list[Callable[[], object]] = []
+        self._is_waking = False
 
-    @classmethod
-    async def start(cls, client: SubscriptionClient, settings: Settings) -> _Handoff:
-        return cls(client, settings)
+    def sleep(self, has_news: Callable[[], bool]) -> None:
+        with waiting() as wake:
+            self._wakes.append(wake)
+            # In this order, either the sender of the news sees this thread, or the reverse.
+            if has_news():
+                self._wake()
+        self._is_waking = False
 
-    async def _handle(self, stream: str, batch: WorkBatch) -> None:
-        job = _Job(stream, batch, asyncio.get_running_loop().create_future())
-        self._jobs.put_nowait(job)
-        while not job.outcome.done():
-            try:
-                await asyncio.wait([job.outcome])
-            except asyncio.CancelledError:
-                # Nothing can cancel a thread, so the worker waits for its outcome.
-                if not job.is_taken:
-                    job.outcome.cancel()
-        if error := job.outcome.result():
-            raise error
+    def wake_one(self) -> None:
+        """Does nothing while a thread is waking up, because that one will wake the next."""
+        if self._wakes and not self._is_waking:
+            self._is_waking = True
+            if not self._wake():
+                self._is_waking = False
 
-    async def exchange(self, thread: int, error: Exception | None) -> _Job | None:
-        """Takes the outcome of a thread's job, and returns its next one. `None` at the end."""
-        if thread in self._taken:
-            self._taken.pop(thread).outcome.set_result(error)
-        while job := await self._jobs.get():
-            if not job.outcome.done():
-                job.is_taken = True
-                self._taken[thread] = job
-                return job
-        self._jobs.put_nowait(None)
-        return None
+    def wake_all(self) -> None:
+        while self._wake():
+            pass
 
-    async def leave(self, thread: int) -> None:
-        """Stops the worker. If the thread was interrupted, its job remains undone."""
-        self._is_stopped = True
-        if thread in self._taken:
-            self._taken.pop(thread).outcome.cancel()
-
-    async def join(self) -> None:
-        await self._run
-
-
-def run_blocking(
-    client: SubscriptionClient, handler: Callable[[str, WorkBatch], object], settings: Settings
-) -> None:
-    pool = ThreadPoolExecutor(settings.concurrency, "streamkeeper-work")
-    with _ending_at_signals() as endings, pool:
-        own = replace(settings, is_stopped=lambda: bool(endings) or settings.is_stopped())
-        handoff = call(_Handoff.start(client, own))
+    def _wake(self) -> bool:
         try:
-            others = [
-                pool.submit(_serve, handoff, handler, thread)
-                for thread in range(1, settings.concurrency)
-            ]
-            _serve(handoff, handler, 0)
-        finally:
-            call(handoff.leave(0))
-            call(handoff.join())
-        for other in others:
-            other.result()
+            wake = self._wakes.pop()
+        except IndexError:
+            return False
+        wake()
+        return True
 
 
-def _serve(handoff: _Handoff, handler: Callable[[str, WorkBatch], object], thread: int) -> None:
-    error = None
-    try:
-        while job := call(handoff.exchange(thread, error)):
-            error = None
+class _Threads:
+    def __init__(self, handler: Handler, settings: Settings, functions: Functions) -> None:
+        client = SubscriptionClient(settings, functions.call)
+        on_status = partial(functions.tell, settings.on_status)
+        self._run = Run(client, settings, on_status, self._on_news)
+        self._holds = self._run.holds
+        self._steps = Steps(self._run, client, settings, self._tell)
+        self._interrupts = Interrupts(self._run)
+        self._sleepers = _Sleepers()
+        self._handler = handler
+        self._settings = settings
+        self._telling = threading.Lock()
+
+    def until_stopped(self) -> None:
+        process = os.getpid()
+        threads = []
+        with self._interrupts.listening():
             try:
-                result = handler(job.stream, job.batch)
+                self._run.loop.call_soon_threadsafe(self._start)
+                for number in range(1, self._settings.concurrency):
+                    # An executor would refuse work once the main thread has ended.
+                    name = f"streamkeeper-work-{number}"
+                    thread = threading.Thread(target=self._serve_aside, name=name)
+                    thread.start()
+                    threads.append(thread)
+                self._serve(self._call_interruptibly)
+            except BaseException as error:
+                # The child of a handler's fork has no worker to stop.
+                if os.getpid() != process:
+                    raise
+                self._run.stop(error)
+            for thread in threads:
+                thread.join()
+            call(self._finish())
+        if self._run.error is not None:
+            raise self._run.error
+
+    def _start(self) -> None:
+        self._task = spawn(self._run.until_stopped(), self._run.stop)
+        self._task.add_done_callback(lambda _: self._holds.stop())
+        self._task.add_done_callback(lambda _: self._sleepers.wake_all())
+
+    async def _finish(self) -> None:
+        self._run.end_all()
+        await asyncio.wait([self._task])
+
+    def _on_news(self) -> None:
+        if self._holds.is_stopping:
+            self._sleepers.wake_all()
+        else:
+            self._sleepers.wake_one()
+
+    def _serve_aside(self) -> None:
+        try:
+            self._serve(self._call)
+        except BaseException as error:
+            self._run.stop(error)
+
+    def _serve(self, call_handler: _Call) -> None:
+        """Performs steps until the worker stops."""
+        holds = self._holds
+        while not holds.is_stopping:
+            try:
+                step = holds.queue.popleft()
+            except IndexError:
+                self._sleepers.sleep(lambda: bool(holds.queue) or holds.is_stopping)
+                continue
+            if holds.queue:
+                self._sleepers.wake_one()
+            error = None
+            has_finished = False
+            try:
+                has_finished = self._perform(step, call_handler)
             except Exception as raised:
                 error = raised
-                continue
-            # Its work has not been done, and must not be acknowledged.
-            if inspect.isawaitable(result):
-                if inspect.iscoroutine(result):
-                    result.close()
-                raise TypeError("`handler` has returned an awaitable: define it with `async def`")
-    finally:
-        call(handoff.leave(thread))
+            except BaseException as raised:
+                # Otherwise this worker would receive the returned hold again.
+                self._run.stop(raised)
+                raise
+            finally:
+                self._steps.end(step, error, has_finished)
 
+    def _perform(self, step: Step, call_handler: _Call) -> bool:
+        """Returns whether the handler has finished."""
+        steps = self._steps
+        found = steps.unpack(step) or call(self._read(step))
+        batch = found and steps.begin(step, found)
+        if not batch:
+            return False
+        returned = call_handler(step, batch)
+        if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=False)):
+            self._run.stop(mistake)
+            return False
+        if step.writers:
+            call(step.writers.detach())
+        return True
 
-@contextmanager
-def _ending_at_signals() -> Iterator[list[BaseException]]:
-    """Turns Ctrl-C and SIGTERM into exceptions, unless the program handles these signals itself.
+    def _call(self, step: Step, batch: WorkBatch) -> object:
+        return self._handler(step.grant.stream, batch)
 
-    By default, SIGTERM would end the process without releasing its work. A handler's bare `except`
-    catches both exceptions, so they are also listed, and raised again at the end of the block.
-    """
-    endings: list[BaseException] = []
+    def _call_interruptibly(self, step: Step, batch: WorkBatch) -> object:
+        try:
+            self._interrupts.allow(step)
+            return self._handler(step.grant.stream, batch)
+        finally:
+            self._interrupts.forbid()
 
-    def end(number: int, _: object) -> NoReturn:
-        endings.append(KeyboardInterrupt() if number == signal.SIGINT else SystemExit(0))
-        raise endings[-1]
+    async def _read(self, step: Step) -> Page | Gap | None:
+        """`None` after an abort."""
+        reading = spawn(self._steps.read(step), None)
+        step.on_abort(reading.cancel)
+        await asyncio.wait([reading])
+        return None if reading.cancelled() else reading.result()
 
-    is_main = threading.current_thread() is threading.main_thread()
-    defaults = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
-    numbers = [each for each in defaults if is_main and signal.getsignal(each) == defaults[each]]
-    previous = {number: signal.signal(number, end) for number in numbers}
-    try:
-        yield endings
-    finally:
-        for number, handler in previous.items():
-            signal.signal(number, handler)
-    if endings:
-        raise endings[0]
+    def _tell(self, event: Skipped | Failed) -> None:
+        """Calls `on_event` in the step's thread. No event can then be lost with a full queue, or be
+        acknowledged before the application knows of it.
+        """
+        try:
+            with self._telling:
+                if inspect.isawaitable(result := self._settings.on_event(event)):
+                    call_in(application_loop(), asyncio.wait_for(result, None))
+        except Exception as error:
+            logger.error("on_event has failed: %r", error, exc_info=error)

@@ -6,19 +6,23 @@ import asyncio
 import inspect
 import ssl
 import threading
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine
 from typing import Any, overload
 
+from ..._client.credentials import Credentials, parse_url
 from ..._client.loop import running_loop
 from ..._client.tasks import logger
-from .._callbacks import guarded, warn_of_status
+from .._callbacks import warn_of_status
 from .._types import Status
+from .awaiting import run_awaiting
 from .blocking import run_blocking
-from .run import Run
-from .subscription import SubscriptionClient
-from .values import Failed, Settings, Skipped, Subscription, WorkBatch
+from .subscription import base_of
+from .values import Failed, Headers, Settings, Skipped, Subscription, WorkBatch
 
-Headers = Mapping[str, str] | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]] | None
+_PAGE_BYTES = 1 << 16
+
+_LONGEST_RETRY_PAUSE_SECONDS = 86_400
+"""The server's limit."""
 
 
 @overload
@@ -28,7 +32,12 @@ def work(  # type: ignore[overload-overlap]
     *,
     create: Subscription | None = ...,
     concurrency: int = ...,
+    single: bool = ...,
+    page_size: int | None = ...,
+    lease: float | None = ...,
+    exclusive: bool = ...,
     name: str = ...,
+    grace: float = ...,
     stop: threading.Event | asyncio.Event | None = ...,
     retry_pause: float = ...,
     headers: Headers = ...,
@@ -46,7 +55,12 @@ def work(
     *,
     create: Subscription | None = ...,
     concurrency: int = ...,
+    single: bool = ...,
+    page_size: int | None = ...,
+    lease: float | None = ...,
+    exclusive: bool = ...,
     name: str = ...,
+    grace: float = ...,
     stop: threading.Event | None = ...,
     retry_pause: float = ...,
     headers: Headers = ...,
@@ -63,7 +77,12 @@ def work(
     *,
     create: Subscription | None = None,
     concurrency: int = 1,
+    single: bool = False,
+    page_size: int | None = None,
+    lease: float | None = None,
+    exclusive: bool = False,
     name: str = "worker",
+    grace: float = 0,
     stop: threading.Event | asyncio.Event | None = None,
     retry_pause: float = 1.0,
     headers: Headers = None,
@@ -74,67 +93,100 @@ def work(
 ) -> Coroutine[Any, Any, None] | None:
     """Calls `handler(stream, batch)` for the new data of a subscription's streams, at least once.
 
-    The batches of a stream arrive in order, one at a time. A batch is acknowledged after the
-    handler has returned. If the handler raises an exception, the worker continues with other
-    streams, and later reads again from the same `start_offset`, so the repeated batch may contain
-    newer data as well. One worker of a subscription works at a time, and the others wait.
+    Any number of workers share a subscription. The batches of a stream arrive in order, one at a
+    time, each at any worker. A batch is acknowledged after the handler has returned. If the handler
+    raises an exception, only that stream pauses. It is then read again from the same
+    `start_offset`, so without `single` the repeated batch may contain newer data as well.
 
-    With a plain handler, this call blocks. The handler runs in the caller's thread, and with a
-    higher `concurrency` also in further ones. All other callbacks run in a background thread, and
-    must not block. In the main thread, Ctrl-C and SIGTERM interrupt the handler and end the
-    program, unless it handles these signals itself.
+    With a plain handler, this call blocks. The handler and `on_event` run in the caller's thread,
+    and with a higher `concurrency` also in further ones. `headers` and `on_status` run in other
+    threads. With an `async def` handler, await this call. That handler must not block the event
+    loop for a third of the lease.
 
-    With an `async def` handler, await this call, and cancel it to stop. A running handler is
-    cancelled when the worker stops or loses its lease. It must not block the event loop for a third
-    of the lease.
-
-    If the worker stops or loses its lease while a handler runs, that batch is not acknowledged,
+    A handler is *aborted* when the worker loses its hold on the stream, or `grace` after a stop.
+    That cancels an `async def` handler, and sets `batch.lost`. The batch is then not acknowledged,
     even if the handler returns. A stopped worker waits for its handlers. Then it acknowledges the
-    earlier batches and releases the rest, for which it waits at most 5 s.
+    finished batches and returns the rest, for which it waits at most 5 s.
+
+    In the main thread, SIGTERM stops the worker and then ends the program with the status 0, unless
+    the program handles that signal itself. With a plain handler, Ctrl-C is a stop too. After either
+    signal, the abort raises its exception in a plain handler that runs in the main thread. A second
+    Ctrl-C aborts at once, and so does the cancellation of this call.
 
     Args:
         url: The subscription's URL, such as
             `http://localhost:4437/v1/stream/__ds/subscriptions/ID`.
-        create: Creates the subscription, or confirms that it exists with this configuration. A
-            subscription does not deliver the data that existed before it.
-        concurrency: The number of streams whose handlers run at once.
-        name: The name that the server shows as the holder of the lease.
-        stop: Stops the worker when it is set. The call then returns.
+        create: Creates the subscription, or confirms that it exists with this configuration.
+        concurrency: The number of streams whose handlers run at once in this worker.
+        single: Passes one message in each batch. In a stream that is not JSON, that is one append.
+        page_size: The most bytes in a batch, unless its only message is larger. The default is
+            65,536.
+        lease: Seconds after which the streams of this worker go to another one, if it has gone
+            silent. It is from 1 to 600. The default is the subscription's.
+        exclusive: Runs handlers only while no other worker of the subscription does.
+        name: The name that the server shows for this worker, with random digits.
+        grace: Seconds for which running handlers may continue after a stop. They must then obey
+            only their abort, and not `stop`: a handler that returns earlier counts as finished.
+        stop: Stops the worker when it is set. It takes no new work, and the call then returns.
         retry_pause: Seconds before a failed stream is tried again. The pause doubles with each
             further failure, up to a minute.
         headers: As for `follow`, like `on_status`, `tls` and `trust_env`.
-        on_event: Called for skipped data and failed batches. By default, they are warnings of the
-            logger `streamkeeper`.
+        on_event: Called for skipped data and failed batches, one call at a time. By default, they
+            are warnings of the logger `streamkeeper`.
 
     Raises:
         StreamError: If the server refuses the worker, for example with `not_found` if the
-            subscription does not exist. All other failures are retried without a limit.
-        ValueError: At once, if an argument is invalid. A wrong type causes a `TypeError`.
+            subscription does not exist or is deleted. All other failures are retried without a
+            limit.
+        ValueError: At once, if an argument is invalid. A wrong type causes a `TypeError`, and so
+            does a handler that is a generator, or returns one or a coroutine.
     """
-    if not callable(handler):
-        raise TypeError("`handler` must be a function")
+    credentials = Credentials(parse_url(url), headers, tls, trust_env)
+    base_of(credentials.initial.url)
+    _check_handler(handler)
     if not isinstance(create, (Subscription, type(None))):
         raise TypeError("`create` must be a `Subscription`")
     if not isinstance(concurrency, int) or concurrency < 1:
         raise ValueError("`concurrency` must be a whole number above 0")
+    if page_size is not None and not (type(page_size) is int and page_size > 0):
+        raise ValueError("`page_size` must be a whole number of bytes above 0")
+    if single and page_size:
+        raise ValueError("`single` and `page_size` exclude each other")
+    if lease is not None and not 1 <= lease <= 600:
+        raise ValueError("`lease` must be seconds from 1 to 600")
+    if not grace >= 0:
+        raise ValueError("`grace` must be seconds, at least 0")
     if not retry_pause > 0:
         raise ValueError("`retry_pause` must be seconds above 0")
-    client = SubscriptionClient(url, headers, tls, trust_env)
     settings = Settings(
-        create,
-        concurrency,
-        name,
-        retry_pause,
+        credentials=credentials,
+        headers=headers,
+        create=create,
+        concurrency=concurrency,
+        single=bool(single),
+        page_size=1 if single else page_size or _PAGE_BYTES,
+        lease=lease,
+        exclusive=bool(exclusive),
+        name=str(name),
+        grace=grace,
+        retry_pause=min(retry_pause, _LONGEST_RETRY_PAUSE_SECONDS),
         is_stopped=stop.is_set if stop else lambda: False,
-        on_event=guarded("on_event", on_event or _warn_of_event),
-        on_status=guarded("on_status", on_status or warn_of_status),
+        on_event=on_event or _warn_of_event,
+        on_status=on_status or warn_of_status,
     )
     if inspect.iscoroutinefunction(handler):
-        return Run(client, handler, settings).until_stopped()
+        return run_awaiting(handler, settings)
     if running_loop():
         raise TypeError("a plain `handler` would block the event loop: define it with `async def`")
-    run_blocking(client, handler, settings)
+    run_blocking(handler, settings)
     return None
+
+
+def _check_handler(handler: object) -> None:
+    if not callable(handler):
+        raise TypeError("`handler` must be a function")
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError("`handler` must not be a generator, because its code would never run")
 
 
 def _warn_of_event(event: Skipped | Failed) -> None:
@@ -142,5 +194,6 @@ def _warn_of_event(event: Skipped | Failed) -> None:
         message = "%s has failed. Trying again in %g s."
         logger.warning(message, event.stream, event.pause, exc_info=event.error)
     else:
-        message = "%s: skipped the removed data from %s to %s"
-        logger.warning(message, event.stream, event.start_offset, event.offset)
+        rest = f", and that of {event.others} other streams" if event.others else ""
+        message = "%s: skipped the removed data from %s to %s%s"
+        logger.warning(message, event.stream, event.start_offset, event.offset, rest)

@@ -1,131 +1,277 @@
-"""The loop of a worker: waits for a wake, claims, works, and ends the lease."""
+"""The loop of a worker: sends its requests, watches its lease, and stops it in order."""
 
 from __future__ import annotations
 
 import asyncio
+import math
+import random
 import time
-from contextlib import aclosing, suppress
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 from ..._client.failure import Failure
-from ..._client.retry import ENDLESS, Retries, retry
+from ..._client.responses import LIMIT_SECONDS
+from ..._client.retry import ENDLESS, Retries
+from ..._client.tasks import Change, spawn
 from .._callbacks import StatusReporter
 from .._errors import stream_error
-from .claim import Claim
-from .lease import Lease
-from .subscription import SubscriptionClient
-from .unfinished import Unfinished
-from .values import Handler, Settings
-
-# The times for which a worker keeps a lease without working. The longest is also the time that new
-# work can wait beside a failing stream.
-_FIRST_HOLD_SECONDS = 0.05
-_LONGEST_HOLD_SECONDS = 1.0
+from .._types import Status
+from .holds import Holds
+from .step import Step
+from .subscription import Answer, SubscriptionClient
+from .values import Settings
 
 _STOP_SECONDS = 5.0
-"""The time that a stopped worker waits for the server."""
+"""The time that a stopped worker waits for the server, after its last handler."""
 
 _POLL_SECONDS = 0.1
 """An event loop cannot wait for the event of another thread."""
 
+_LONGEST_LIMIT_SECONDS = 30.0
+
+
+class _Request(NamedTuple):
+    task: asyncio.Task[Answer | None]
+    sent_at: float
+    waits: bool
+    is_stopping: bool
+
 
 class Run:
-    def __init__(self, client: SubscriptionClient, handler: Handler, settings: Settings) -> None:
+    """Belongs to one event loop. Other threads may only use the members that say so."""
+
+    def __init__(
+        self,
+        client: SubscriptionClient,
+        settings: Settings,
+        on_status: Callable[[Status], object],
+        on_news: Callable[[], object],
+    ) -> None:
+        """`on_news` is called while steps wait for a slot, and from the stop on."""
+        self.loop = asyncio.get_running_loop()
+        self.holds = Holds(settings)
         self._client = client
-        self._handler = handler
         self._settings = settings
-        self._unfinished = Unfinished(settings.retry_pause)
-        self._retries = Retries(ENDLESS)
-        self._status = StatusReporter(settings.on_status)
+        self._status = StatusReporter(on_status)
+        self._on_news = on_news
         self._to_create = settings.create
         """A subscription that is deleted later stays deleted."""
-        self._hold_seconds = _FIRST_HOLD_SECONDS
-        self._claiming: asyncio.Future[Claim | None] | None = None
-        """The current claim. It outlives a cancellation, so that its work can be released."""
+        self._request: _Request | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        """The current request, and those that it has replaced."""
+        self._retries = Retries(ENDLESS)
+        self._timeouts = 0
+        self._resume_at = 0.0
+        self._has_given_up = False
+        self._ended: deque[Step] = deque()
+        self._is_woken = False
+        self._news = self.loop.create_future()
+        self._answers = Change()
+        self._is_stopped = False
+        self._abort_at = math.inf
+        """The end of the grace."""
+        self._leave_at = math.inf
+        self.error: BaseException | None = None
+        """The exception with which `work` ends."""
 
-    async def until_stopped(self) -> None:
-        """Stops in order, also when it is cancelled."""
-        loop = asyncio.ensure_future(self._until_refused())
-        try:
-            while not self._settings.is_stopped():
-                await asyncio.wait([loop], timeout=_POLL_SECONDS)
-                if loop.done():
-                    return loop.result()
-        finally:
-            loop.cancel()
-            await asyncio.gather(loop, return_exceptions=True)
-            with suppress(Failure, TimeoutError):
-                # Before Python 3.11.3, `asyncio.timeout` does not work in a cancelled task.
-                await asyncio.wait_for(self._release(), _STOP_SECONDS)
+    def stop(self, error: BaseException | None = None, *, at_once: bool = False) -> None:
+        """Begins the stop. Any thread may call it, and so may a signal handler."""
+        if self.error is None:
+            self.error = error
+        grace = 0 if at_once else self._settings.grace
+        self._abort_at = min(self._abort_at, time.monotonic() + grace)
+        self._is_stopped = True
+        self._call_soon(self._wake)
 
-    async def _release(self) -> None:
-        """Acknowledges finished work, and ends the lease. If that fails, the lease expires."""
-        if self._claiming and not self._claiming.cancelled() and (claim := await self._claiming):
-            claim.lease.finish()
-            await claim.lease.keep(claim)
+    def may_begin(self, step: Step) -> bool:
+        """Whether a step may call its handler. For any thread."""
+        is_valid = time.monotonic() < self.holds.valid_until
+        return is_valid and not self.is_aborted(step) and not self._is_stopped
 
-    async def _until_refused(self) -> None:
-        try:
-            await retry(self._retries, self._follow_wakes, self._note_retry)
-        except Failure as failure:
-            self._claiming = None
-            raise stream_error(failure) from failure.__cause__
+    def is_aborted(self, step: Step) -> bool:
+        """Also true if only the handler may have seen the stop so far. For any thread."""
+        self._notice_stop()
+        return step.is_aborted or time.monotonic() >= self._abort_at
 
-    def _note_retry(self, failure: Failure) -> None:
-        self._claiming = None
+    def end(self, step: Step) -> None:
+        """Takes a step that was performed. Steps of other threads share one wake of the loop."""
+        self._ended.append(step)
+        if not self._is_woken:
+            self._is_woken = True
+            self._call_soon(self._wake)
+
+    def end_all(self) -> None:
+        """For the time when no thread is left. An exception may have kept one from `end`."""
+        self._collect()
+        self.holds.end_all()
+        self._wake()
+
+    def report(self, failure: Failure) -> None:
+        """Tells the application of a failure that the worker outlasts."""
         self._status.retrying(failure)
 
-    async def _follow_wakes(self) -> None:
-        """Claims work after each wake, until the worker is stopped."""
+    async def confirm(self, step: Step) -> bool:
+        """Whether a request that is sent from now on finds the step's hold."""
+        sent = self.holds.sent
+        self.holds.hurry()
+        self._wake()
+        step.on_abort(lambda: self._call_soon(self._answers.notify))
+        while self.holds.answered <= sent and not step.is_aborted:
+            await self._answers.wait()
+        return not self.is_aborted(step)
+
+    async def until_stopped(self) -> None:
+        """Stops in order, also when it is cancelled. A second cancellation ends it at once."""
+        try:
+            await self._until_finished()
+        except asyncio.CancelledError:
+            self.stop(at_once=True)
+            await self._until_finished()
+            raise
+        finally:
+            self.holds.abort_all()
+            for task in self._tasks:
+                task.cancel()
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+
+    async def _until_finished(self) -> None:
+        holds = self.holds
+        while True:
+            now = time.monotonic()
+            self._notice_stop()
+            self._collect()
+            if self._request and self._request.task.done():
+                self._receive(self._request, now)
+            due_at = self._watch_times(now)
+            if holds.queue or holds.is_stopping:
+                self._on_news()
+            if holds.is_stopping and not holds.has_steps:
+                self._leave_at = min(self._leave_at, now + _STOP_SECONDS)
+                if holds.is_released or self._has_given_up or now >= self._leave_at:
+                    return
+            if now < self._resume_at:
+                due_at = min(due_at, self._resume_at)
+            elif self._may_send:
+                self._send(now)
+            if self._request and not self._request.waits and not holds.is_stopping:
+                # Results must wait for this response anyway.
+                self._is_woken = True
+            await self._sleep(min(due_at - now, _POLL_SECONDS))
+
+    @property
+    def _may_send(self) -> bool:
+        """A new request replaces one that waits. The server ends that one, without an answer."""
+        if self._has_given_up:
+            return False
+        return not self._request or (self._request.waits and self.holds.is_urgent)
+
+    def _notice_stop(self) -> None:
+        if not self._is_stopped and self._settings.is_stopped():
+            self.stop()
+
+    def _collect(self) -> None:
+        # In this order, either `end` sees the flag, or this loop sees the step.
+        self._is_woken = False
+        while self._ended:
+            self.holds.end(self._ended.popleft())
+
+    def _watch_times(self, now: float) -> float:
+        """Applies the limits that have passed, and returns the time of the next one."""
+        holds = self.holds
+        if self._is_stopped and not holds.is_stopping:
+            holds.stop()
+            self._resume_at = 0
+        if now >= holds.valid_until and holds.expire():
+            self.report(
+                Failure("unavailable", "a hold is lost: the lease was not extended in time")
+            )
+        if now >= self._abort_at:
+            holds.abort_all()
+            return math.inf
+        return min(self._abort_at, holds.valid_until, holds.return_overdue(now))
+
+    def _send(self, now: float) -> None:
+        members = None if self._to_create else self.holds.next_request()
+        task = spawn(self._exchange(members) if members else self._create(), None)
+        waits = bool(members and members["wait"])
+        self._request = _Request(task, now, waits, self.holds.is_stopping)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: self._wake())
+
+    async def _create(self) -> None:
         if self._to_create:
             await self._client.create(self._to_create)
         self._to_create = None
-        # The first batch is empty, so no wake after the first claim is missed. That claim finds the
-        # work of earlier wakes.
-        async with aclosing(self._client.wakes(self._status.report)) as wakes:
-            async for _ in wakes:
-                has_more = True
-                while has_more:
-                    if self._settings.is_stopped():
-                        return
-                    has_more = await self._claim_and_work()
-                    self._claiming = None
-                self._retries.reset()
 
-    async def _claim(self) -> Claim | None:
-        claimed_at = time.monotonic()
-        claimed = await self._client.claim(self._settings.name)
-        if not claimed:
-            return None
-        lease = Lease(self._client, claimed, claimed_at)
-        return Claim(self._client, lease, self._unfinished, self._handler, self._settings)
-
-    async def _claim_and_work(self) -> bool:
-        """Returns whether to claim again at once."""
-        self._claiming = asyncio.ensure_future(self._claim())
-        claim = await asyncio.shield(self._claiming)
-        if not claim:
-            return False
-        kept = asyncio.ensure_future(claim.lease.keep(claim))
-        working = asyncio.ensure_future(self._work_or_hold(claim))
+    async def _exchange(self, members: dict[str, Any]) -> Answer | None:
+        """The limit leaves time for another attempt before the lease ends."""
+        lease = self.holds.lease
+        first_limit = max(1, min(lease / 4, LIMIT_SECONDS))
+        seconds = min(first_limit * 2 ** min(self._timeouts, 5), _LONGEST_LIMIT_SECONDS)
+        if members["wait"]:
+            seconds += min(lease / 6, LIMIT_SECONDS)
         try:
-            await asyncio.wait([working, kept], return_when=asyncio.FIRST_COMPLETED)
-            if working.done():
-                working.result()
-                claim.lease.finish()
-            return await kept
-        finally:
-            # The lease is extended until the last handler has ended.
-            working.add_done_callback(lambda _: kept.cancel())
-            working.cancel()
-            await asyncio.gather(working, kept, return_exceptions=True)
+            async with asyncio.timeout(seconds):
+                return await self._client.work(members, seconds)
+        except TimeoutError:
+            self._timeouts += 1
+            message = f"the server does not answer within {seconds:.3g} s"
+            raise Failure("unavailable", message) from None
 
-    async def _work_or_hold(self, claim: Claim) -> None:
-        await claim.work()
-        if claim.has_progressed:
-            self._hold_seconds = _FIRST_HOLD_SECONDS
-            self._retries.reset()
-            return
-        # The server wakes all workers as soon as the lease ends, so they would spin.
-        next_retry = self._unfinished.next_retry(claim.lease.items) - time.monotonic()
-        await asyncio.sleep(min(next_retry, self._hold_seconds))
-        self._hold_seconds = min(2 * self._hold_seconds, _LONGEST_HOLD_SECONDS)
+    def _receive(self, request: _Request, now: float) -> None:
+        self._request = None
+        try:
+            # At its end, `asyncio.run` cancels all tasks.
+            answer = None if request.task.cancelled() else request.task.result()
+        except Failure as failure:
+            return self._note_failure(request, failure, now)
+        except Exception as error:
+            return self._give_up(error)
+        if not answer:
+            self._retries.note_authorized()
+            return self.holds.hurry()
+        self._retries.reset()
+        self._timeouts = 0
+        self.holds.accept(answer, request.sent_at, now)
+        self._answers.notify()
+        if self.holds.answered == self.holds.sent:
+            self._status.connected()
+
+    def _note_failure(self, request: _Request, failure: Failure, now: float) -> None:
+        holds = self.holds
+        pause = self._retries.after(failure)
+        if request.is_stopping and (pause is None or (holds.is_empty and not failure.is_stale)):
+            return self._give_up(None)
+        if pause is None:
+            return self._give_up(stream_error(failure))
+        if not holds.is_empty and not failure.is_rate_limit:
+            pause = min(pause, min(holds.lease / 20, 1) * random.uniform(0.5, 1))
+        self._resume_at = now + pause
+        holds.hurry()
+        self.report(failure)
+
+    def _give_up(self, error: Exception | None) -> None:
+        """Sends no further request. The holds that remain will expire."""
+        self._has_given_up = True
+        self.stop(error, at_once=True)
+
+    async def _sleep(self, seconds: float) -> None:
+        self._news = self.loop.create_future()
+        timer = self.loop.call_later(seconds, self._wake)
+        try:
+            await self._news
+        finally:
+            timer.cancel()
+
+    def _wake(self) -> None:
+        if not self._news.done():
+            self._news.set_result(None)
+
+    def _call_soon(self, callback: Callable[[], object]) -> None:
+        # A thread may outlive the loop of its worker.
+        with suppress(RuntimeError):
+            self.loop.call_soon_threadsafe(callback)

@@ -1,35 +1,40 @@
 """The requests of a worker. Each is sent once: a hidden retry would leave the start of a lease
-unknown, or let one stream delay the others.
+unknown.
 """
 
 from __future__ import annotations
 
 import json
 import re
-import ssl
-from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import aclosing
+import secrets
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import httpx
 
-from ..._client.credentials import Access, Credentials, parse_url
+from ..._client.credentials import Access
 from ..._client.failure import Failure
 from ..._client.request import attempt
 from ..._client.responses import LIMIT_SECONDS, Reply, Request
-from .._errors import Detour, StreamError, about_stream
-from .._functions import follow
+from .._errors import Detour, about_stream
 from .._one import OneStream
-from .._types import Batch, Status
-from .unfinished import Item
-from .values import Subscription
+from .._types import Batch
+from .step import Grant
+from .values import Settings, Subscription
+
+Caller = Callable[[Callable[[], Any]], Awaitable[Any]]
+"""Calls the application's function `headers`."""
 
 _SUBSCRIPTION_URL = re.compile(r"([^?#]+?)/__ds/subscriptions/[^/?#]+")
 _JSON = {"content-type": "application/json"}
 
+_MAX_NAME_BYTES = 239
+"""The server's limit for a worker's id, without the random digits."""
+
 _KEPT_WAKES = "1000"
-"""Workers need only the newest wake."""
+"""Workers of the protocol need only the newest wake."""
 
 _NO_SUBSCRIPTIONS = (
     "404 the server offers no subscriptions here. A key with a tenant cannot use them, so give the "
@@ -37,167 +42,191 @@ _NO_SUBSCRIPTIONS = (
 )
 """The server answers a tenant as it answers a wrong path, and no retry cures either."""
 
+_NO_HOLDS = "404 the server is too old for this worker. Upgrade it"
 
-class Claimed(NamedTuple):
-    wake_id: str
-    generation: int
-    token: str
-    lease_seconds: float
-    items: list[Item]
+_START_ADVICE = 'In Python, give the `Subscription` `start="-1"` or `start="now"`'
 
 
-def refusal_of(failure: Failure) -> object:
-    """The protocol's code for a failed request, such as `FENCED`."""
-    described = failure.own_reply.member("error") if failure.own_reply else None
-    return described.get("code") if isinstance(described, dict) else None
+class Answer(NamedTuple):
+    lease: float
+    held: set[int]
+    granted: list[Grant]
+
+
+class Page(NamedTuple):
+    batch: Batch | None
+    offset: str
+    """The offset after the page, also if that contains nothing to deliver."""
+
+
+def unpack(grant: Grant) -> Page | None:
+    """The page that a grant carries, if that is usable without a request."""
+    if not (page := grant.page):
+        return None
+    reader = OneStream(grant.offset, waits_for_stream=False)
+    try:
+        headers = {
+            "content-type": page["content_type"],
+            "stream-next-offset": page["next_offset"],
+            "stream-up-to-date": "true" if page["up_to_date"] else "false",
+            "stream-closed": "true" if page["closed"] else "false",
+        }
+        return Page(reader.take_page(headers, page["body"].encode()), reader.offset)
+    except Exception:
+        # `read` looks back for the beginning of a character, and describes any other problem.
+        return None
+
+
+def shortened(text: str, size: int) -> str:
+    """The beginning of a text that has at most so many bytes, as valid Unicode."""
+    return text[:size].encode(errors="replace")[:size].decode(errors="ignore")
+
+
+def base_of(url: str) -> str:
+    """The base URL of a subscription's streams."""
+    found = _SUBSCRIPTION_URL.fullmatch(url)
+    if not found:
+        raise ValueError("`url` must end with /__ds/subscriptions/ID, and have no query")
+    return found[1]
 
 
 class SubscriptionClient:
-    def __init__(self, url: str, headers: Any, tls: ssl.SSLContext | None, trust_env: bool) -> None:
-        self._credentials = Credentials(parse_url(url), headers, tls, trust_env)
-        found = _SUBSCRIPTION_URL.fullmatch(self._credentials.initial.url)
-        if not found:
-            raise ValueError("`url` must end with /__ds/subscriptions/ID, and have no query")
-        self._url = found[0]
-        self._base = found[1]
-        self._headers = headers
+    def __init__(self, settings: Settings, call: Caller) -> None:
+        self._credentials = settings.credentials
+        self._call = call
+        self._url = self._credentials.initial.url
+        self._base = base_of(self._url)
+        self._page_size = settings.page_size
+        self._members = _without_none(
+            worker=f"{shortened(settings.name, _MAX_NAME_BYTES)}.{secrets.token_hex(8)}",
+            page_size=settings.page_size,
+            lease_ms=_milliseconds(settings.lease),
+            retry_pause_ms=_milliseconds(settings.retry_pause),
+            exclusive=settings.exclusive or None,
+        )
 
     async def create(self, subscription: Subscription) -> None:
-        await self._ensure_wake_stream(self._url_of(subscription.wake_stream))
-        lease = subscription.lease
-        members = {
-            "type": "pull-wake",
-            "pattern": subscription.pattern,
-            "streams": list(subscription.streams),
-            "wake_stream": subscription.wake_stream,
-            "lease_ttl_ms": None if lease is None else round(1000 * lease),
-        }
-        body = {name: value for name, value in members.items() if value is not None}
-        await self._send("PUT", self._url, _JSON, body, "id")
+        if subscription.wake_stream:
+            await self._ensure_wake_stream(self._url_of(subscription.wake_stream))
+        body = _without_none(
+            type="pull-wake",
+            pattern=subscription.pattern,
+            streams=list(subscription.streams),
+            wake_stream=subscription.wake_stream,
+            lease_ttl_ms=_milliseconds(subscription.lease),
+        )
+        body["from"] = subscription.start or "empty"
+        await self._send(Request("PUT", self._url, _JSON, _encode(body), result="id"))
 
     async def _ensure_wake_stream(self, url: str) -> None:
         """It looks first, because a worker may lack the grant `create`."""
+        look = Request("GET", f"{url}?offset=now")
         try:
-            found = await self._send("GET", f"{url}?offset=now")
+            found = await self._send(look)
         except Failure as failure:
             if failure.code != "not_found":
                 raise
             headers = {**_JSON, "stream-retention-max-messages": _KEPT_WAKES}
-            await self._send("PUT", url, headers, accept=(409,))
-            found = await self._send("GET", f"{url}?offset=now")
+            await self._send(Request("PUT", url, headers, accept=(409,)))
+            found = await self._send(look)
         if not found.headers.get("content-type", "").startswith("application/json"):
             raise Failure("refused", f"the wake stream {url} must be a JSON stream")
 
-    async def wakes(self, on_status: Callable[[Status], None]) -> AsyncGenerator[None, None]:
-        """Yields at once, and then after each wake. It ends only with an error."""
-        name = (await self._send("GET", f"{self._url}?limit=1", result="id")).member("wake_stream")
-        if not isinstance(name, str):
-            raise Failure("refused", f"{self._url} delivers by webhook, so it has no workers")
-        access = self._credentials.initial.access
-        follower = follow(
-            self._url_of(name),
-            offset="now",
-            headers=self._headers,
-            on_status=on_status,
-            tls=access.tls,
-            trust_env=access.trust_env,
-        )
-        try:
-            async with aclosing(follower.__aiter__()) as batches:
-                async for _ in batches:
-                    yield
-        except StreamError as cause:
-            if cause.code not in ("trimmed", "replaced"):
-                raise
-            # The next claim finds the work of all lost wakes.
-            raise Failure("unavailable", str(cause)) from cause
-        raise Failure("closed", f"the wake stream {self._url_of(name)} was closed")
+    async def work(self, members: Mapping[str, Any], seconds: float) -> Answer | None:
+        """`None` if the server has ended the request without an answer. The caller limits the time
+        to `seconds`.
+        """
+        url = f"{self._url}/work"
+        body = _encode({**self._members, **members})
+        reply = await self._send(Request("POST", url, _JSON, body, result="held", wait=seconds))
+        if reply.status == 204:
+            return None
+        with _parsing(f"POST {url}"):
+            answer = json.loads(reply.body)
+            granted = [_parse_grant(grant) for grant in answer["granted"]]
+            return Answer(answer["lease_ms"] / 1000, set(answer["held"]), granted)
 
-    async def claim(self, worker: str) -> Claimed | None:
-        """`None` if there is no work, or another worker has it. A wake announces further work."""
-        try:
-            reply = await self._send(
-                "POST", f"{self._url}/claim", _JSON, {"worker": worker}, "token"
-            )
-        except Failure as failure:
-            if refusal_of(failure) in ("NO_PENDING_WORK", "ALREADY_CLAIMED"):
-                return None
-            raise
-        claimed = json.loads(reply.body)
-        items = [
-            Item(stream["path"], stream["acked_offset"], stream["tail_offset"])
-            for stream in claimed["streams"]
-            if stream["has_pending"]
-        ]
-        seconds = claimed["lease_ttl_ms"] / 1000
-        return Claimed(claimed["wake_id"], claimed["generation"], claimed["token"], seconds, items)
-
-    async def acknowledge(self, claimed: Claimed, offsets: dict[str, str], is_done: bool) -> bool:
-        """Returns whether another wake follows."""
-        body = {
-            "wake_id": claimed.wake_id,
-            "generation": claimed.generation,
-            "acks": [{"stream": stream, "offset": offset} for stream, offset in offsets.items()],
-            "done": is_done,
-        }
-        headers = {**_JSON, "authorization": f"Bearer {claimed.token}"}
-        reply = await self._send("POST", f"{self._url}/ack", headers, body, "ok")
-        return reply.member("next_wake") is True
-
-    async def read(self, name: str, reader: OneStream) -> Batch | None:
-        """Reads the next page of a stream. `None` if it contains no news."""
-        url = self._url_of(name)
-        offset = reader.offset
+    async def read(self, grant: Grant) -> Page:
+        """Reads the page at the offset of a grant."""
+        url = self._url_of(grant.stream)
+        reader = OneStream(grant.offset, waits_for_stream=False)
+        query = httpx.QueryParams({"page-size": self._page_size})
         # Text that begins inside a character takes further requests.
-        while reader.offset == offset:
-            plan = reader.prepare(httpx.QueryParams(), 0)
-            if plan.is_live:
-                break
+        while True:
+            plan = reader.prepare(query, 0)
+            is_page = plan.query["offset"] == grant.offset
+            asked = plan.query if is_page else plan.query.remove("page-size")
             try:
-                reply = await self._send("GET", f"{url}?{plan.query}")
-                if batch := reader.take_page(reply.headers, reply.body):
-                    return batch
+                reply = await self._send(Request("GET", f"{url}?{asked}"))
+                with _parsing(f"GET {url}"):
+                    batch = reader.take_page(reply.headers, reply.body)
+                if is_page:
+                    return Page(batch, reader.offset)
             except (Failure, Detour) as error:
                 failure = reader.end(error, has_response=True, is_inside_event=False).failure
                 if isinstance(failure, Failure):
                     raise failure from error.__cause__
-            except (ValueError, RecursionError) as cause:
-                # The response shows that the server is there, so the other streams are still read.
-                message = f"GET {url}: the response is malformed"
-                raise Failure("unavailable", message, Reply(200, {})) from cause
-        return None
 
     def _url_of(self, name: str) -> str:
         return f"{self._base}/{quote(name)}"
 
-    async def _send(
-        self,
-        method: str,
-        url: str,
-        headers: Mapping[str, str] | None = None,
-        body: object = None,
-        result: str | None = None,
-        accept: tuple[int, ...] = (),
-    ) -> Reply:
-        data = b"" if body is None else json.dumps(body).encode()
-        request = Request(method, url, headers or {}, data, accept, result, is_endless=True)
+    async def _send(self, request: Request) -> Reply:
         try:
-            return await attempt(await self._access(), request)
+            return await attempt(await self._access(), request._replace(is_endless=True))
         except Failure as failure:
-            plain_url = url.partition("?")[0]
-            known = self._explain(failure, plain_url)
-            raise known.restated(message=f"{method} {plain_url}: {known}") from failure.__cause__
+            url = request.url.partition("?")[0]
+            known = self._explain(failure, url)
+            raise known.restated(message=f"{request.method} {url}: {known}") from failure.__cause__
 
     async def _access(self) -> Access:
         if self._credentials.is_fixed:
             return self._credentials.initial.access
-        return (await self._credentials.renew(LIMIT_SECONDS)).access
+        return (await self._credentials.renew(LIMIT_SECONDS, self._call)).access
 
     def _explain(self, failure: Failure, url: str) -> Failure:
         """Adds what only a worker knows about a failure."""
-        problem = failure.own_reply.problem if failure.own_reply else None
-        if problem == "not_found" and url == self._url:
+        reply = failure.own_reply
+        if not reply or not url.startswith(self._url):
+            return about_stream(failure)
+        if reply.problem == "not_found":
             return failure.restated("refused", _NO_SUBSCRIPTIONS)
-        if problem == "subscription_not_found":
+        if reply.problem == "subscription_not_found":
             return failure.restated("not_found")
-        return about_stream(failure)
+        if reply.problem == "from_required":
+            return failure.restated(message=f"{str(failure).rstrip('.')}. {_START_ADVICE}")
+        if reply.problem == "reserved_name":
+            return failure.restated("refused", _NO_HOLDS)
+        return failure
+
+
+@contextmanager
+def _parsing(request: str) -> Iterator[None]:
+    try:
+        yield
+    except (ValueError, LookupError, TypeError, RecursionError) as cause:
+        raise Failure("unavailable", f"{request}: the response is malformed") from cause
+
+
+def _parse_grant(grant: Mapping[str, Any]) -> Grant:
+    return Grant(
+        grant["fence"],
+        grant["stream"],
+        grant["offset"],
+        grant.get("attempt", 1),
+        grant.get("producer", ""),
+        grant.get("batch"),
+        grant.get("removed"),
+        grant.get("others", 0),
+    )
+
+
+def _encode(body: Mapping[str, Any]) -> bytes:
+    return json.dumps(body, separators=(",", ":")).encode()
+
+
+def _without_none(**members: Any) -> dict[str, Any]:
+    return {name: value for name, value in members.items() if value is not None}
+
+
+def _milliseconds(seconds: float | None) -> int | None:
+    return None if seconds is None else max(round(1000 * seconds), 1)

@@ -2,36 +2,108 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+import ssl
+import threading
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any, Literal, Protocol, TypedDict, Unpack
 
+from ..._client.credentials import Credentials
 from .._types import Batch, Status, UndecodedBatch
+from .._writer.writer import Writer
+
+Headers = Mapping[str, str] | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]] | None
+
+
+class OutputOptions(TypedDict, total=False):
+    replay: bool
+    content_type: str
+    ttl: int | None
+    headers: Headers
+    on_status: Callable[[Status], object] | None
+    request_timeout: float
+    tls: ssl.SSLContext | None
+    trust_env: bool
+
+
+class Attempt(Protocol):
+    """What a batch needs of its worker."""
+
+    @property
+    def lost(self) -> threading.Event: ...
+
+    def open(self, url: str, options: OutputOptions) -> Writer: ...
 
 
 @dataclass(frozen=True)
 class WorkBatch(Batch):
     """New data of one stream. It is never empty."""
 
+    # A slot is no member of `vars`, so a batch remains a value that programs can copy and pickle.
+    __slots__ = ("_attempt",)
+
     start_offset: str = ""
     """The offset before this batch."""
+
+    attempt: int = 1
+    """1, plus the failures at `start_offset` in all workers. A worker that has died or lost its
+    lease counts as a failure, and one that was stopped does not.
+    """
+
+    @property
+    def lost(self) -> threading.Event:
+        """Set when the worker loses its hold on the stream, or `grace` after it was stopped. The
+        batch is then delivered again, even if the handler returns. A thread cannot be cancelled,
+        so a plain handler checks `lost.is_set()`, or sleeps with `lost.wait(seconds)`.
+        """
+        attempt: Attempt | None = getattr(self, "_attempt", None)
+        return attempt.lost if attempt else threading.Event()
+
+    def open_writer(self, url: str, **options: Unpack[OutputOptions]) -> Writer:
+        """Opens a writer whose messages are stored once for this input message. It needs `single`.
+        In an `async def` handler, await it.
+
+        Its `count` begins at the number of messages that earlier attempts have stored, so continue
+        after them. Once another worker has opened the output for this stream, this writer can store
+        nothing more.
+
+        The worker flushes the writer before it acknowledges the batch. Neither the worker nor a
+        `with` block closes the output. If the attempt fails or is aborted, the writer drops the
+        messages that wait, and its calls raise a `StreamError`. A second call for the same output
+        returns the same writer, and ignores its options.
+
+        Args:
+            url: The URL of the output stream.
+            options: Those of `open_writer`, without `name` and `close`. `headers`, `tls` and
+                `trust_env` default to the worker's, if the output has the subscription's origin.
+        """
+        attempt: Attempt | None = getattr(self, "_attempt", None)
+        if not attempt:
+            raise RuntimeError("`open_writer` needs the batch that `work` has passed, not a copy")
+        return attempt.open(url, options)
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self)
 
 
 class _UndecodedWorkBatch(UndecodedBatch, WorkBatch):
     pass
 
 
-def work_batch(page: Batch, start_offset: str) -> WorkBatch:
+def work_batch(page: Batch, start_offset: str, number: int, attempt: Attempt) -> WorkBatch:
     kind = _UndecodedWorkBatch if isinstance(page, UndecodedBatch) else WorkBatch
-    return kind(**vars(page), start_offset=start_offset)
+    batch = kind(**vars(page), start_offset=start_offset, attempt=number)
+    object.__setattr__(batch, "_attempt", attempt)
+    return batch
 
 
 @dataclass(frozen=True)
 class Subscription:
     """The configuration of a subscription. It needs a `pattern`, `streams`, or both."""
 
-    wake_stream: str
-    """The name of the JSON stream on which the server announces work. If it is missing, it is
-    created with a limit of 1,000 messages.
+    wake_stream: str | None = None
+    """The name of a JSON stream on which the server announces work, for workers that know only the
+    protocol. If it is missing, it is created with a limit of 1,000 messages.
     """
 
     pattern: str | None = None
@@ -41,22 +113,28 @@ class Subscription:
     """The names of streams. They need not exist yet."""
 
     lease: float | None = None
-    """Seconds after which the work of a silent worker goes to another one, from 1 to 600. The
-    default is 30.
+    """The default of each worker's `lease`. It is 30 if you omit it."""
+
+    start: Literal["-1", "now"] | None = None
+    """`"-1"` delivers the data that the streams already contain, and `"now"` skips it. If there is
+    such data, you must choose. It has no effect on a subscription that exists. Elsewhere, its name
+    is `from`.
     """
 
     def __post_init__(self) -> None:
         if isinstance(self.streams, str):
             raise TypeError("`streams` must be a list of names")
-        if not (self.wake_stream and (self.pattern or self.streams)):
-            raise ValueError("a subscription needs a `wake_stream`, and a `pattern` or `streams`")
-        if self.wake_stream.startswith("/"):
+        if not (self.pattern or self.streams):
+            raise ValueError("a subscription needs a `pattern` or `streams`")
+        if self.wake_stream and self.wake_stream.startswith("/"):
             raise ValueError("`wake_stream` is a stream's name, and must not begin with a slash")
+        if self.start not in (None, "-1", "now"):
+            raise ValueError('`start` must be "-1" or "now"')
 
 
 @dataclass(frozen=True)
 class Skipped:
-    """Data was trimmed, or deleted after the claim, before the handler received it."""
+    """Data was trimmed or deleted, or has expired, before a handler finished it."""
 
     stream: str
     """The name of the stream."""
@@ -67,10 +145,13 @@ class Skipped:
     offset: str
     """The offset after the removed data."""
 
+    others: int = 0
+    """The number of further streams with removed data, if they were too many to name."""
+
 
 @dataclass(frozen=True)
 class Failed:
-    """A batch could not be read, handled or acknowledged. Other streams continue."""
+    """A batch could not be read or handled, or its output not stored. Other streams continue."""
 
     stream: str
     """The name of the stream."""
@@ -79,23 +160,27 @@ class Failed:
     """The exception of the handler, or a `StreamError`."""
 
     failures: int
-    """The number of times that this worker has failed at this offset, from 1."""
+    """The number of failures at this offset in all workers, from 1."""
 
     pause: float
-    """Seconds until this worker tries the stream again."""
-
-
-Handler = Callable[[str, WorkBatch], Awaitable[object]]
+    """Seconds until the stream is tried again."""
 
 
 @dataclass(frozen=True)
 class Settings:
-    """The checked arguments of `work`. The callbacks raise no exception."""
+    """The checked arguments of `work`."""
 
+    credentials: Credentials
+    headers: Headers
     create: Subscription | None
     concurrency: int
+    single: bool
+    page_size: int
+    lease: float | None
+    exclusive: bool
     name: str
+    grace: float
     retry_pause: float
     is_stopped: Callable[[], bool]
-    on_event: Callable[[Skipped | Failed], None]
-    on_status: Callable[[Status], None]
+    on_event: Callable[[Skipped | Failed], object]
+    on_status: Callable[[Status], object]
