@@ -2,13 +2,14 @@
 
 import assert from "node:assert/strict"
 import { once } from "node:events"
-import { writeSync } from "node:fs"
+import { fdatasyncSync, openSync, writeSync } from "node:fs"
 import { Agent, createServer, request } from "node:http"
 import { createRequire } from "node:module"
 import { json } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
-import { startClock } from "../usage.js"
+import { quantile, startClock } from "../usage.js"
 import { message } from "./message.js"
+import { RedisInboxes } from "./redis-inboxes.js"
 
 const { STREAM_URL, NEW = "", SDK, IOREDIS, REDIS_PORT, STORE_PIDS = "" } = process.env
 const N = Number(process.env.N)
@@ -20,6 +21,12 @@ const STREAMS_PER_READ = 100
 const PIPELINE = 1000
 const CONCURRENCY = 16
 const TURNS = 20
+/** The rows with `single`: the messages of each inbox, and the slots of a worker. */
+const INBOX = { messages: 5, slots: 50 }
+/** The fleet of `delay`, and the pause between its appends. */
+const DELAY = { workers: 3, inboxes: 10, pauseMs: 10 }
+/** The workers of `fleet`. */
+const SLEEPER = { slots: 2, inboxes: 8 }
 
 /** @type {(path: string) => any} */
 const load = createRequire(`${SDK}/js/package.json`)
@@ -28,8 +35,12 @@ const agent = new Agent({ keepAlive: true })
 /** @param {number} length */
 const range = (length) => Array.from({ length }, (_, n) => n)
 
-/** Reports the cost of an action to `shell.js`. */
-async function timed(/** @type {() => Promise<unknown>} */ action) {
+/**
+ * Reports the cost of an action to `shell.js`.
+ * @param {() => Promise<unknown>} action
+ * @param {number[]} [times] the action fills it, and its median replaces the time
+ */
+async function timed(action, times) {
   // The first request loads the code of `fetch`.
   await fetch(`${STREAM_URL}/missing`, { method: "HEAD" })
   const serverMicros = startClock(STORE_PIDS.split(" ").map((pid) => ({ pid: Number(pid) })))
@@ -37,7 +48,7 @@ async function timed(/** @type {() => Promise<unknown>} */ action) {
   const usage = process.cpuUsage()
   await action()
   const { user, system } = process.cpuUsage(usage)
-  const time = performance.now() - began
+  const time = times ? quantile(times, 0.5) : performance.now() - began
   const cost = { time, client: (user + system) / 1000, server: serverMicros() / 1000 }
   writeSync(3, `${JSON.stringify(cost)}\n`)
 }
@@ -57,9 +68,12 @@ async function put(name, value, headers = {}) {
   assert.equal(response.resume().statusCode, 201)
 }
 
-/** @type {(prefix: string, messages: unknown[], headers?: object) => Promise<unknown>} */
-function createStreams(prefix, messages, headers) {
-  const queue = range(N).values()
+/**
+ * @param {string} prefix
+ * @param {unknown[]} messages
+ */
+function createStreams(prefix, messages, headers = {}, count = N) {
+  const queue = range(count).values()
   return Promise.all(
     range(64).map(async () => {
       for (const n of queue) await put(`${prefix}/${n + 1}`, messages, headers)
@@ -78,6 +92,42 @@ async function connectRedis(options = {}) {
   const redis = new Redis(Number(REDIS_PORT), "127.0.0.1", options)
   await redis.ping()
   return redis
+}
+
+/**
+ * Workers that take one message at a time from the streams below `NEW`, and writers of such streams.
+ * @param {string} store "ours" or "redis"
+ * @returns {Promise<Pick<RedisInboxes, "openWriter" | "work">>}
+ */
+async function inboxesIn(store) {
+  if (store === "redis") return redisInboxes()
+  const { openWriter, work } = load("streamkeeper/streams")
+  const url = `${STREAM_URL}/__ds/subscriptions/${NEW}`
+  return {
+    openWriter: (inbox) => openWriter(`${STREAM_URL}/${inbox}`),
+    work: (handle, options) => work(url, handle, { ...options, single: true }),
+  }
+}
+
+const redisInboxes = async () =>
+  new RedisInboxes(await connectRedis({ enableAutoPipelining: true }), NEW)
+
+/**
+ * Times workers until they have handled so many messages.
+ * @param {string} store
+ * @param {{ workers: number, concurrency: number, steps: number, stepMs?: number }} fleet
+ */
+async function runFleet(store, { workers, concurrency, steps, stepMs }) {
+  const inboxes = await inboxesIn(store)
+  const stop = new AbortController()
+  let left = steps
+  async function handle() {
+    if (stepMs) await sleep(stepMs)
+    if (--left === 0) stop.abort()
+  }
+  const start = () => inboxes.work(handle, { concurrency, signal: stop.signal })
+  await timed(() => Promise.all(range(workers).map(start)))
+  assert.equal(left, 0)
 }
 
 /** Runs the jobs, whose starts are spread over one pause. */
@@ -208,6 +258,75 @@ const functions = {
     const options = { concurrency: CONCURRENCY, signal: stop.signal }
     await timed(() => work(`${STREAM_URL}/__ds/subscriptions/${NEW}`, handle, options))
     assert.equal(left, 0)
+  },
+
+  /** Prepares `steps`, `delay` and `fleet`. */
+  async inboxes(store, count) {
+    const messages = range(INBOX.messages).map(message)
+    if (store === "ours") {
+      await put(`__ds/subscriptions/${NEW}`, { type: "pull-wake", pattern: `${NEW}/*` })
+      return createStreams(NEW, messages, {}, Number(count))
+    }
+    const inboxes = await redisInboxes()
+    await inboxes.create()
+    async function fill(/** @type {number} */ n) {
+      const { append } = await inboxes.openWriter(`${NEW}/${n + 1}`)
+      await Promise.all(messages.map(append))
+    }
+    await Promise.all(range(Number(count)).map(fill))
+  },
+
+  steps: (store) =>
+    runFleet(store, { workers: 1, concurrency: INBOX.slots, steps: N * INBOX.messages }),
+
+  /** Each step takes `N` milliseconds. */
+  fleet(store, count) {
+    const workers = Number(count)
+    const steps = workers * SLEEPER.inboxes * INBOX.messages
+    return runFleet(store, { workers, concurrency: SLEEPER.slots, steps, stepMs: N })
+  },
+
+  /** The time from an append to its handler. The steps of prepared inboxes last until the end. */
+  async delay(store) {
+    const inboxes = await inboxesIn(store)
+    const open = (/** @type {number} */ n) => inboxes.openWriter(`${NEW}/quick${n}`)
+    const writers = await Promise.all(range(DELAY.inboxes).map(open))
+    const stop = new AbortController()
+    const stopped = once(stop.signal, "abort")
+    let onBegin = Function()
+    const handle = (/** @type {string} */ inbox) =>
+      inbox.includes("quick") ? onBegin(performance.now()) : stopped
+    const start = () => inboxes.work(handle, { concurrency: INBOX.slots, signal: stop.signal })
+    const workers = range(DELAY.workers).map(start)
+    /** @type {number[]} */
+    const times = []
+    await timed(async () => {
+      for (let n = 0; n < N; n++) {
+        await sleep(DELAY.pauseMs)
+        const begun = new Promise((resolve) => (onBegin = resolve))
+        const sentAt = performance.now()
+        await writers[n % writers.length].append(message(n))
+        times.push((await begun) - sentAt)
+      }
+    }, times)
+    stop.abort()
+    await Promise.all(workers)
+  },
+
+  /** The time of one sync, at the pace of `delay`. */
+  sync() {
+    const file = openSync(NEW, "w")
+    /** @type {number[]} */
+    const times = []
+    return timed(async () => {
+      for (let n = 0; n < N; n++) {
+        await sleep(DELAY.pauseMs)
+        const began = performance.now()
+        writeSync(file, JSON.stringify(message(n)))
+        fdatasyncSync(file)
+        times.push(performance.now() - began)
+      }
+    }, times)
   },
 
   /** Creates the streams, and waits until a webhook has named each of them. */

@@ -5,6 +5,7 @@ import gc
 import inspect
 import json
 import os
+import statistics
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -14,6 +15,7 @@ from typing import Any
 import httpx
 import redis
 import redis.asyncio
+from redis_inboxes import Handler, RedisInboxes
 from starlette.requests import Request
 
 from streamkeeper import streams
@@ -32,6 +34,13 @@ PIPELINE = 1000
 CONCURRENCY = 16
 TURNS = 20
 REDIS_CONNECTIONS = 64
+INBOX_MESSAGES = 5
+INBOX_SLOTS = 50
+DELAY_WORKERS = 3
+DELAY_INBOXES = 10
+DELAY_PAUSE = 0.01
+SLEEPER_SLOTS = 2
+SLEEPER_INBOXES = 8
 
 
 def message(n: int) -> dict[str, object]:
@@ -47,13 +56,16 @@ def clocks() -> dict[str, float]:
 
 
 @contextmanager
-def timed() -> Iterator[None]:
-    """Reports the cost of the block to shell.js."""
+def timed() -> Iterator[list[float]]:
+    """Reports the cost of the block to shell.js. If it lists times, their median is its time."""
     # Otherwise a short block may pay for the first full collection after the imports.
     gc.collect()
     before = clocks()
-    yield
+    times: list[float] = []
+    yield times
     cost = {name: 1000 * (value - before[name]) for name, value in clocks().items()}
+    if times:
+        cost["time"] = 1000 * statistics.median(times)
     os.write(3, json.dumps(cost).encode() + b"\n")
 
 
@@ -158,6 +170,71 @@ async def work() -> None:
     with timed():
         await streams.work(url, handle, concurrency=CONCURRENCY, stop=stop)
     assert left == 0
+
+
+class OurInboxes:
+    async def open_writer(self, inbox: str) -> Any:
+        return await streams.open_writer(f"{URL}/{inbox}")
+
+    async def work(self, handle: Handler, *, concurrency: int, stop: asyncio.Event) -> None:
+        url = f"{URL}/__ds/subscriptions/{NEW}"
+        await streams.work(url, handle, single=True, concurrency=concurrency, stop=stop)
+
+
+def inboxes_in(store: str) -> OurInboxes | RedisInboxes:
+    return RedisInboxes(REDIS, NEW) if store == "redis" else OurInboxes()
+
+
+async def run_fleet(store: str, workers: int, concurrency: int, left: int, step: float) -> None:
+    inboxes = inboxes_in(store)
+    stop = asyncio.Event()
+
+    async def handle(inbox: str, batch: object) -> None:
+        nonlocal left
+        if step:
+            await asyncio.sleep(step)
+        left -= 1
+        if left == 0:
+            stop.set()
+
+    with timed():
+        await asyncio.gather(
+            *(inboxes.work(handle, concurrency=concurrency, stop=stop) for _ in range(workers))
+        )
+    assert left == 0
+
+
+async def steps(store: str) -> None:
+    await run_fleet(store, 1, INBOX_SLOTS, N * INBOX_MESSAGES, 0)
+
+
+async def fleet(store: str, workers: str) -> None:
+    count = int(workers) * SLEEPER_INBOXES * INBOX_MESSAGES
+    await run_fleet(store, int(workers), SLEEPER_SLOTS, count, N / 1000)
+
+
+async def delay(store: str) -> None:
+    inboxes = inboxes_in(store)
+    writers = [await inboxes.open_writer(f"{NEW}/quick{n}") for n in range(DELAY_INBOXES)]
+    stop = asyncio.Event()
+    begun: asyncio.Queue[float] = asyncio.Queue()
+
+    async def handle(inbox: str, batch: object) -> None:
+        if "quick" in inbox:
+            begun.put_nowait(time.perf_counter())
+        else:
+            await stop.wait()
+
+    async with asyncio.TaskGroup() as workers:
+        for _ in range(DELAY_WORKERS):
+            workers.create_task(inboxes.work(handle, concurrency=INBOX_SLOTS, stop=stop))
+        with timed() as times:
+            for n in range(N):
+                await asyncio.sleep(DELAY_PAUSE)
+                sent_at = time.perf_counter()
+                await writers[n % len(writers)].append(message(n))
+                times.append(await begun.get() - sent_at)
+        stop.set()
 
 
 def redis_write() -> None:

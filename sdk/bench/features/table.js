@@ -54,6 +54,21 @@ const requestsWithTokens = (areNew) => (site) => {
  */
 const withNewJobs = (it) => ({ ...it, run: `node_client subscribe; ${it.run}` })
 
+/**
+ * Rows for workers with `single`, beside Redis with the same order for each key.
+ * @param {string} name
+ * @param {string} inboxes the number of streams with five messages that each run begins with
+ * @param {string} run a function of the clients
+ */
+const onInboxes = (name, inboxes, run, argument = "") =>
+  inBothPackages(name, `${run} ours ${argument}`, ["inboxes", `${run} redis ${argument}`]).map(
+    (it) =>
+      row(it.name, `node_client inboxes ours ${inboxes}; ${it.run}`, [
+        it.peer[0],
+        `node_client inboxes redis ${inboxes}; ${it.peer[1]}`,
+      ]),
+  )
+
 /** @type {Record<string, Row["peer"]>} */
 const PEERS = {
   page: ["curl", "curl $STREAM_URL/log?page-size=all"],
@@ -158,4 +173,15 @@ export const GROUPS = [
   { name: "Redis", size: 5000, unit: "streams", start: sites.redisWithJobs, rows:
     inBothPackages("worker", "work", ["XREADGROUP, XACK", "redis_work"]).map(withNewJobs),
   },
+  { name: "Redis", size: 10_000, unit: "streams", start: sites.redis, rows:
+    onInboxes("worker's steps", "$N", "steps"),
+  },
+  { name: "Redis", size: 200, unit: "appends", start: sites.redis, rows: [
+    ...onInboxes("worker's delay when idle", "0", "delay"),
+    ...onInboxes("worker's delay beside slow steps", "4", "delay"),
+    row("worker's delay when idle, Node.js", "node_client inboxes ours 0; node_client delay ours", ["one sync", "node_client sync"]),
+  ] },
+  { name: "Redis", size: 250, unit: "ms a step", start: sites.redis, rows: [1, 3, 6].flatMap((count) =>
+    onInboxes(`workers that sleep, ${count}`, `${8 * count}`, "fleet", `${count}`),
+  ) },
 ]
