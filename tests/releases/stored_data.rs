@@ -10,6 +10,7 @@
 //! stored data changes.
 
 mod answers;
+mod holds;
 mod notes;
 mod sample;
 mod server;

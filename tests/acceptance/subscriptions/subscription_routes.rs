@@ -53,6 +53,7 @@ async fn a_subscription_is_created_once_confirmed_and_deleted() {
     read.expect_problem(404, "subscription_not_found");
     for (route, request) in [
         ("claim", json!({"worker": "w"})),
+        ("work", json!({"worker": "w", "seq": 1, "capacity": 1})),
         ("ack", json!({"wake_id": "w", "generation": 1})),
         ("callback", json!({"wake_id": "w", "generation": 1})),
         ("release", json!({"wake_id": "w", "generation": 1})),
@@ -96,6 +97,7 @@ async fn other_paths_and_methods_are_refused() {
     for (method, path, allow) in [
         ("POST", "", "GET, HEAD, PUT, DELETE, OPTIONS"),
         ("GET", "/claim", "POST, OPTIONS"),
+        ("GET", "/work", "POST, OPTIONS"),
         ("PUT", "/streams", "POST, OPTIONS"),
         ("GET", "/streams/a", "DELETE, OPTIONS"),
         ("PATCH", "/ack", "POST, OPTIONS"),

@@ -18,6 +18,7 @@ pub(crate) mod erasing;
 mod flags;
 mod fork_storm;
 mod forks;
+mod holds;
 mod keys;
 pub(crate) mod kit;
 mod large_move;

@@ -14,16 +14,16 @@ use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE, Node, SHARDS, settle};
 use crate::cluster::operators::cluster_command;
 
 /// A lease that never expires during a test.
-const LONG_WORK: u64 = 600_000;
+pub(super) const LONG_WORK: u64 = 600_000;
 
 /// The trace id of an append.
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
 /// The shards of each node, as long as none moves.
-struct Map(Vec<(String, Vec<u32>)>);
+pub(super) struct Map(Vec<(String, Vec<u32>)>);
 
 impl Map {
-    async fn of(node: &Node) -> Self {
+    pub(super) async fn of(node: &Node) -> Self {
         Self(node.shards().await.into_iter().collect())
     }
 
@@ -39,7 +39,7 @@ impl Map {
 
     /// Finds a subscription that is on the first node, with its wake stream on the second, and the
     /// name of one of its streams on the third.
-    fn spread(&self, through: &Node, nodes: [&str; 3]) -> (Subscription, String) {
+    pub(super) fn spread(&self, through: &Node, nodes: [&str; 3]) -> (Subscription, String) {
         let fits = |subscription: &Subscription| {
             let wakes = subscription.wake_stream().parse().unwrap();
             self.owner_of(subscription) == nodes[0] && self.owner(&wakes) == nodes[1]
@@ -54,7 +54,7 @@ impl Map {
 }
 
 /// Accesses the same subscription through another node.
-fn through(subscription: &Subscription, node: &Node) -> Subscription {
+pub(super) fn through(subscription: &Subscription, node: &Node) -> Subscription {
     Subscription { address: node.address(), ..subscription.clone() }
 }
 

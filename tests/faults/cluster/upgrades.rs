@@ -9,7 +9,9 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
 use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
-use streamkeeper_testkit::{Connection, DEADLINE, Request, Stream, rig, until};
+use streamkeeper_testkit::{
+    Connection, DEADLINE, Holder, Request, Stream, Subscription, rig, until,
+};
 
 use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS, settle};
 use crate::cluster::moves;
@@ -138,6 +140,16 @@ async fn notes_of_the_fourth_format_are_served() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn holds_of_the_fifth_format_are_served() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let node = serve(&cluster, include_str!("format-5.jsonl")).await;
+    let path = format!("{MOUNT}/__ds/subscriptions/s");
+    let subscription = Subscription { path, ..Subscription::fresh(node.address()) };
+    assert_eq!(Holder::new(&subscription, "new").work(json!({})).await["held"], json!([]));
+    assert_eq!(Holder::new(&subscription, "holder").next(json!({})).await["attempt"], 2);
+}
+
 async fn back_up_and_erase(sample: &str) {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let node = serve(&cluster, sample).await;
@@ -197,7 +209,7 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
     let size =
         metrics.lines().find_map(|it| it.strip_prefix("streamkeeper_cluster_journal_bytes "));
     assert_ne!(size.unwrap(), "0");
-    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=4"));
+    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=5"));
     let republish = shard.info().await.unwrap().config.republish.clone();
     assert_eq!(republish.unwrap().source, "streamkeeper.5._owner");
     let written = chat.text().await;
@@ -211,10 +223,10 @@ async fn nodes_refuse_data_of_a_later_format() {
     let running = cluster.node("n1");
     running.until_shards(&[("n1", SHARDS)]).await;
     let jetstream = connect(&cluster).await;
-    jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "5".into()).await.unwrap();
+    jetstream.get_key_value("streamkeeper").await.unwrap().put("format", "6".into()).await.unwrap();
     jetstream.client().publish("streamkeeper-news", "".into()).await.unwrap();
     let error = cluster.try_node("n2").unwrap_err().to_string();
-    assert!(error.contains("has format \"5\"") && error.contains("newer streamkeeper"), "{error}");
+    assert!(error.contains("has format \"6\"") && error.contains("newer streamkeeper"), "{error}");
     running.until_shards(&[("n1", 0)]).await;
 }
 
@@ -257,6 +269,29 @@ async fn the_first_note_raises_the_format_once_no_older_node_is_listed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_first_worker_with_holds_raises_the_format_once_no_older_node_is_listed() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    cluster.create_in_first_format().await;
+    let node = cluster.node("n1");
+    let subscription = Subscription::pull_wake(node.address(), 600_000).await;
+    subscription.append("a").await;
+    announce_old_node(&cluster, Some(4)).await;
+    let mut worker = Holder::new(&subscription, "w");
+    worker.send(json!({})).await.expect_problem(503, "storage_not_ready");
+    let without_wakes = Subscription::fresh(node.address());
+    let refused = without_wakes.put(json!({"type": "pull-wake", "pattern": "*"})).await;
+    refused.expect_problem(503, "storage_not_ready");
+    // Notes need only the format that the older node reads.
+    node.create("job").await.claim("job").await;
+    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "4");
+
+    bucket.delete("node.old").await.unwrap();
+    worker.next(json!({})).await;
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn notes_survive_a_takeover_a_backup_and_an_import_into_an_older_cluster() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let node = cluster.node("n1");
@@ -273,7 +308,7 @@ async fn notes_survive_a_takeover_a_backup_and_an_import_into_an_older_cluster()
     older.create_in_first_format().await;
     moves::run(&older, dir.path(), "log import all.jsonl NATS").unwrap();
     let bucket = connect(&older).await.get_key_value("streamkeeper").await.unwrap();
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "4");
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "5");
     let copy = moves::serve(&dir.path().join("copy"));
     for server in [&cluster.node("n1").server, &copy, &older.node("n1").server] {
         assert_eq!(moves::stream(server, "chat").claim("job").await.1.as_deref(), Some("1"));
@@ -298,6 +333,9 @@ async fn every_node_serves_every_stream_during_a_rolling_upgrade() {
         streams.push(node.create("job").await);
     }
 
+    let subscription = Subscription::pull_wake(nodes[0].address(), 600_000).await;
+    subscription.append("a").await;
+
     let mut written = String::new();
     for _ in 0..nodes.len() {
         let Node { name, server } = nodes.remove(0);
@@ -315,6 +353,15 @@ async fn every_node_serves_every_stream_during_a_rolling_upgrade() {
                 assert_eq!(stream.text().await, next);
             }
             written = next;
+        }
+        // Holds wait for the last node.
+        let address = nodes[nodes.len() - 1].address();
+        let mut worker = Holder::new(&Subscription { address, ..subscription.clone() }, "w");
+        if name == "n3" {
+            assert_eq!(worker.next(json!({})).await["stream"], subscription.stream("a"));
+        } else {
+            let refused = worker.send(json!({})).await;
+            assert!([404, 503].contains(&refused.status), "{refused:?}");
         }
     }
 }

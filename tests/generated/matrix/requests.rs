@@ -205,6 +205,7 @@ pub(super) fn all() -> Vec<Row> {
 
 fn subscriptions() -> Vec<Row> {
     const WAKE: &str = r#"{"wake_id":"{WAKE}","generation":{GENERATION}}"#;
+    const WORK: &str = r#"{"worker":"w","seq":1,"capacity":1,"page_size":1000}"#;
     const ACK: &str = r#"{"wake_id":"{WAKE}","generation":{GENERATION},"acks":[]}"#;
     let get = |target, needs| row("GET", target, needs, 200).label("read");
     let post = |target, needs, status, body| {
@@ -224,6 +225,9 @@ fn subscriptions() -> Vec<Row> {
         post("{B}/__ds/subscriptions/{S}/streams", SUBSCRIBE, 204, r#"{"streams":["{N}/b"]}"#),
         delete("{B}/__ds/subscriptions/{S}/streams/{N}/a"),
         post("{B}/__ds/subscriptions/{S}/claim", SUBSCRIBE, 200, r#"{"worker":"w"}"#),
+        post("{B}/__ds/subscriptions/{S}/work", SUBSCRIBE, 200, WORK)
+            .label("other")
+            .shows("granted"),
         post("{B}/__ds/subscriptions/{S}/ack", Needs::WorkerToken, 200, ACK),
         post("{B}/__ds/subscriptions/{S}/release", Needs::WorkerToken, 204, WAKE),
         get("{B}/__ds/jwks.json", Needs::Nothing).shows("keys").cached(Caching::Always),

@@ -5,12 +5,16 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{LinkType, MAX_LINKED_STREAMS, Removal, SubscriptionEvent, Tail, Tracker};
-use crate::StreamName;
 use crate::stream::{Epochs, StreamId};
+use crate::{Offset, StreamName};
 
 /// Room for streams at which a subscription catches up, however many wait. Each time it must look
 /// up all of its streams.
 const ROOM_TO_CATCH_UP: usize = MAX_LINKED_STREAMS / 10;
+
+/// Number of events in a decision after which it links no further empty streams. They lose nothing
+/// if they are linked later, and their number has no other limit.
+const MAX_LINKS_IN_RECORD: usize = 2 * MAX_LINKED_STREAMS;
 
 /// An observation of a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,8 +115,7 @@ impl Tracker {
             self.waiting.add(stream);
             return;
         }
-        // Limits the size of a record. An empty stream loses nothing if it is linked later.
-        if is_new && tail.position == 0 && self.events.len() > MAX_LINKED_STREAMS {
+        if is_new && tail.position == 0 && self.events.len() >= MAX_LINKS_IN_RECORD {
             return;
         }
         let life = tail.life;
@@ -165,6 +168,10 @@ impl Tracker {
         if let Some(link) = self.state.links.get(stream)
             && (link.life.is_some() || !link.explicit)
         {
+            self.emit(SubscriptionEvent::Ended { stream: stream.clone(), removed });
+        } else if self.waiting.names.remove(stream) {
+            // It had data, for which there was no room.
+            let removed = Some(Removal { offset: Offset::ZERO, end: None });
             self.emit(SubscriptionEvent::Ended { stream: stream.clone(), removed });
         }
     }

@@ -4,7 +4,7 @@
 //! looks like one that has only closed its sending side, and still expects its responses. So once
 //! the connection has been silent for [`TIMEOUT`]:
 //!
-//! * A live read ends, because it could wait forever.
+//! * A live read ends, because it could wait forever. So does a worker's request for holds.
 //! * Another read sends the first byte of its response early. The system of a client that has left
 //!   answers with a reset, which ends the read. Other clients notice nothing.
 
@@ -102,7 +102,8 @@ impl<S: ByteStream> Http1Socket<S> {
     /// Applies the rules of this module. Everything that was written before must be flushed.
     fn check_client(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let activity = self.stream.socket().activity();
-        let is_live = activity.live_reads() > 0;
+        let is_live =
+            activity.live_reads() > 0 || matches!(*activity.state(), ConnectionState::Work);
         if !is_live && !matches!(*activity.state(), ConnectionState::Read) {
             return Ok(());
         }

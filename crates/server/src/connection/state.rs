@@ -21,6 +21,9 @@ pub(super) enum ConnectionState {
     Http2,
     /// A read that is not live has no response yet. It can be dropped if its client has left.
     Read,
+    /// A worker's request for holds has no response yet. It must end if its client has left, or it
+    /// would receive work that nobody does.
+    Work,
     /// The body of a live append is arriving.
     LiveAppend,
     /// The last response was ready while the body of its request was still arriving.
@@ -41,6 +44,8 @@ impl ConnectionState {
         match operation {
             _ if is_http2 => Self::Http2,
             Operation::Read | Operation::Head => Self::Read,
+            // The connection gives this operation only to the requests of workers.
+            Operation::Control => Self::Work,
             _ if operation.is_live_append() => Self::LiveAppend,
             _ => Self::Plain,
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use streamkeeper_auth::{KeyEntry, Secret};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -181,6 +182,44 @@ async fn a_body_that_ends_after_the_revocation_changes_nothing() {
     }
     append(&server, &root, "a", ", open").await;
     assert_eq!(content(&server, &root, "a").await, "secret, open");
+}
+
+#[tokio::test]
+async fn a_waiting_worker_receives_nothing_beyond_its_current_grants() {
+    let keys = Keys::new();
+    let root = keys.valid("*:*");
+    let server = start(keys, |_| {}).await;
+    for (id, is_revoked) in [("revoked", true), ("widened", false)] {
+        let key = server.keys.valid(&format!("subscribe,read:{id}/"));
+        server.reread().await;
+        let call = |method, route, key: &Secret, body: String| {
+            let path = format!("/v1/stream/__ds/subscriptions/{id}{route}");
+            send(server.request(method, &path).bearer_auth(key.reveal()).body(body))
+        };
+        let work = |seq, wait| {
+            let body =
+                json!({"worker": "w", "seq": seq, "capacity": 1, "page_size": 99, "wait": wait});
+            call("POST", "/work", &key, body.to_string())
+        };
+        let config = json!({"type": "pull-wake", "pattern": format!("{id}/*")});
+        assert_eq!(call("PUT", "", &root, config.to_string()).await.status(), 201);
+        assert_eq!(work(1, false).await.status(), 200);
+        let meanwhile = async {
+            // The assertions also hold if the request is not open by then.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            if is_revoked {
+                change(&server, &key, revoke).await;
+                server.create(&root, "revoked/a").await;
+            } else {
+                let added = call("POST", "/streams", &root, r#"{"streams":["other"]}"#.into());
+                assert_eq!(added.await.status(), 204);
+                server.create(&root, "other").await;
+            }
+        };
+        let (open, ()) = tokio::join!(work(2, true), meanwhile);
+        assert!(!open.text().await.expect("a body").contains("fence"), "{id}");
+        assert_eq!(work(3, false).await.status(), if is_revoked { 401 } else { 403 });
+    }
 }
 
 #[tokio::test]

@@ -59,6 +59,11 @@ const ROWS: &[Row] = &[
         &[],
         r#"{"worker":"w"}"#,
     ),
+    row("POST", "/__ds/subscriptions/T/work", "subscribe,read:T/ append:T/wake", 200).with(
+        "",
+        &[],
+        r#"{"worker":"w","seq":1,"capacity":1}"#,
+    ),
 ];
 
 const fn row(method: &'static str, path: &'static str, grants: &'static str, allowed: u16) -> Row {

@@ -185,9 +185,38 @@ impl Tour {
         ack["done"] = json!(false);
         self.ask(&format!("POST {at}/ack"), &token, &ack.to_string(), 200).await;
         self.ask(&format!("POST {at}/release"), &token, &wake.to_string(), 204).await;
+        self.holds(at).await;
         self.ask(&format!("DELETE {at}/streams/z"), &[], "", 204).await;
         self.ask(&format!("DELETE {at}"), &[], "", 204).await;
         self.ask(&format!("GET {at}"), &[], "", 404).await;
+    }
+
+    async fn holds(&mut self, at: &str) {
+        let work = format!("POST {at}/work");
+        self.ask("POST job", &[TEXT], "more", 204).await;
+        let mut request = json!({
+            "worker": "w", "seq": 2, "capacity": 1, "after": 0, "wait": true, "lease_ms": 600_000,
+            "retry_pause_ms": 0, "exclusive": false, "page_size": 1,
+        });
+        let hold =
+            body(&self.ask(&work, &[], &request.to_string(), 200).await)["granted"][0].take();
+        request["results"] = json!([{ "fence": hold["fence"], "error": "failed" }]);
+        self.ask(&work, &[], &request.to_string(), 200).await;
+        self.ask(&work, &[], r#"{"worker":"w","seq":1,"capacity":1}"#, 409).await;
+
+        let idle = |wait| json!({ "worker": "idle", "seq": 1, "capacity": 0, "wait": wait, "lease_ms": 600_000 });
+        self.ask(&work, &[], &idle(false).to_string(), 200).await;
+        let next = Request::stream("POST", &format!("{at}/work")).body(idle(false).to_string());
+        let mut connection = Connection::open(self.address).await;
+        let replace = eventually("the request is replaced", async || {
+            connection.send(&next).await;
+            false
+        });
+        let waiting = idle(true).to_string();
+        tokio::select! {
+            _ = self.ask(&work, &[], &waiting, 204) => {}
+            () = replace => {}
+        }
     }
 
     async fn callback(&mut self) {

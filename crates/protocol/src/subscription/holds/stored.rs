@@ -64,7 +64,7 @@ pub struct Failures {
 pub struct Removal {
     /// The cursor.
     pub offset: Offset,
-    /// The last tail. `None` if the stream has ended while the subscription was not running.
+    /// The last tail. `None` if the subscription did not know it, as after a crash.
     pub end: Option<Offset>,
 }
 

@@ -2,6 +2,7 @@
 //! and 7).
 
 mod growth;
+mod holds;
 mod losses;
 mod model;
 mod random;

@@ -3,6 +3,7 @@
 
 mod crashes;
 mod fleet;
+mod holds;
 pub(crate) mod kit;
 mod membership;
 mod pull_wake;

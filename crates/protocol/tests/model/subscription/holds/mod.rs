@@ -1,0 +1,6 @@
+//! Holds: single rules, and a fleet of workers behind an unreliable network.
+
+mod fleet;
+mod rules;
+mod server;
+mod stored;

@@ -1,0 +1,125 @@
+//! Holds in the actor: shared commits, failures of the storage, and very many streams.
+
+use std::assert_matches;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use streamkeeper::protocol::subscription::{
+    Creation, HoldResult, MAX_LINKED_STREAMS, Outcome, WorkRequest, WorkResponse,
+};
+use streamkeeper::{CreateRequest, WorkError};
+use streamkeeper_testkit::until;
+use streamkeeper_testkit_embedded::faulty::Fault;
+use tokio::time::sleep;
+
+use crate::subscriptions::kit::{LEASE, SubscriptionSystem, TIMEOUT, subscription};
+
+fn request(worker: &str, capacity: usize) -> WorkRequest {
+    WorkRequest { worker: worker.to_owned(), capacity, ..WorkRequest::default() }
+}
+
+async fn work(
+    system: &SubscriptionSystem,
+    request: WorkRequest,
+) -> Result<WorkResponse, WorkError> {
+    let response = system.keeper.subscriptions().work(&subscription("s"), request).await?;
+    Ok(response.expect("no other request replaces it"))
+}
+
+async fn subscribe(system: &SubscriptionSystem) {
+    let creation = br#"{"type":"pull-wake","pattern":"e/*","from":"-1","lease_ttl_ms":10000}"#;
+    let creation = Creation::from_json(creation).unwrap();
+    system.keeper.subscriptions().create(&subscription("s"), creation, None).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_requests_share_a_commit_and_heartbeats_need_none() {
+    let system = SubscriptionSystem::new().await;
+    system.crowd_with("e", 50, b"1").await;
+    subscribe(&system).await;
+    let commits = Arc::new(AtomicUsize::new(0));
+    let counter = commits.clone();
+    system.lifeline.script(move |_| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        Fault::After(Duration::from_millis(5))
+    });
+    for expected in [2, 0] {
+        let requests = (0..50).map(|number| work(&system, request(&number.to_string(), 1)));
+        assert!(join_all(requests).await.into_iter().all(|it| it.unwrap().held.len() == 1));
+        assert_eq!(commits.swap(0, Ordering::Relaxed), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grant_that_was_not_stored_is_not_sent() {
+    let system = SubscriptionSystem::new().await;
+    system.create("e/a", "1").await;
+    subscribe(&system).await;
+    system.refuse_subscriptions(1);
+    assert_matches!(work(&system, request("w", 1)).await, Err(WorkError::Unavailable(_)));
+    let next = until(TIMEOUT, "a response", async || work(&system, request("v", 1)).await.ok());
+    assert_eq!(next.await.granted[0].attempt, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_does_not_expire_while_its_extension_waits_for_a_commit() {
+    let system = SubscriptionSystem::new().await;
+    system.create("e/a", "1").await;
+    system.create("e/b", "1").await;
+    subscribe(&system).await;
+    let held = work(&system, request("w", 1)).await.unwrap().held;
+    system.lifeline.script(|_| Fault::After(2 * LEASE));
+    let heartbeat = async {
+        sleep(LEASE / 2).await;
+        work(&system, request("w", 1)).await
+    };
+    let (_, extended) = tokio::join!(work(&system, request("slow", 1)), heartbeat);
+    assert_eq!(extended.unwrap().granted.iter().map(|it| it.fence).collect::<Vec<_>>(), held);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_worker_receives_the_stream_of_a_dead_one_after_its_lease_and_the_pause() {
+    let system = SubscriptionSystem::new().await;
+    system.create("e/a", "1").await;
+    subscribe(&system).await;
+    work(&system, request("dead", 1)).await.unwrap();
+    let died_at = tokio::time::Instant::now();
+    let waiting = WorkRequest { wait: true, ..request("w", 1) };
+    while work(&system, waiting.clone()).await.unwrap().granted.is_empty() {}
+    assert_eq!(died_at.elapsed().as_secs(), LEASE.as_secs() + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_pending_data_that_expires_during_a_downtime_is_reported() {
+    let mut system = SubscriptionSystem::new().await;
+    subscribe(&system).await;
+    let expiring = || CreateRequest::json().ttl(Duration::from_secs(60));
+    system.keeper.create("e/empty", expiring()).await.unwrap();
+    system.keeper.create("e/pending", expiring().body("1")).await.unwrap();
+    system.get("s").await;
+    system.keeper.shutdown(LEASE).await;
+    sleep(Duration::from_secs(100)).await;
+    system.kill().await;
+    sleep(LEASE).await;
+    let [notice] = &work(&system, request("w", 9)).await.unwrap().granted[..] else { panic!() };
+    assert_eq!((notice.stream.as_str(), notice.removed.unwrap().position()), ("e/pending", 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_history_of_more_streams_than_the_limit_is_delivered() {
+    let system = SubscriptionSystem::new().await;
+    system.crowd_with("e", MAX_LINKED_STREAMS + 5, b"1").await;
+    subscribe(&system).await;
+    let subscriptions = system.keeper.subscriptions();
+    assert!(subscriptions.backlog(&subscription("s")).await.unwrap().is_full);
+    let mut results = Vec::new();
+    for hold in work(&system, request("w", 5)).await.unwrap().granted {
+        let end = system.keeper.metadata(&hold.stream).await.unwrap().next_offset;
+        results.push(HoldResult { fence: hold.fence, outcome: Outcome::Done(end) });
+    }
+    work(&system, WorkRequest { results, ..request("w", 0) }).await.unwrap();
+    let backlog = subscriptions.backlog(&subscription("s")).await.unwrap();
+    assert_eq!((backlog.streams, backlog.is_full), (MAX_LINKED_STREAMS, false));
+}

@@ -1,0 +1,66 @@
+//! Holds on streams of other nodes, while the subscription moves.
+
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use streamkeeper_testkit::stream::{MOUNT, answer, in_background};
+use streamkeeper_testkit::{DEADLINE, Holder, Request, Subscription, eventually};
+use tokio::task::block_in_place;
+
+use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE};
+use crate::cluster::subscriptions::{LONG_WORK, Map, through};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holds_attempts_and_notices_survive_the_death_of_the_subscriptions_node() {
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
+    let (subscription, stream) = Map::of(&first).await.spread(&first, ["n3", "n1", "n2"]);
+    let tail = subscription.append(&stream).await;
+    let config = |from| {
+        let pattern = subscription.stream("*");
+        json!({"type": "pull-wake", "pattern": pattern, "lease_ttl_ms": LONG_WORK, "from": from})
+    };
+    subscription.put(config("empty")).await.expect_problem(409, "from_required");
+    subscription.put(config("-1")).await.expect(201);
+    let mut worker = Holder::new(&subscription, "w");
+    let failed = json!([{"fence": worker.next(json!({})).await["fence"], "error": "no"}]);
+    let hold = worker.next(json!({"results": failed, "retry_pause_ms": 1})).await;
+    assert_eq!(hold["attempt"], 2);
+
+    third.server.kill().unwrap();
+    assert_eq!(worker.work(json!({"after": 0})).await["granted"], json!([hold]));
+    let mut other = Holder::new(&through(&subscription, &second), "other");
+    assert_eq!(other.work(json!({})).await["held"], json!([]));
+
+    let end = subscription.append(&stream).await;
+    let delete = Request::new("DELETE", format!("{MOUNT}/{}", subscription.stream(&stream)));
+    subscription.send(&delete).await.expect(204);
+    eventually("the end", async || subscription.cursor(&stream).await.is_none()).await;
+    worker.finish(&hold, &tail).await;
+    let notice = other.next(json!({})).await;
+    assert_eq!((&notice["offset"], &notice["removed"]), (&json!(&*tail), &json!(&*end)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_requests_delay_neither_a_handover_nor_the_node_that_forwards_them() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, second, third] = cluster.three().await;
+    let (subscription, stream) = Map::of(&first).await.spread(&first, ["n3", "n1", "n2"]);
+    subscription.create_pull_wake(LONG_WORK).await;
+    let mut worker = Holder::new(&subscription, "w");
+    let tail = subscription.append(&stream).await;
+    let hold = worker.next(json!({})).await;
+    for (entry, stopped) in [(second.address(), second), (first.address(), third)] {
+        worker.subscription = Subscription { address: entry, ..subscription.clone() };
+        worker.work(json!({})).await;
+        let open = in_background(entry, worker.request(json!({"wait": true}))).await;
+        let began = Instant::now();
+        let ended = tokio::spawn(async move { (answer(open).await, began.elapsed()) });
+        assert!(block_in_place(|| stopped.server.terminate(DEADLINE)).unwrap().success());
+        let (response, waited) = ended.await.unwrap();
+        assert!([204, 503].contains(&response.status), "{response:?}");
+        assert!(waited < Duration::from_secs(10), "it has waited to its end");
+    }
+    worker.finish(&hold, &tail).await;
+    assert_eq!(subscription.cursor(&stream).await, Some(tail));
+}
