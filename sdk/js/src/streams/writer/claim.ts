@@ -4,7 +4,27 @@ import { ASK_FOR_BATCH, Incarnation, creation } from "../../core/incarnation.ts"
 import type { Reply } from "../../core/reply.ts"
 import type { Link } from "./link.ts"
 
-type Settings = { name?: string; replay?: boolean; contentType: string; ttl?: number }
+/**
+ * Ties a named writer to a worker's hold on one input message. That message returns until it is
+ * acknowledged, so what such a writer drops is no loss.
+ */
+export interface Fence {
+  /** Names the input message, in at most 48 visible ASCII characters. The count belongs to it. */
+  input: string
+  /**
+   * Rejects unless the worker still has its hold. It is called between the two steps of the claim,
+   * so any successor asks later, and receives a higher epoch.
+   */
+  confirm(): Promise<unknown>
+}
+
+interface Settings {
+  name?: string
+  replay?: boolean
+  contentType: string
+  ttl?: number
+  fence?: Fence
+}
 
 export interface Claim {
   incarnation: Incarnation
@@ -17,6 +37,7 @@ export interface Claim {
   isClosed: boolean
   /** Of the epoch. It is guessed on a server without claims. */
   kind: "claimed" | "temporary" | "guessed"
+  fence?: Fence
 }
 
 /** The status with which a server without claims refuses the empty append. */
@@ -38,8 +59,12 @@ export const epochOf = ({ headers }: Reply) => Number(headers.get("producer-epoc
 const isClosed = ({ headers }: Reply) => headers.get("stream-closed") === "true"
 
 /** A note begins with the count. Anything else follows after a colon. */
-function countOf({ headers }: Reply) {
-  const digits = /^(\d{1,15})(:|$)/.exec(headers.get("producer-note") ?? "")?.[1]
+export const noteFor = (count: number, fence?: Fence) =>
+  fence ? `${count}:${fence.input}` : `${count}`
+
+function countOf({ headers }: Reply, fence?: Fence) {
+  const [, digits, rest] = /^(\d{1,15})(?::(.*))?$/.exec(headers.get("producer-note") ?? "") ?? []
+  if (fence && rest !== fence.input) return 0
   return digits ? Number(digits) : null
 }
 
@@ -56,6 +81,7 @@ class Claimant {
   }
 
   async claim(): Promise<Claim> {
+    const { fence } = this.#settings
     // The claim comes first, because it needs only the grant `append`.
     let offer = await this.#send(0, 0, [NO_CLAIMS, 404])
     if (!offer.ok) {
@@ -67,8 +93,9 @@ class Claimant {
       const epoch = epochOf(offer)
       if (!this.#settings.name) return this.#result("temporary", epoch, 0, offer)
       // A writer that will be refused must not supersede another one.
-      this.#checkReplay(countOf(offer))
+      this.#checkReplay(countOf(offer, fence))
       if (isClosed(offer)) return this.#result("claimed", epoch, 0, offer)
+      await fence?.confirm()
       const seq = randomBits(32)
       const taken = await this.#send(epoch, seq, [NO_CLAIMS, 403])
       if (taken.ok) return this.#result("claimed", epoch, seq + 1, taken)
@@ -77,6 +104,7 @@ class Claimant {
       if (epochOf(taken) !== epoch) throw this.#link.refusal(taken)
       offer = await this.#send(0, 0, [NO_CLAIMS])
     }
+    if (fence) throw this.#link.failure("refused", "a worker's output needs a server with claims")
     return this.#result("guessed", guessAbove(0), 0)
   }
 
@@ -125,12 +153,13 @@ class Claimant {
   }
 
   #result(kind: Claim["kind"], epoch: number, seq: number, reply?: Reply): Claim {
-    const named = reply ? countOf(reply) : null
+    const { fence } = this.#settings
+    const named = reply ? countOf(reply, fence) : null
     const count = this.#settings.name ? named : 0
     this.#checkReplay(count)
     const incarnation = this.#incarnation ?? new Incarnation(this.#link.stream, new Headers())
-    const id = this.#id
-    return { incarnation, id, epoch, seq, count, isClosed: Boolean(reply && isClosed(reply)), kind }
+    const closed = Boolean(reply && isClosed(reply))
+    return { incarnation, id: this.#id, epoch, seq, count, isClosed: closed, kind, fence }
   }
 }
 

@@ -6,7 +6,7 @@ import { Producer, type Batch } from "../../core/producer.ts"
 import { membersOf } from "../../core/text.ts"
 import { within } from "../../core/time.ts"
 import { streamErrorOf, type StreamFailure } from "../error.ts"
-import { epochOf, guessAbove, type Claim } from "./claim.ts"
+import { epochOf, guessAbove, noteFor, type Claim } from "./claim.ts"
 import { sizeOf, type Data, type Format } from "./format.ts"
 import { FRESH_MS, type Link } from "./link.ts"
 import { reportUnlessSeen, unwatch, watch } from "./unconfirmed.ts"
@@ -20,6 +20,7 @@ export class Sender extends Producer<Data> {
   #link
   #format
   #kind
+  #fence
   #hasNotes
   /** The count of the producer's earlier writers. */
   #inherited
@@ -44,6 +45,7 @@ export class Sender extends Producer<Data> {
     this.#link = link
     this.#format = format
     this.#kind = claim.kind
+    this.#fence = claim.fence
     this.#hasNotes = claim.kind === "claimed" && claim.count !== null
     this.#inherited = claim.count
     this.#isClosed = claim.isClosed
@@ -129,7 +131,7 @@ export class Sender extends Producer<Data> {
 
   #begin() {
     this.isBusy = true
-    watch(this)
+    if (!this.#fence) watch(this)
     this.send()
   }
 
@@ -157,7 +159,8 @@ export class Sender extends Producer<Data> {
     if (!messages.length) return { close: true }
     const { text, bytes } = this.#format.bodyOf(messages)
     const contentType = text || bytes ? this.#format.contentType : undefined
-    const note = this.#hasNotes ? `${Number(this.count) + messages.length}` : undefined
+    const count = Number(this.count) + messages.length
+    const note = this.#hasNotes ? noteFor(count, this.#fence) : undefined
     return { contentType, text, bytes, note }
   }
 
