@@ -173,6 +173,23 @@ for (const [name, { DurableStreamTestServer }] of Object.entries({ reference, st
       old.writer.close()
     })
 
+    test("a reader that is paused during a replacement gets nothing of the next stream", async () => {
+      const keyPrefix = `paused-${contexts++}`
+      const context = create({ keyPrefix, onError() {} })
+      const old = source()
+      await context.createNewResumableStream("a", old.make)
+      const replacement = deferred()
+      async function pausedFetch(target, init) {
+        if (init.method === "GET") await replacement.promise
+        return fetch(target, init)
+      }
+      const reader = await create({ keyPrefix, fetch: pausedFetch }).resumeExistingStream("a")
+      await read(await context.createNewResumableStream("a", () => ReadableStream.from(["the next stream"])))
+      replacement.resolve()
+      await assert.rejects(read(reader), { name: "AnswerError", code: "replaced" })
+      old.writer.close()
+    })
+
     test("of several new streams at the same time, one is stored, and the others report it", async () => {
       for (let round = 0; round < 10; round++) {
         const errors = []

@@ -10,9 +10,8 @@ import type { Incarnation } from "../core/incarnation.ts"
 /** A producer is taken for dead after this number of missing heartbeats. */
 const MISSED_HEARTBEATS = 3
 
-/** The parameter of a content type that names an incarnation, if the server keeps it. */
-const incarnationOf = (contentType: string | null) =>
-  /incarnation="?(\w+)/.exec(contentType ?? "")?.[1]
+/** The parameter `life` of a content type, which names an incarnation, if the server keeps it. */
+const incarnationOf = (contentType: string | null) => /life="?(\w+)/.exec(contentType ?? "")?.[1]
 
 /**
  * The text of a stream from its start, without the first `skip` UTF-16 units. It fails if its
