@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
+import { AnswerError } from "streamkeeper/answers"
 import { mergeAnswer } from "../dist/answers/merge.js"
 import { ask, data, never, worker } from "./answers-kit.mjs"
 import { Program, proxy } from "./kit/index.mjs"
@@ -97,6 +98,19 @@ test("no transaction begins while the server is down", async (context) => {
   await answer.finish()
   front.intercept = (_, response) => response.writeHead(503).end()
   await assert.rejects(answer.update(never), { code: "unavailable" })
+})
+
+test("`change` rejects with an AnswerError if the server fails during a transaction", async (context) => {
+  const front = await proxy(context, server)
+  let received
+  async function update(_, change) {
+    front.intercept = (_, response) => response.writeHead(503).end()
+    await change([]).catch((error) => Promise.reject((received = error)))
+  }
+  const answer = await ask(worker(front, { history: { load: never, update }, retryTimeout: 0 }))
+  await answer.finish()
+  await assert.rejects(answer.update(never), (error) => error === received)
+  assert.ok(received instanceof AnswerError)
 })
 
 test("a store that breaks its contract is refused", async () => {

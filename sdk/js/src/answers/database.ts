@@ -1,6 +1,6 @@
 // The history of a chat in the application's database, behind the option `history`.
 
-import { AnswerError } from "./error.ts"
+import { AnswerError, throwAnswerError } from "./error.ts"
 import { changedTexts, textsOf } from "./history.ts"
 import type { AnswerName, HistoryStore } from "./types.ts"
 import { isSame } from "./unsaved.ts"
@@ -55,7 +55,7 @@ export async function updateIn(
   await store.update(name, async (stored) => {
     if (!Array.isArray(stored))
       throw invalid("`history.update` must pass an array of messages to `change`")
-    if (!(await isCurrent())) return (messages = null)
+    if (!(await isCurrent().catch(throwAnswerError))) return (messages = null)
     inspect?.(checked(stored))
     messages = changedTexts(change, stored)?.map((text) => JSON.parse(text)) ?? null
     return messages

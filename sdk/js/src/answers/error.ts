@@ -42,6 +42,7 @@ export class AnswerError extends Error {
 
 /** `onError` and `onEnd` receive the same error for one failure. */
 const exposed = new WeakMap<Failure<AnswerErrorCode>, AnswerError>()
+const origins = new WeakMap<AnswerError, Failure<AnswerErrorCode>>()
 
 /** The error that the application receives in place of a failure. Others remain as they are. */
 export function answerErrorOf(error: unknown): unknown {
@@ -49,10 +50,16 @@ export function answerErrorOf(error: unknown): unknown {
   if (!exposed.has(error)) {
     const { code, message, status, details } = error
     const options = { status, ...("cause" in details && { cause: answerErrorOf(details.cause) }) }
-    exposed.set(error, new AnswerError(code, message + adviceFor(error), options))
+    const answerError = new AnswerError(code, message + adviceFor(error), options)
+    exposed.set(error, answerError)
+    origins.set(answerError, error)
   }
   return exposed.get(error)
 }
+
+/** Undoes `answerErrorOf`, for an error that a function of the application has passed on. */
+export const failureOf = (error: unknown): unknown =>
+  (error instanceof AnswerError && origins.get(error)) || error
 
 function adviceFor({ status = 0, code }: Failure<AnswerErrorCode>) {
   if (status >= 300 && status < 400) return ". Set `url` or STREAM_URL to the final address"
@@ -89,5 +96,5 @@ export const guarded =
 export const guardedOnError = (onError: (error: unknown) => unknown) =>
   guarded(
     (error) => onError(answerErrorOf(error)),
-    (own, error) => console.error("`onError` has thrown", own, "for", error),
+    (own, error) => console.error("`onError` has thrown", own, "for", answerErrorOf(error)),
   )

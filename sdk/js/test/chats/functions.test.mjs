@@ -249,6 +249,37 @@ test("a question that the server refuses neither adds a chat to the list nor rem
   assert.deepEqual([await ask("3", large), await titles()], [413, ["Hi"]])
 })
 
+for (const handler of ["answer", "enqueue"]) {
+  test(`a page learns that the storage is full if \`${handler}\` passes on that error`, async (t) => {
+    const headers = { "Content-Type": "application/problem+json" }
+    const fetch = async () => Response.json({ code: "disk_full" }, { status: 507, headers })
+    const { ask, end, getState } = open(t, {
+      [handler]: () => createChats({ url, fetch }).load("a"),
+    })
+    await ask({ id: "q", content: "Hi" })
+    await end()
+    assert.match(getState().error.message, /storage is full/)
+  })
+}
+
+test("a page learns of a gap if `admit` passes on that error", async (t) => {
+  const body = JSON.stringify([{ from: 3, messages: [{ id: "a", role: "user", content: "Hi" }] }])
+  const headers = { "Content-Type": "application/json" }
+  await fetch(`${url}/eve/gap/history`, { method: "PUT", headers, body })
+  const { ask, chats } = open(t, { admit: () => chats.load("eve/gap"), answer: never })
+  await assert.rejects(ask({ id: "q", content: "Hi" }), { code: "storage_refused", reason: "gap" })
+})
+
+test("an `onError` that throws is logged with the error that it has received", async (t) => {
+  const { mock } = t.mock.method(console, "error", () => {})
+  const onError = (error) => Promise.reject(error)
+  const { handle } = createChats({ url: `${server.url}/wrong`, onError })
+  await handle("a", new Request(url), never)
+  await eventually("the log", () => mock.callCount())
+  const [, thrown, , received] = mock.calls[0].arguments
+  assert.equal(received, thrown)
+})
+
 test("a wrong URL reaches `onError`, and the page gets no detail", async (t) => {
   const chat = open(t, never, { url: url.replace("/v1/stream", "/wrong") })
   await assert.rejects(

@@ -1,6 +1,6 @@
 // Reads requests of the web and of Node.js, and makes the JSON responses of a chat's route.
 
-import { AnswerError } from "../../answers/error.ts"
+import { AnswerError, failureOf } from "../../answers/error.ts"
 import { Failure } from "../../core/failure.ts"
 import { toJson } from "../../core/text.ts"
 import {
@@ -93,7 +93,7 @@ export function problemOf(error: unknown): Problem {
     reason,
   })
   if (error instanceof ChatError) return { ...of(error.code, error.message), status: error.status }
-  if (error instanceof HistoryGap)
+  if (failureOf(error) instanceof HistoryGap)
     return of("storage_refused", "A part of this chat's history is missing.", "gap")
   const { code, status } = isObject(error) ? error : {}
   if (code === "invalid_name") return of("invalid_name", "A chat cannot have this id.")

@@ -1,5 +1,6 @@
 // Takes a claimed run, calls the application's model, and stores its answer.
 
+import { failureOf } from "../../answers/error.ts"
 import { Recording } from "../../answers/recording.ts"
 import { hasStatus } from "../../core/failure.ts"
 import { find, type Incarnation } from "../../core/incarnation.ts"
@@ -16,6 +17,8 @@ import { sourceOf, withMetadataOf } from "./source.ts"
 import type { ChatAnswer, ChatJob } from "./types.ts"
 
 type Answer = ChatAnswer<any>
+
+const saysFull = (error: unknown) => hasStatus(failureOf(error), 507)
 
 /**
  * Resolves to the ending when that is in the log, or to null if the run was taken or has ended.
@@ -37,7 +40,7 @@ export async function write(
   const chat = duringRun(addressOf(address, address.name, retryMs), turn)
   let isFull = false
   const onError = (error: unknown) => {
-    isFull ||= hasStatus(error, 507)
+    isFull ||= saysFull(error)
     chat.answers.onError(error)
   }
   let source: ReturnType<typeof sourceOf> | undefined
@@ -105,7 +108,7 @@ export async function abandon(address: Address, history: History, error: unknown
     if (!found?.isEmpty || found.hasEnded) return
     const run = await endRun(chat, turn, found, "failed")
     if (run?.hasEnded)
-      await appendEnd(chat, history, run, { reason: hasStatus(error, 507) ? FULL : undefined })
+      await appendEnd(chat, history, run, { reason: saysFull(error) ? FULL : undefined })
   } catch (cause) {
     chat.answers.onError(cause)
   }
