@@ -78,6 +78,7 @@ def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(serve
     ("fault", "cause"),
     [
         ((301, {"location": "/moved"}), "redirect to '/moved'"),
+        ((301, {"location": "/moved?token=secret"}), "redirect to '/moved'"),
         (200, "not from a stream server"),
         (204, "not from a stream server"),
         (404, "404"),

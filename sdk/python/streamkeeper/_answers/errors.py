@@ -51,7 +51,9 @@ def answer_error(failure: Failure, request: str, why_no_key: str | None) -> Answ
         return AnswerError("unavailable", f"{request}: {failure}. {advice}")
     detail = str(failure)
     if 300 <= reply.status < 400:
-        location = f"{reply.headers.get('location')!r:.200}"
+        # The query may contain a credential.
+        target = reply.headers.get("location", "").partition("?")[0]
+        location = f"{target!r:.200}"
         detail = f"{reply.status} a redirect to {location}. Set STREAM_URL to the final address"
     elif reply.status == 401:
         detail += f". {why_no_key or 'Set STREAM_AUTH, or the option auth, to a valid key'}"
