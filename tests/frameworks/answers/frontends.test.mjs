@@ -1,4 +1,4 @@
-// The guide's lines for React, Vue and Svelte in Chromium, with the routes of the TypeScript example.
+// The documents' lines for React, Vue and Svelte in Chromium, with the routes of the TypeScript example.
 // Each page renders its state as JSON, and gives its `chat` and `stop` to the test.
 
 import assert from "node:assert/strict"
@@ -27,9 +27,9 @@ writeFileSync(join(example, "package.json"), '{"type":"module"}')
 symlinkSync(here("apps/node_modules"), join(folder, "node_modules"))
 installPackage(example)
 
-/** The guide's block for a framework. A chat whose id ends with `queue` has the SDK's queue. */
+/** The documented block for a framework. A chat whose id ends with `queue` has the SDK's queue. */
 const linesOf = (name) =>
-  blockOf(`"@ai-sdk/${name}"`)
+  blockOf(`"@ai-sdk/${name}"`, name === "react" ? "devices" : "reference")
     .replace("{ id, transport }", '{ id, transport, experimental_queue: id.endsWith("queue") }')
     .replace(/(useAnswers\(.*)\)/, '$1, { queue: id.endsWith("queue") })')
 const EXPOSE = "globalThis.controls = { chat, stop: transport.stop }"

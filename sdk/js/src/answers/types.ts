@@ -32,6 +32,9 @@ export interface AnswersOptions {
    * Sends each request to the server, for example with your own dispatcher or a client certificate.
    * Only answers with the same function share requests. Default: `node:http` on Node.js, and the
    * global `fetch` elsewhere.
+   *
+   * After a redirect, it may be called with another origin. So pass a key in `auth` or `headers`,
+   * which only the server receives.
    */
   fetch?: (url: string, init: RequestInit) => Promise<Response>
   /**
