@@ -66,6 +66,8 @@ export async function write(): Promise<number | null> {
   await writer.append({ step: "build" })
   // @ts-expect-error: the message has another type
   await writer.append(1)
+  const offset: string = await writer.flush({ signal: AbortSignal.timeout(1000) })
+  await writer.append({ step: offset }, { signal: AbortSignal.timeout(1000) })
   await writer.close()
   return writer.count
 }

@@ -136,6 +136,13 @@ export abstract class Producer<Message> {
     this.#entry = undefined
   }
 
+  /** Makes the append that `onStored` has just received the one in flight again. */
+  repeat(entry: Entry) {
+    this.#entry = entry
+    this.seq--
+    this.hasDoubt = true
+  }
+
   /** Resolves after the next append, or at the end. */
   progress() {
     return (this.#progress ??= deferred()).promise

@@ -49,10 +49,15 @@ test("the shared trials pass", async () => {
 test("the guide's programs work, and the job can run twice", async () => {
   const guide = readFileSync(join(ROOT, "docs/guides/writing.md"), "utf8")
   const blocks = guide.replaceAll("http://localhost:4437", server.url).matchAll(/```js\n(.*?)```/gs)
-  const [first, job] = Array.from(blocks, ([, code]) => ["--input-type=module", "-e", code])
+  const [first, service, job] = Array.from(blocks, ([, code]) => ["--input-type=module", "-e", code])
   assert.equal((await node(...first)).stdout, "3\n")
   for (let run = 0; run < 2; run++) assert.equal((await node(...job)).stdout, "1000\n")
   assert.equal((await messagesOf("/v1/stream/writing/squares")).length, 1000)
+  const ticking = node(...service)
+  const ticks = "/v1/stream/writing/ticks"
+  await eventually("a tick is stored", async () => (await messagesOf(ticks)).length)
+  ticking.child.kill()
+  assert.deepEqual(await ticking, { stdout: "", stderr: "" })
 })
 
 test("an array is one message, and a message that is not JSON does not count", async () => {
@@ -213,23 +218,93 @@ test("a forgotten temporary producer continues, unless its append may be stored"
     const writer = await openWriter(front.url + path, quietly)
     await writer.append(1).then(() => writer.flush())
     await writer.append(2)
-    if (isDoubtful) await assert.rejects(writer.detach(), { code: "superseded" })
+    const doubt = { code: "superseded", message: /may or may not be stored/ }
+    if (isDoubtful) await assert.rejects(writer.detach(), doubt)
     else await writer.detach()
     assert.deepEqual(await messagesOf(path), [1, 2])
   }
 })
 
-test("a batch that was stored before a 413 is not stored again in halves", async (context) => {
-  const faults = ["lose", 413]
-  const front = await proxy(context, server, (request, response) => {
+test("after a pause, a forgotten temporary producer takes a new epoch before it appends", async (context) => {
+  context.mock.timers.enable({ apis: ["Date"], now: Date.now() })
+  for (const isForgotten of [false, true]) {
+    // The server does not know the producer under another id.
+    let forgottenEpoch
+    const faults = ["lose"]
+    const front = await proxy(context, server, ({ headers, body }, response) => {
+      if (forgottenEpoch) headers["producer-id"] = "sk-temporary-0123456789abcdef"
+      if (body === "[2]" && faults.length) return faults.shift()
+      if (!forgottenEpoch || headers["producer-epoch"] !== forgottenEpoch) return false
+      return refuse(response, 403, "stale_epoch", { "producer-epoch": forgottenEpoch })
+    })
+    const path = newPath()
+    const writer = await openWriter(front.url + path, quietly)
+    await writer.append(1).then(() => writer.flush())
+    const epoch = front.requests.at(-1).headers["producer-epoch"]
+    if (isForgotten) forgottenEpoch = epoch
+    await sleep(5)
+    context.mock.timers.tick(3_600_000)
+    await writer.append(2)
+    await writer.detach()
+    assert.deepEqual(await messagesOf(path), [1, 2])
+    // Only in its old epoch does a known producer notice a restore.
+    assert.equal(front.requests.at(-1).headers["producer-epoch"] !== epoch, isForgotten)
+  }
+})
+
+/** Opens a writer whose appends meet these faults in turn, and queues eight messages. */
+async function writeThrough(context, faults, { name, hasClaims = true, onClaim } = {}) {
+  const front = await proxy(context, server, async (request, response) => {
+    const isClaim = request.headers["producer-claim"]
+    if (isClaim && !hasClaims) return response.writeHead(400).end("Empty body")
+    if (isClaim && !faults.length) await onClaim?.(server.url + request.url)
     const fault = isAppend(request) && faults.shift()
+    if (fault === "cut") return response.destroy()
     return fault === 413 ? response.writeHead(413).end() : fault
   })
+  if (!hasClaims)
+    front.hiddenHeaders = ["stream-incarnation", "stream-batch-name", "stream-server", "etag"]
   const path = newPath()
-  const writer = await openWriter(front.url + path, quietly)
-  for (const n of [1, 2, 3, 4]) writer.append(n)
-  await assert.rejects(writer.close(), { code: "too_large" })
-  assert.deepEqual(await messagesOf(path), [1, 2, 3, 4])
+  const writer = await openWriter(front.url + path, { ...quietly, name })
+  const messages = [1, 2, 3, 4, 5, 6, 7, 8]
+  for (const n of messages) writer.append(n)
+  return { writer, path, messages }
+}
+
+test("a batch that is split after a doubtful attempt is stored once", async (context) => {
+  const cases = [
+    ["lose", 413],
+    ["lose", 413, "lose"],
+    ["lose", 413, false, 413],
+    ["cut", 413],
+    ["cut", 413, "lose"],
+    ["cut", 413, "lose", 413],
+    ["cut", 413, "cut", 413, "lose"],
+  ]
+  async function check(faults, name) {
+    const { writer, path, messages } = await writeThrough(context, [...faults], { name })
+    await writer.close()
+    assert.deepEqual([await messagesOf(path), writer.count], [messages, 8], `${faults} ${name}`)
+  }
+  for (const name of ["job", undefined]) for (const faults of cases) await check(faults, name)
+})
+
+test("a successor's count is not taken for that of a split batch", async (context) => {
+  async function onClaim(url) {
+    const successor = await openWriter(url, { name: "job" })
+    for (let n = successor.count; n < 8; n++) await successor.append(0)
+    await successor.detach()
+  }
+  const { writer } = await writeThrough(context, ["cut", 413, "lose"], { name: "job", onClaim })
+  await assert.rejects(writer.flush(), { code: "superseded" })
+})
+
+test("on a server without claims, the error of a split batch names the doubt", async (context) => {
+  const { writer, path, messages } = await writeThrough(context, ["lose", 413], {
+    hasClaims: false,
+  })
+  await assert.rejects(writer.close(), { code: "too_large", message: /unknown how much/ })
+  assert.deepEqual(await messagesOf(path), messages)
 })
 
 test("the server refuses a huge message and another type at once", async () => {

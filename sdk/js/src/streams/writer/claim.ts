@@ -1,5 +1,6 @@
 // Finds or creates the stream of a writer, and starts the epoch of its producer.
 
+import { headersOf, type Entry } from "../../core/batcher.ts"
 import { ASK_FOR_BATCH, Incarnation, creation } from "../../core/incarnation.ts"
 import type { Reply } from "../../core/reply.ts"
 import type { Link } from "./link.ts"
@@ -34,6 +35,8 @@ export interface Claim {
   /** Of the first append. */
   seq: number
   count: number | null
+  /** The end of the stream, which is after the messages of earlier writers. */
+  offset: string
   isClosed: boolean
   /** Of the epoch. It is guessed on a server without claims. */
   kind: "claimed" | "temporary" | "guessed"
@@ -42,6 +45,9 @@ export interface Claim {
 
 /** The status with which a server without claims refuses the empty append. */
 const NO_CLAIMS = 400
+
+/** The note with which a producer begins. The server returns it if it does not know the producer. */
+export const FIRST_NOTE = "0"
 
 /** @param bits at most 32 */
 const randomBits = (bits: number) => Math.floor(Math.random() * 2 ** bits)
@@ -56,17 +62,29 @@ export const guessAbove = (epoch: number) => epoch + 1 + randomBits(20)
 
 export const epochOf = ({ headers }: Reply) => Number(headers.get("producer-epoch"))
 
+export const noteOf = ({ headers }: Reply) => headers.get("producer-note") ?? undefined
+
 const isClosed = ({ headers }: Reply) => headers.get("stream-closed") === "true"
 
 /** A note begins with the count. Anything else follows after a colon. */
 export const noteFor = (count: number, fence?: Fence) =>
   fence ? `${count}:${fence.input}` : `${count}`
 
-function countOf({ headers }: Reply, fence?: Fence) {
-  const [, digits, rest] = /^(\d{1,15})(?::(.*))?$/.exec(headers.get("producer-note") ?? "") ?? []
+function countOf(reply: Reply, fence?: Fence) {
+  const [, digits, rest] = /^(\d{1,15})(?::(.*))?$/.exec(noteOf(reply) ?? "") ?? []
   if (fence && rest !== fence.input) return 0
   return digits ? Number(digits) : null
 }
+
+/** One step of a claim. With the epoch 0, it only asks for an offer, and stores nothing. */
+const step = (producer: NonNullable<Entry["producer"]>, note?: string) => ({
+  method: "POST",
+  headers: { "Producer-Claim": "true", ...headersOf({ producer, note }), ...ASK_FOR_BATCH },
+})
+
+/** Asks what the stream knows of a writer's producer. */
+export const ask = (link: Link, { incarnation, id }: Claim, note?: string) =>
+  link.request(incarnation.bound({ ...step({ id, epoch: 0, seq: 0 }, note), accept: [NO_CLAIMS] }))
 
 class Claimant {
   #link
@@ -108,17 +126,9 @@ class Claimant {
     return this.#result("guessed", guessAbove(0), 0)
   }
 
-  /** With the epoch 0, it only asks for an offer. The note counts only for a new producer. */
   async #send(epoch: number, seq: number, accept: number[]) {
-    const headers = {
-      "Producer-Claim": "true",
-      "Producer-Id": this.#id,
-      "Producer-Epoch": `${epoch}`,
-      "Producer-Seq": `${seq}`,
-      ...(this.#settings.name && { "Producer-Note": "0" }),
-      ...ASK_FOR_BATCH,
-    }
-    const init = { method: "POST", headers, accept }
+    const note = this.#settings.name && FIRST_NOTE
+    const init = { ...step({ id: this.#id, epoch, seq }, note), accept }
     const reply = await this.#link.request(this.#incarnation?.bound(init) ?? init)
     if (reply.problem === "invalid_producer") throw this.#link.refusal(reply)
     return reply
@@ -158,8 +168,9 @@ class Claimant {
     const count = this.#settings.name ? named : 0
     this.#checkReplay(count)
     const incarnation = this.#incarnation ?? new Incarnation(this.#link.stream, new Headers())
+    const offset = reply?.headers.get("stream-next-offset") ?? incarnation.offset
     const closed = Boolean(reply && isClosed(reply))
-    return { incarnation, id: this.#id, epoch, seq, count, isClosed: closed, kind, fence }
+    return { incarnation, id: this.#id, epoch, seq, count, offset, isClosed: closed, kind, fence }
   }
 }
 

@@ -1,6 +1,6 @@
 // Turns the messages of a writer into the bodies of appends.
 
-import { byteLength, join } from "../../core/text.ts"
+import { byteLength, join, membersOf } from "../../core/text.ts"
 import { Content } from "../content.ts"
 
 export type Data = string | Uint8Array
@@ -15,14 +15,64 @@ export interface Format {
 /** The server accepts UTF-8 in a stream of ASCII. */
 const OTHER_CHARSET = /charset=(?!"?(utf-?8|(us-)?ascii))/i
 
+/** The server refuses a whole append for one message with more levels of arrays and objects. */
+const MAX_DEPTH = 126
+
+const OPAQUE_TAG = /^\[object (Error|Map|Set|WeakMap|WeakSet|Promise)\]$/
+
 const encoder = new TextEncoder()
 
 const isBinary = (message: unknown) => ArrayBuffer.isView(message) || message instanceof ArrayBuffer
 
+/** The name of a value's class, if `JSON.stringify` would drop its content without an error. */
+function opaqueClassOf(value: unknown) {
+  if (typeof value !== "object" || !value || value.constructor === Object) return undefined
+  if (typeof membersOf(value).toJSON === "function") return undefined
+  if (value instanceof Error) return "Error"
+  // Unlike `instanceof`, the tag also recognizes the values of another realm.
+  return OPAQUE_TAG.exec(Object.prototype.toString.call(value))?.[1]
+}
+
+/** Counts no further than just beyond `MAX_DEPTH`. */
+function occurrences(json: string, bracket: string) {
+  let count = 0
+  for (let at = -1; count <= MAX_DEPTH && (at = json.indexOf(bracket, at + 1)) >= 0;) count++
+  return count
+}
+
+function isTooDeep(json: string) {
+  if (json.length <= 2 * MAX_DEPTH) return false
+  if (occurrences(json, "[") + occurrences(json, "{") <= MAX_DEPTH) return false
+  let depth = 0
+  let isInString = false
+  for (let at = 0; at < json.length && depth <= MAX_DEPTH; at++) {
+    const character = json[at]
+    if (character === '"') isInString = !isInString
+    else if (character === "\\") at++
+    else if (isInString) continue
+    else if (character === "[" || character === "{") depth++
+    else if (character === "]" || character === "}") depth--
+  }
+  return depth > MAX_DEPTH
+}
+
+function stringify(message: unknown) {
+  try {
+    return JSON.stringify(message)
+  } catch (cause) {
+    if (!(cause instanceof RangeError)) throw cause
+    throw new TypeError("a message is too deep or too long for JSON", { cause })
+  }
+}
+
 function encodeJson(message: unknown) {
   if (isBinary(message)) throw new TypeError("a JSON stream takes no bytes. Set `contentType`")
-  const json = JSON.stringify(message)
+  const opaque = opaqueClassOf(message)
+  if (opaque) throw new TypeError(`a message of the class ${opaque} would lose its content in JSON`)
+  const json = stringify(message)
   if (json === undefined) throw new TypeError(`a message of the type ${typeof message} is not JSON`)
+  if (isTooDeep(json))
+    throw new TypeError(`a message must not be nested deeper than ${MAX_DEPTH} levels`)
   return json
 }
 
@@ -57,3 +107,25 @@ export function formatOf(contentType: string): Format {
 /** The bytes of a message with a separator, so that empty messages fill the buffer too. */
 export const sizeOf = (data: Data) =>
   1 + (typeof data === "string" ? byteLength(data) : data.length)
+
+/** Keeps the first half of a surrogate pair for the next message. UTF-8 cannot encode it alone. */
+export class Halves {
+  #half = ""
+
+  join(data: Data): Data {
+    if (typeof data !== "string")
+      return this.#half ? join([encoder.encode(this.take()), data]) : data
+    const text = this.take() + data
+    const last = text.charCodeAt(text.length - 1)
+    if (!(last >= 0xd800 && last <= 0xdbff)) return text
+    this.#half = text.slice(-1)
+    return text.slice(0, -1)
+  }
+
+  /** Removes the half that waits, if there is one. */
+  take() {
+    const half = this.#half
+    this.#half = ""
+    return half
+  }
+}

@@ -3,7 +3,7 @@
 // `claim.ts` binds the writer to one incarnation of its stream, and starts an epoch of its producer.
 // `sender.ts` then numbers the appends, and repeats each until the server answers; `link.ts` decides
 // what a failure means. An append carries the count of all messages so far as its note, so the next
-// claim learns exactly what is stored.
+// claim learns exactly what is stored. `writer.ts` has the methods that the application calls.
 
 import type { Renewable } from "../types.ts"
 import { open } from "./open.ts"

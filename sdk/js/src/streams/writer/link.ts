@@ -127,6 +127,10 @@ export class Link {
     return new Failure(code, reason).about(this.#subject)
   }
 
+  reworded(failure: StreamFailure, reason: string) {
+    return failure.about(this.#subject, reason)
+  }
+
   get #subject() {
     return `Cannot write ${nameOf(this.stream)}`
   }

@@ -3,109 +3,115 @@
 import type { Entry, Result } from "../../core/batcher.ts"
 import type { Failure } from "../../core/failure.ts"
 import { Producer, type Batch } from "../../core/producer.ts"
-import { membersOf } from "../../core/text.ts"
+import type { Reply } from "../../core/reply.ts"
 import { within } from "../../core/time.ts"
-import { streamErrorOf, type StreamFailure } from "../error.ts"
-import { epochOf, guessAbove, noteFor, type Claim } from "./claim.ts"
+import type { StreamFailure } from "../error.ts"
+import { FIRST_NOTE, ask, epochOf, guessAbove, noteFor, noteOf, type Claim } from "./claim.ts"
 import { sizeOf, type Data, type Format } from "./format.ts"
 import { FRESH_MS, type Link } from "./link.ts"
-import { reportUnlessSeen, unwatch, watch } from "./unconfirmed.ts"
 
 /** Half of the largest body that nginx accepts by default. */
 const BATCH_BYTES = 512 << 10
 
-const BUFFER_BYTES = 4 << 20
+/** Pause after which a temporary producer checks its epoch. The server remembers it for an hour. */
+const CHECK_EPOCH_AFTER_MS = 10 * 60_000
+
+const UNKNOWN_PART =
+  "a proxy has refused an append as too large after an attempt without a response, " +
+  "so it is unknown how much of it is stored"
+
+const FORGOTTEN =
+  "the stream has forgotten this writer during an outage, " +
+  "so its last append may or may not be stored"
+
+interface Owner {
+  /** Whether a call waits for an append. */
+  isWaiting(): boolean
+  /** Is called after each append. */
+  onProgress(): void
+  /** Must abandon the sender. */
+  onFailure(error: unknown): void
+}
+
+/**
+ * An append that was split although an earlier attempt may have stored it. Its versions have the same
+ * sequence number, so only the producer's note tells which one the server has.
+ */
+interface Split {
+  /** The size of each version, by its note. */
+  sizes: Map<string | undefined, number>
+  /** Set once the server has told it. */
+  stored?: { note: string | undefined }
+}
 
 export class Sender extends Producer<Data> {
   #link
+  #claim
   #format
-  #kind
-  #fence
+  #owner
   #hasNotes
-  /** The count of the producer's earlier writers. */
-  #inherited
+  /** The messages that were queued, and those of them that are stored. */
+  added = 0
+  stored = 0
+  unstoredBytes = 0
   /** Empty messages that needed no append. */
   #unsent = 0
-  #added = 0
-  #stored = 0
-  #unstoredBytes = 0
+  /** The number of queued messages that count. */
+  #counted = 0
+  /** After the stored messages. */
+  offset
+  isClosed
   #batchBytes = BATCH_BYTES
   #batch: Batch<Data> = { messages: [], sizes: [], size: 0 }
-  /** The refusal of a batch that was then split, although an earlier attempt may have stored it. */
-  #doubtedSplit: StreamFailure | undefined
-  #isClosed
-  /** The calls that wait for an append. */
-  #waiters = 0
-  #failure: { error: unknown } | undefined
+  #note: string | undefined
+  #split: Split | undefined
+  /** By the wall clock, because the monotonic one stops while the machine is suspended. */
+  #answeredAt = Date.now()
 
-  constructor(link: Link, claim: Claim, format: Format) {
+  constructor(link: Link, claim: Claim, format: Format, owner: Owner) {
     super(claim.incarnation, claim.id, link.signal)
     this.epoch = claim.epoch
     this.seq = claim.seq
+    this.offset = claim.offset
+    this.isClosed = claim.isClosed
     this.#link = link
+    this.#claim = claim
     this.#format = format
-    this.#kind = claim.kind
-    this.#fence = claim.fence
+    this.#owner = owner
     this.#hasNotes = claim.kind === "claimed" && claim.count !== null
-    this.#inherited = claim.count
-    this.#isClosed = claim.isClosed
   }
 
   get count() {
-    return this.#inherited === null ? null : this.#inherited + this.#unsent + this.#stored
+    return this.#claim.count === null ? null : this.#countAfter(this.stored)
   }
 
-  get isFull() {
-    return this.#unstoredBytes > BUFFER_BYTES
+  get hasMessages() {
+    return this.added + this.#unsent > 0
   }
 
   get isUrgent() {
-    return this.#waiters > 0 || this.queue.size >= this.#batchBytes
-  }
-
-  /** Throws the error that has ended the writer, if there is one. */
-  check() {
-    if (!this.#failure) return
-    unwatch(this)
-    throw this.#failure.error
+    return this.#owner.isWaiting() || this.queue.size >= this.#batchBytes
   }
 
   add(data: Data) {
-    if (this.#isClosed) this.stop(this.#link.failure("closed", "the stream is closed"))
-    this.check()
     // An append needs data or a note.
     if (!data.length && !this.#hasNotes) return void this.#unsent++
-    this.#added++
+    this.#counted++
+    this.addUncounted(data)
+  }
+
+  /** No message may follow. */
+  addUncounted(data: Data) {
     const size = sizeOf(data)
     this.queue.push(data, size)
-    this.#unstoredBytes += size
+    this.added++
+    this.unstoredBytes += size
     if (!this.isBusy) this.#begin()
   }
 
-  /** Resolves when the buffer has room. */
-  ready() {
-    return this.#until(() => !this.isFull)
-  }
-
-  /** Resolves when the messages that were added so far are stored. */
-  flush() {
-    const added = this.#added
-    return this.#until(() => this.#stored >= added)
-  }
-
   /** Closes the stream. No message may wait. */
-  async close() {
-    this.check()
-    if (!this.#isClosed) this.#begin()
-    await this.#until(() => this.#isClosed)
-  }
-
-  /** Ends the writer with an error, which the application has caused or is about to receive. */
-  stop(error: unknown) {
-    if (this.isEnded) return
-    this.#failure = { error: streamErrorOf(error) }
-    this.abandon()
-    unwatch(this)
+  close() {
+    this.#begin()
   }
 
   abandon() {
@@ -113,26 +119,32 @@ export class Sender extends Producer<Data> {
     this.#link.abort()
   }
 
-  describeLoss() {
-    const error = this.#failure?.error ?? this.#link.failure("closed", "the program ends")
-    const { message } = membersOf(error)
-    return `${message}. Messages that are not confirmed: ${this.#added - this.#stored}`
-  }
-
-  async #until(isDone: () => boolean) {
-    this.#waiters++
-    while (!this.isEnded && !isDone()) {
-      this.batcher.hurry()
-      await this.progress()
-    }
-    this.#waiters--
-    this.check()
+  #countAfter(stored: number) {
+    return Number(this.#claim.count) + this.#unsent + Math.min(stored, this.#counted)
   }
 
   #begin() {
     this.isBusy = true
-    if (!this.#fence) watch(this)
-    this.send()
+    const mayBeForgotten =
+      this.#claim.kind === "temporary" && Date.now() - this.#answeredAt >= CHECK_EPOCH_AFTER_MS
+    if (mayBeForgotten) this.#askAndSend(FIRST_NOTE, (offer) => this.#restartIfUnknown(offer))
+    else this.send()
+  }
+
+  /** Later, a lost response would make it too late for another epoch. */
+  #restartIfUnknown(offer: Reply) {
+    if (noteOf(offer) !== FIRST_NOTE || !epochOf(offer)) return
+    this.epoch = epochOf(offer)
+    this.seq = 0
+  }
+
+  async #askAndSend(note: string | undefined, onOffer: (offer: Reply) => void) {
+    try {
+      onOffer(await ask(this.#link, this.#claim, note))
+      if (!this.isEnded) this.send()
+    } catch (error) {
+      if (!this.isEnded) this.#owner.onFailure(error)
+    }
   }
 
   /** A shared request has the credentials of its batcher, so they are renewed before it. */
@@ -159,22 +171,47 @@ export class Sender extends Producer<Data> {
     if (!messages.length) return { close: true }
     const { text, bytes } = this.#format.bodyOf(messages)
     const contentType = text || bytes ? this.#format.contentType : undefined
-    const count = Number(this.count) + messages.length
-    const note = this.#hasNotes ? noteFor(count, this.#fence) : undefined
-    return { contentType, text, bytes, note }
+    this.#note = this.#noteFor(messages.length)
+    return { contentType, text, bytes, note: this.#note }
   }
 
-  onStored({ close }: Entry, { status }: Result) {
-    // A repetition could be that of the whole batch or of its half.
-    if (this.#doubtedSplit && status !== 200) return this.#fail(this.#doubtedSplit)
-    this.#doubtedSplit = undefined
+  #noteFor(length: number) {
+    const { kind, fence } = this.#claim
+    if (this.#hasNotes) return noteFor(this.#countAfter(this.stored + length), fence)
+    return this.#split && kind !== "guessed" ? `part-${length}` : undefined
+  }
+
+  onStored(entry: Entry, { status, offset }: Result) {
+    if (this.#split && status !== 200 && !this.#takeStoredVersion(this.#split, entry)) return
+    this.#split = undefined
+    this.#answeredAt = Date.now()
+    this.stored += this.#batch.messages.length
+    this.unstoredBytes -= this.#batch.size
+    this.offset = offset ?? this.offset
+    this.isClosed = Boolean(entry.close)
+    this.isBusy = false
+    if (this.queue.length) this.#begin()
+    this.#owner.onProgress()
     this.#link.succeed()
-    this.#stored += this.#batch.messages.length
-    this.#unstoredBytes -= this.#batch.size
-    this.#isClosed = Boolean(close)
-    this.isBusy = this.queue.length > 0
-    if (this.isBusy) this.send()
-    else unwatch(this)
+  }
+
+  /** Makes the version that the server has stored the current batch, if it is known yet. */
+  #takeStoredVersion(split: Split, entry: Entry) {
+    split.sizes.set(this.#note, this.#batch.size)
+    if (!split.stored && this.#claim.kind !== "guessed") {
+      // The note could be a successor's, unless the server still accepts this epoch afterwards.
+      this.repeat(entry)
+      this.#askAndSend(undefined, (offer) => (split.stored = { note: noteOf(offer) }))
+      return false
+    }
+    const size = split.stored && split.sizes.get(split.stored.note)
+    if (!size) {
+      this.#owner.onFailure(this.#link.failure("too_large", UNKNOWN_PART))
+      return false
+    }
+    this.queue.putBack(this.#batch)
+    this.#batch = this.queue.take(size)
+    return true
   }
 
   onFailure(failure: Failure) {
@@ -184,23 +221,33 @@ export class Sender extends Producer<Data> {
     const error = this.#link.explain(failure)
     const { length } = this.#batch.messages
     if (error.code === "closed" && !length) return this.#endClosed()
-    if (error.code === "too_large" && length > 1) return this.#split(error)
+    if (error.code === "too_large" && length > 1) return this.#halve()
     if (error.code === "superseded" && reply && this.#mayChangeEpoch)
       return this.#changeEpoch(epochOf(reply))
     const pauseMs = this.#link.pauseAfter(error)
-    if (pauseMs === undefined) this.#fail(error)
-    else this.sendAfter(pauseMs)
+    if (pauseMs === undefined) this.#owner.onFailure(this.#withReason(error))
+    // `onStatus` may have stopped the writer.
+    else if (!this.isEnded) this.sendAfter(pauseMs)
+  }
+
+  /** No writer can supersede a temporary producer. */
+  #withReason(error: StreamFailure) {
+    const isForgotten = error.code === "superseded" && this.#claim.kind === "temporary"
+    return isForgotten ? this.#link.reworded(error, FORGOTTEN) : error
   }
 
   /** Another client has closed the stream, as this one wanted to. */
   #endClosed() {
-    this.#isClosed = true
-    unwatch(this)
-    this.abandon()
+    this.isClosed = true
+    this.isBusy = false
+    this.#owner.onProgress()
   }
 
-  #split(error: StreamFailure) {
-    if (this.hasDoubt) this.#doubtedSplit = error
+  #halve() {
+    if (this.hasDoubt) {
+      this.#split ??= { sizes: new Map() }
+      this.#split.sizes.set(this.#note, this.#batch.size)
+    }
     this.#batchBytes = this.#batch.size / 2
     this.#sendAnew()
   }
@@ -211,11 +258,12 @@ export class Sender extends Producer<Data> {
    */
   get #mayChangeEpoch() {
     if (this.hasDoubt && this.#batch.messages.length) return false
-    return this.#kind === "temporary" || (this.#kind === "guessed" && this.seq === 0)
+    const { kind } = this.#claim
+    return kind === "temporary" || (kind === "guessed" && this.seq === 0)
   }
 
   #changeEpoch(last: number) {
-    this.epoch = this.#kind === "guessed" ? guessAbove(last) : last + 1
+    this.epoch = this.#claim.kind === "guessed" ? guessAbove(last) : last + 1
     this.seq = 0
     this.#sendAnew()
   }
@@ -224,12 +272,5 @@ export class Sender extends Producer<Data> {
     this.queue.putBack(this.#batch)
     this.withdraw()
     this.send()
-  }
-
-  #fail(error: StreamFailure) {
-    this.#failure = { error: streamErrorOf(error) }
-    this.abandon()
-    // The application may never call the writer again.
-    reportUnlessSeen(this)
   }
 }

@@ -38,13 +38,23 @@ export interface WriterOptions extends Pick<ReadOptions, "credentials" | "fetch"
   requestTimeout?: number
 }
 
+/** The options of a {@link Writer}'s methods. */
+export interface WaitOptions {
+  /**
+   * Ends the call's wait with the signal's `reason`, for example `AbortSignal.timeout(5000)`. The
+   * writer still sends its queue, and completes a `close` or `detach`. Call that method again to
+   * wait for it again.
+   */
+  signal?: AbortSignal
+}
+
 /**
  * Appends to one stream. Its first {@link StreamError} is final: every later call throws it, and
  * the stream contains the messages up to some point, without a gap.
  *
  * Messages that wait keep the process alive. If it exits anyway, or without having received the
- * writer's error, their number is logged, and the exit code 0 becomes 1. A page asks before it is
- * left.
+ * writer's error, their number is logged, and the exit code 0 becomes 1. A process that a signal
+ * kills, or a terminated thread, logs nothing. A page asks before it is left.
  */
 export interface Writer<Message = unknown> {
   /**
@@ -54,17 +64,32 @@ export interface Writer<Message = unknown> {
    */
   readonly count: number | null
   /**
-   * Queues a message, and then waits while more than 4 MiB are not stored. A JSON stream takes any
-   * JSON value, and an array is one message. Other streams take a string or a `Uint8Array`.
+   * Queues a message, and then waits while more than 4 MiB are not stored. That bounds the memory
+   * only if you await each call. A JSON stream takes any JSON value, and an array is one message.
+   * Other streams take a string or a `Uint8Array`.
    *
-   * @throws TypeError if the message does not fit the stream's type. Such a call does not count,
-   *   and the writer continues.
+   * With a `signal`, it waits for room before it queues the message. Any error then means that the
+   * message was not queued. Messages keep the order of their calls.
+   *
+   * It also lets the event loop run if that has not run for 20 ms. After a synchronous step of more
+   * than 100 ms, it waits for the server, but at most a tenth of that step and at most a second.
+   *
+   * If a string ends with the first half of a surrogate pair, that half is stored with the next
+   * message. Of the writers that continue after a crash, only one with `replay` knows it.
+   *
+   * @throws TypeError if the message does not fit the stream's type, has more than 126 levels, or is
+   *   itself an `Error`, `Map`, `Set` or promise without `toJSON`. Such a call does not count, and the
+   *   writer continues. Otherwise the rules of `JSON.stringify` apply, so `NaN` becomes `null`.
    */
-  append(message: Message): Promise<void>
-  /** Waits until the messages that were appended so far are durable. */
-  flush(): Promise<void>
+  append(message: Message, options?: WaitOptions): Promise<void>
+  /**
+   * Waits until the messages that were appended so far are durable, and returns an offset after them.
+   * Later messages, and those of other writers, may also precede that offset. Without any message, it
+   * is the end of the stream at the opening.
+   */
+  flush(options?: WaitOptions): Promise<string>
   /** Flushes, and closes the stream. It also succeeds if the stream is closed already. */
-  close(): Promise<void>
+  close(options?: WaitOptions): Promise<void>
   /** Flushes, and ends the writer. The stream remains open. */
-  detach(): Promise<void>
+  detach(options?: WaitOptions): Promise<void>
 }

@@ -2,35 +2,46 @@
 
 import { host } from "../../core/runtime.ts"
 
-/** The writers with messages whose fate the program does not know, and a description for each. */
-const writers: Set<{ describeLoss(): string }> = new Set()
+/** Describes the messages of one writer whose fate the program does not know. */
+type Loss = () => string
+
+const losses: Set<Loss> = new Set()
 
 const PATIENCE_MS = 1000
 
 let isListening = false
+let isExiting = false
 
 function reportAtExit() {
-  for (const writer of writers) console.error(writer.describeLoss())
-  if (writers.size && host.process) host.process.exitCode ||= 1
+  isExiting = true
+  for (const describe of losses) console.error(describe())
+  if (losses.size && host.process) host.process.exitCode ||= 1
+  losses.clear()
 }
 
 function askBeforeLeaving(event: Event) {
-  if (writers.size) event.preventDefault()
+  if (losses.size) event.preventDefault()
 }
 
-export function watch(writer: { describeLoss(): string }) {
-  writers.add(writer)
+/** Must precede the first message, which an exit handler may append. */
+export function listenForExit() {
   if (isListening) return
   isListening = true
   host.process?.on?.("exit", reportAtExit)
   host.document?.defaultView?.addEventListener("beforeunload", askBeforeLeaving)
 }
 
-export const unwatch = (writer: { describeLoss(): string }) => void writers.delete(writer)
+export function watch(loss: Loss) {
+  losses.add(loss)
+  // This is a later exit handler, and nothing runs after those.
+  if (isExiting) reportAtExit()
+}
+
+export const unwatch = (loss: Loss) => void losses.delete(loss)
 
 /** Logs the failure of a writer, unless the program soon receives it from a call. */
-export function reportUnlessSeen(writer: { describeLoss(): string }) {
-  const report = () => writers.has(writer) && console.error(writer.describeLoss())
+export function reportUnlessSeen(loss: Loss) {
+  const report = () => losses.has(loss) && console.error(loss())
   // In browsers, a timer is a number.
   setTimeout(report, PATIENCE_MS).unref?.()
 }

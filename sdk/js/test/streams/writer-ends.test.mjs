@@ -1,0 +1,129 @@
+// However a program ends, its writer stores the queue, or the status says otherwise.
+
+import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
+import { randomUUID } from "node:crypto"
+import { writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { after, test } from "node:test"
+import { Program, newFolder, proxy } from "../kit/index.mjs"
+
+const server = await Program.server().start()
+const folder = newFolder()
+after(() => Program.endAll())
+
+const STORED = { status: 0, messages: [1, 2, 3], lost: undefined }
+const LOST = { status: 1, messages: [], lost: 3 }
+const KILLED = { status: "SIGTERM", messages: [], lost: undefined }
+/** The program has received the writer's error. */
+const TOLD = { status: 1, messages: [], lost: undefined }
+
+/** It writes in another thread or process, and takes over the status. */
+const inChild = (start, code) => `
+  if (process.argv.includes("child")) { ${code} }
+  else ${start}.on("exit", (status) => (process.exitCode = status))`
+const THREAD = `new Worker(import.meta.filename, { argv: ["child"] })`
+const FORK = `fork(import.meta.filename, ["child"])`
+
+/** Each end, with its outcomes for a healthy, an absent and a refusing server. */
+const ENDS = {
+  "a return": ["await open(); write()", STORED, STORED, LOST],
+  "a return after a handled error": [
+    "await open(); write(); await writer.flush().catch(() => {})",
+    ...[STORED, STORED, { ...TOLD, status: 0 }],
+  ],
+  "a return after a time limit": [
+    "await open(); write(); await writer.detach({ signal: AbortSignal.abort() }).catch(() => {})",
+    ...[STORED, STORED, LOST],
+  ],
+  "an exception": ["await open(); write(); throw new Error()", LOST, LOST, LOST],
+  "an exception with `finally`": [
+    "await open(); try { write(); throw new Error() } finally { await writer.detach({ signal }) }",
+    ...[{ ...STORED, status: 1 }, LOST, TOLD],
+  ],
+  "an exit call": ["await open(); write(); process.exit(0)", LOST, LOST, LOST],
+  "an exit call with a status": [
+    "await open(); write(); process.exit(3)",
+    ...Array(3).fill({ ...LOST, status: 3 }),
+  ],
+  "an exit handler from before the opening": [
+    `process.on("exit", write); await open()`,
+    ...[LOST, LOST, LOST],
+  ],
+  "an exit handler from after the opening": [
+    `await open(); process.on("exit", write); process.exit(0)`,
+    ...[LOST, LOST, LOST],
+  ],
+  "a handler of `beforeExit`": [
+    `await open(); process.once("beforeExit", write)`,
+    ...[STORED, STORED, LOST],
+  ],
+  "a pool whose thread returns": [inChild(THREAD, "await open(); write()"), STORED, STORED, LOST],
+  "a pool whose thread exits": [
+    inChild(THREAD, "await open(); write(); process.exit(0)"),
+    ...[LOST, LOST, LOST],
+  ],
+  "a fork that disconnects": [
+    inChild(FORK, "await open(); write(); process.disconnect()"),
+    ...[STORED, STORED, LOST],
+  ],
+  "a signal": ["await open(); write(); process.kill(process.pid)", KILLED, KILLED, KILLED],
+  "a signal whose handler detaches": [
+    `await open()
+    setInterval(() => {}, 1000)
+    process.once("SIGTERM", () => (write(), writer.detach({ signal }).then(() => process.exit())))
+    process.kill(process.pid)`,
+    ...[STORED, LOST, TOLD],
+  ],
+}
+
+/** What each server does with an append. An absent one returns only for a program that waits. */
+const SERVERS = {
+  "a healthy": () => false,
+  "an absent": (response, { attempts, isAwaited }) =>
+    !(isAwaited && attempts > 2) && response.destroy(),
+  "a refusing": (response) =>
+    response
+      .writeHead(403, { "content-type": "application/problem+json" })
+      .end(JSON.stringify({ status: 403, code: "forbidden" })),
+}
+
+/** The program's time limit passes when the writer first reports an outage. */
+function run(url, code) {
+  const file = join(folder, `${randomUUID()}.mjs`)
+  const start = `import { fork } from "node:child_process"
+    import { Worker } from "node:worker_threads"
+    import { openWriter } from "${import.meta.resolve("streamkeeper/streams")}"
+    const limit = new AbortController()
+    const { signal } = limit
+    const onStatus = ({ error }) => error && limit.abort()
+    let writer
+    const open = async () => (writer = await openWriter("${url}", { onStatus }))
+    const write = () => [1, 2, 3].forEach((n) => writer.append(n));`
+  writeFileSync(file, `${start}\n${code}`)
+  return new Promise((resolve) =>
+    execFile(process.execPath, [file], (error, _, log) =>
+      resolve({ status: error?.signal ?? error?.code ?? 0, log }),
+    ),
+  )
+}
+
+for (const [end, [code, ...outcomes]] of Object.entries(ENDS)) {
+  for (const [column, [kind, answer]] of Object.entries(SERVERS).entries()) {
+    test(`${end}, with ${kind} server`, async (context) => {
+      const expected = outcomes[column]
+      const state = { attempts: 0, isAwaited: expected === STORED }
+      const front = await proxy(context, server, ({ body }, response) => {
+        if (!body) return false
+        state.attempts++
+        return answer(response, state)
+      })
+      const path = `/v1/stream/${randomUUID()}`
+      const { status, log } = await run(front.url + path, code)
+      const messages = await (await fetch(server.url + path)).json()
+      const reports = [...log.matchAll(/^Cannot write .* not confirmed: (\d+)$/gm)]
+      const lost = reports.map(([, number]) => Number(number)).at(-1)
+      assert.deepEqual({ status, messages, lost }, expected, log)
+    })
+  }
+}
