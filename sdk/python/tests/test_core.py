@@ -8,9 +8,9 @@ import httpx
 import pytest
 
 from gateway import Gateway
-from kit import until
 from streamkeeper import AnswerError, Answers
 from streamkeeper._client.failure import Failure, refusal
+from streamkeeper._client.loop import call
 from streamkeeper._client.responses import Reply
 from streamkeeper._client.retry import ENDLESS, Policy, Retries
 from streamkeeper.streams import StreamError, follow, open_writer, work
@@ -90,22 +90,15 @@ def test_a_reader_and_a_writer_outlast_the_400_page_of_a_proxy(server, name):
 
 
 def test_a_call_that_would_block_the_background_loop_is_no_error_of_answers(server, name):
-    writers = []
-    errors = []
+    writer = open_writer(f"{server.url}/{name}")
 
-    def on_status(_):
-        try:
-            for writer in writers:
-                writer.flush()
-        except Exception as error:
-            errors.append(error)
+    async def flush_in_background():
+        writer.append(1)
+        writer.flush()
 
-    url = f"{server.url}/{name}"
-    writers.append(open_writer(url))
-    open_writer(url, on_status=on_status).close()
-    until(lambda: errors, "error")
-    assert isinstance(errors[0], RuntimeError)
-    assert "would block" in str(errors[0])
+    with pytest.raises(RuntimeError, match="would block"):
+        call(flush_in_background())
+    writer.close()
 
 
 def test_a_function_that_hangs_is_reported_with_its_limit(server, name):

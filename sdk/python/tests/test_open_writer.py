@@ -17,35 +17,13 @@ import pytest
 import streamkeeper
 from gateway import Gateway
 from kit import HERE, ROOT, install, until
-from streamkeeper.streams import StreamError, open_writer
-
-ENVIRONMENT = {**os.environ, "PYTHONPATH": str(HERE.parent)}
+from streamkeeper.streams import open_writer
+from writer_kit import ENVIRONMENT, code_of, is_append, run, stored
 
 
 @pytest.fixture
 def url(server, name):
     return f"{server.url}/{name}"
-
-
-def stored(url):
-    response = httpx.get(url)
-    return response.json(), "stream-closed" in response.headers
-
-
-def is_append(request):
-    return request.method == "POST" and bool(request.body)
-
-
-def run(code, *arguments, **options):
-    command = [sys.executable, "-c", code, *map(str, arguments)]
-    options = {"env": ENVIRONMENT, **options}
-    return subprocess.run(command, capture_output=True, text=True, timeout=120, **options)
-
-
-def code_of(call, *arguments, **options):
-    with pytest.raises(StreamError) as raised:
-        call(*arguments, **options)
-    return raised.value.code
 
 
 # Both kinds of writer have one sender, so each takes one of the two types.
@@ -217,20 +195,45 @@ def test_without_claims_each_run_of_a_name_is_stored_but_replay_is_refused(serve
     writer.close()
 
 
-def test_a_batch_that_was_stored_before_a_413_is_not_stored_again_in_halves(server, name, url):
-    faults = ["late", "lost", 413]
+@pytest.mark.parametrize("job", [None, "job"])
+@pytest.mark.parametrize("doubts", [["lost", 413], ["reset", 413, "lost"], ["reset", 413]])
+def test_a_413_after_an_attempt_in_doubt_stores_each_message_once(server, name, url, job, doubts):
+    faults = ["late", *doubts]
+    is_queued = threading.Event()
 
     def fault(request):
-        return faults.pop(0) if faults and is_append(request) else None
+        if not (faults and is_append(request)):
+            return None
+        if (result := faults.pop(0)) == "late":
+            is_queued.wait()
+        return result
 
     with Gateway(server.url, fault) as gateway:
-        writer = open_writer(f"{gateway.url}/{name}")
+        writer = open_writer(f"{gateway.url}/{name}", name=job)
         writer.append(0)
-        until(lambda: len(faults) == 2, "append")
+        until(lambda: faults == doubts, "append")
         for number in range(1, 5):
             writer.append(number)
-        assert code_of(writer.close) == "too_large"
-    assert stored(url) == ([0, 1, 2, 3, 4], False)
+        is_queued.set()
+        writer.close()
+    assert (writer.count, stored(url)) == (5, ([0, 1, 2, 3, 4], True))
+
+
+def test_after_a_long_pause_a_writer_checks_its_epoch_before_it_appends(
+    server, name, url, monkeypatch
+):
+    with Gateway(server.url) as gateway:
+        writer = open_writer(f"{gateway.url}/{name}")
+        writer.append(1)
+        writer.flush()
+        gateway.requests.clear()
+        now = time.time
+        monkeypatch.setattr(time, "time", lambda: now() + 3600)
+        for number in (2, 3):
+            writer.append(number)
+            writer.flush()
+    assert [is_append(request) for request in gateway.requests] == [False, True, True]
+    assert stored(url) == ([1, 2, 3], False)
 
 
 def test_a_cancelled_block_does_not_wait_for_the_server(server, name, url):
@@ -251,12 +254,20 @@ def test_a_cancelled_block_does_not_wait_for_the_server(server, name, url):
         until(lambda: stored(url) == ([1], False), "message")
 
 
-def test_an_error_that_no_call_receives_is_logged(url, caplog):
-    writer = open_writer(url)
-    httpx.delete(url)
-    writer.append(1)
-    del writer
-    until(lambda: "Messages that are not confirmed: 1" in caplog.text, "report")
+def test_an_error_that_no_call_receives_is_logged(url):
+    code = """
+import httpx, gc, logging
+is_logged = threading.Event()
+logging.getLogger("streamkeeper").addFilter(lambda _: is_logged.set() or True)
+httpx.delete(url)
+first.append(1)
+del first
+is_logged.wait()
+gc.collect()
+"""
+    result = run(PROGRAM + code, url)
+    assert result.returncode == 1
+    assert "Messages that are not confirmed: 1" in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -345,19 +356,20 @@ def test_a_program_that_ends_reports_what_is_not_stored(url):
     assert re.fullmatch(r"Cannot write .* Messages that are not confirmed: 1\n", result.stderr)
 
 
-def test_the_child_of_a_fork_cannot_use_the_writer_of_its_parent(url):
+def test_the_child_of_a_fork_cannot_use_a_named_writer_of_its_parent(url):
     code = """
+first = open_writer(url, name="job")
 first.append(1)
 if not os.fork():
     try:
         first.append(2)
     except StreamError as error:
-        sys.exit(print(error.code))
+        sys.exit(print(error.code, "`name`" in str(error)))
 os.wait()
 first.close()
 """
     result = run(PROGRAM + code, url)
-    assert (result.stdout, stored(url)) == ("refused\n", ([1], True))
+    assert (result.stdout, stored(url)) == ("refused True\n", ([1], True))
     assert "not confirmed" not in result.stderr
 
 

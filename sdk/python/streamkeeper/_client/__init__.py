@@ -7,7 +7,9 @@
     failure.py         the one type of failure, and what a status means
     retry.py           the one rule for repeating a request, and its loop
     producer.py        numbered appends to one stream, which `batcher` combines with others
-    loop.py, exit.py   the event loop of synchronous calls, and the end of the program
+    loop.py            the event loop of synchronous calls
+    threads.py         threads for the application's functions, and through `logs` for its handlers
+    exit.py            the orderly end of the program; `sigterm` is that of a child in a pool
 
 A `Failure` never reaches the application. Each layer turns it into its own public error, and adds
 the advice that fits its functions.

@@ -33,6 +33,7 @@ class Queue:
         return self._pushed - self._taken
 
     def push(self, message: bytes) -> None:
+        # CPython runs no signal handler between these lines, because no call ends there.
         self._pushed += len(message) + 1
         self.messages.append(message)
 

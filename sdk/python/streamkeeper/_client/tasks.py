@@ -14,6 +14,8 @@ T = TypeVar("T")
 
 logger = logging.getLogger("streamkeeper")
 
+_SWEEP_WAITERS = 64
+
 _tasks: set[asyncio.Task[Any]] = set()
 """An event loop refers to its tasks only weakly."""
 
@@ -85,9 +87,14 @@ class Change:
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._waiters: list[asyncio.Future[None]] = []
+        self._sweep_at = _SWEEP_WAITERS
 
     def wait(self) -> asyncio.Future[None]:
         """Completes at the next `notify`."""
+        # Waits that time out would otherwise pile up during an outage.
+        if len(self._waiters) >= self._sweep_at:
+            self._waiters = [each for each in self._waiters if not each.done()]
+            self._sweep_at = 2 * len(self._waiters) + _SWEEP_WAITERS
         waiter = self._loop.create_future()
         self._waiters.append(waiter)
         return waiter

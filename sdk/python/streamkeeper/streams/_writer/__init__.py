@@ -6,5 +6,7 @@ carries the count of all messages so far as its note, so the next claim learns e
 stored.
 
 All of this runs in the background loop, also for `async with`, so messages travel while the
-caller's code blocks. Only `Sender.add` runs in the caller's thread.
+caller's code blocks. Only `Sender.add` runs in the caller's thread. The loop never calls the
+application: `functions` finds another place for that. `unconfirmed` handles the end of the
+process, and a fork.
 """

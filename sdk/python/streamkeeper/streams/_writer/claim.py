@@ -27,6 +27,7 @@ class Settings(NamedTuple):
     replay: bool
     content_type: str
     ttl: int | None
+    close: bool
 
 
 class Claim(NamedTuple):
@@ -40,6 +41,41 @@ class Claim(NamedTuple):
     is_closed: bool
     incarnation_id: str | None
     batch_name: str | None
+    offset: str
+    """The end of the stream at the time of the claim."""
+
+    def for_new_writer(self) -> Claim:
+        """The claim of another writer without a name, for the same incarnation. Its epoch is still
+        to be checked.
+        """
+        epoch = guess_above(0) if self.kind == "guessed" else self.epoch
+        return self._replace(id=_temporary_id(), epoch=epoch)
+
+
+def _temporary_id() -> str:
+    return f"sk-temporary-{secrets.token_hex(8)}"
+
+
+async def ask(link: Link, claim: Claim, note: str | None = None) -> Reply:
+    """Repeats the first step of a claim, which stores nothing. The response has the producer's
+    note, or the given one if the stream does not know the producer.
+    """
+    headers = _claim_headers(claim.id, 0, 0, note, claim.incarnation_id)
+    return await link.request("POST", headers, accept=(_NO_CLAIMS,))
+
+
+def _claim_headers(
+    id: str, epoch: int, sequence: int, note: str | None, incarnation_id: str | None
+) -> dict[str, str]:
+    headers = {
+        "producer-claim": "true",
+        "producer-id": id,
+        "producer-epoch": str(epoch),
+        "producer-seq": str(sequence),
+        "producer-note": note,
+        "stream-incarnation": incarnation_id,
+    }
+    return {name: value for name, value in headers.items() if value}
 
 
 def guess_above(epoch: int) -> int:
@@ -66,9 +102,10 @@ class Claimant:
     def __init__(self, link: Link, settings: Settings) -> None:
         self._link = link
         self._settings = settings
-        self._id = settings.name or f"sk-temporary-{secrets.token_hex(8)}"
+        self._id = settings.name or _temporary_id()
         self._incarnation_id: str | None = None
         self._batch_name: str | None = None
+        self._offset = "-1"
 
     async def claim(self) -> Claim:
         # The claim comes first, because it needs only the grant `append`.
@@ -88,6 +125,7 @@ class Claimant:
             sequence = secrets.randbits(32)
             taken = await self._send(epoch, sequence, (_NO_CLAIMS, 403))
             if taken.is_success:
+                self._bind(taken)
                 return self._result("claimed", epoch, sequence + 1, taken)
             if taken.status == _NO_CLAIMS:
                 break
@@ -99,17 +137,9 @@ class Claimant:
 
     async def _send(self, epoch: int, sequence: int, accept: Collection[int]) -> Reply:
         """With the epoch 0, it only asks for an offer. The note counts only for a new producer."""
-        headers = {
-            "producer-claim": "true",
-            "producer-id": self._id,
-            "producer-epoch": str(epoch),
-            "producer-seq": str(sequence),
-            "stream-batch": "true",
-        }
-        if self._settings.name:
-            headers["producer-note"] = "0"
-        if self._incarnation_id:
-            headers["stream-incarnation"] = self._incarnation_id
+        note = "0" if self._settings.name else None
+        headers = _claim_headers(self._id, epoch, sequence, note, self._incarnation_id)
+        headers["stream-batch"] = "true"
         reply = await self._link.request("POST", headers, accept=accept)
         if reply.problem == "invalid_producer":
             raise failure_of(reply)
@@ -127,6 +157,7 @@ class Claimant:
             self._bind(reply)
 
     def _bind(self, reply: Reply) -> None:
+        self._offset = reply.headers.get("stream-next-offset", self._offset)
         if not self._incarnation_id:
             self._incarnation_id = reply.headers.get("stream-incarnation")
             self._batch_name = reply.headers.get("stream-batch-name")
@@ -153,4 +184,5 @@ class Claimant:
             is_closed,
             self._incarnation_id,
             self._batch_name,
+            self._offset,
         )

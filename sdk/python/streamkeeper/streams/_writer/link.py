@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextvars
-import inspect
 import math
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from ..._client.credentials import Credentials, Target, parse_url
@@ -16,16 +14,17 @@ from ..._client.failure import Failure, refusal
 from ..._client.request import attempt
 from ..._client.responses import Reply, Request
 from ..._client.retry import ENDLESS, Retries, retry
-from ..._client.tasks import logger, run_in_pool, spawn
 from .._callbacks import StatusReporter, warn_of_status
 from .._errors import StreamError, about_stream, stream_error
 from .._types import Status
+from .functions import Functions
 
 FRESH_SECONDS = 1.0
 """Time for which shared requests reuse the results of the functions `url` and `headers`."""
 
-_POLL_SECONDS = 0.1
-"""Time after which a writer notices that the application's event loop has stopped."""
+CLOSE_ADVICE = (
+    "The end of a writer's `with` block closes its stream, unless `open_writer` has `close=False`"
+)
 
 
 def _stream_url(url: Any) -> str:
@@ -55,12 +54,16 @@ class Link:
         self.limit = limit
         self.has_doubt = False
         """Whether an attempt that has failed may have been stored, or may still be."""
-        self.caller_loop: asyncio.AbstractEventLoop | None = None
-        """The loop of `async with`, to which the application's async functions belong."""
         self._on_status = on_status
         self._status = StatusReporter(self._report)
         self._context = contextvars.copy_context()
+        self.functions = Functions(limit, self._context)
         self._renewed_at = -math.inf
+
+    def forget_threads(self) -> None:
+        """The child of a fork has neither the threads nor the running loop of its parent."""
+        self._context = self._context.copy()
+        self.functions = Functions(self.limit, self._context)
 
     @property
     def is_fresh(self) -> bool:
@@ -70,7 +73,7 @@ class Link:
     async def renew(self, seconds: float) -> Target:
         """Calls the functions `url` and `headers`, if there are any."""
         if not self._credentials.is_fixed:
-            target = await self._credentials.renew(seconds, self._call)
+            target = await self._credentials.renew(seconds, self.functions.call)
             if target != self.target:
                 self.target = target
             self._renewed_at = time.monotonic()
@@ -114,34 +117,9 @@ class Link:
         self.has_doubt |= failure.code == "unavailable" and not failure.is_rate_limit
         self._status.retrying(failure, self._prefix)
 
-    async def _call(self, function: Callable[[], Any]) -> Any:
-        """A function that blocks must not stop the other writers."""
-        result = await run_in_pool("credentials", lambda: self._context.copy().run(function))
-        return await self._in_caller_loop(result) if inspect.isawaitable(result) else result
-
-    async def _in_caller_loop(self, work: Awaitable[Any]) -> Any:
-        async def run() -> Any:
-            return await work
-
-        loop = self.caller_loop
-        if not (loop and loop.is_running()):
-            return await work
-        done = asyncio.wrap_future(self._context.run(asyncio.run_coroutine_threadsafe, run(), loop))
-        try:
-            # A loop that stops tells nobody, and may never finish the function.
-            while not done.done() and loop.is_running():
-                await asyncio.wait([done], timeout=_POLL_SECONDS)
-        finally:
-            if loop.is_running():
-                done.cancel()
-        # The end of `asyncio.run` cancels the function, but must not cancel the writer.
-        if done.cancelled() or not done.done():
-            raise RuntimeError("its event loop has ended")
-        return done.result()
-
     def _report(self, status: Status) -> None:
         if self._on_status:
-            spawn(self._in_caller_loop(_tell(self._on_status, status)), _log_failed_callback)
+            self.functions.tell(self._on_status, status)
         else:
             warn_of_status(status)
 
@@ -155,7 +133,8 @@ def _for_writer(failure: Failure) -> Failure:
     failure = about_stream(failure)
     if failure.code == "not_found":
         return failure.restated("deleted")
-    return failure.restated(_code_of(failure.reply) if failure.reply else None)
+    code = _code_of(failure.reply) if failure.reply else None
+    return failure.restated(code, f"{failure}. {CLOSE_ADVICE}" if code == "closed" else None)
 
 
 def _code_of(reply: Reply) -> str | None:
@@ -170,12 +149,3 @@ def _code_of(reply: Reply) -> str | None:
     if reply.status == 412 or has_forgotten:
         return "replaced"
     return "too_large" if reply.status == 413 else None
-
-
-async def _tell(on_status: Callable[[Status], object], status: Status) -> None:
-    if inspect.isawaitable(result := on_status(status)):
-        await result
-
-
-def _log_failed_callback(error: Exception) -> None:
-    logger.error("on_status has failed: %r", error, exc_info=error)

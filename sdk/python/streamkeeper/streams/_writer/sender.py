@@ -3,141 +3,262 @@
 from __future__ import annotations
 
 import asyncio
+import math
+import sys
+import time
 from _thread import RLock
 from collections.abc import Callable
-from typing import Any
+from weakref import WeakSet
 
 from ..._client.batcher import Result, batcher
 from ..._client.credentials import Target
+from ..._client.exit import fail_exit
 from ..._client.failure import Failure
 from ..._client.incarnation import route_of
-from ..._client.producer import APPEND_BYTES, Append, Producer, size_of
+from ..._client.logs import is_delivering
+from ..._client.producer import APPEND_BYTES, Append, Producer, Queue, size_of
 from ..._client.responses import Reply
 from ..._client.tasks import logger, spawn
 from .._errors import StreamError, StreamErrorCode
-from .claim import Claim, Settings, epoch_of, guess_above
+from .claim import Claim, Settings, ask, epoch_of, guess_above
 from .format import format_of
-from .link import FRESH_SECONDS, Link, failure_of
+from .link import CLOSE_ADVICE, FRESH_SECONDS, Link, failure_of
 
 _BUFFER_BYTES = 4 << 20
 
 _PATIENCE_SECONDS = 1.0
 """Time for the application to receive an error from a call, before it is logged."""
 
+_REMEMBERED_SECONDS = 600.0
+"""Time without an append after which a temporary producer checks its epoch. A stream may forget it
+after an hour.
+"""
+
+_FORGOTTEN = (
+    "the stream has forgotten this writer during an outage, so its last append may or may not be "
+    "stored"
+)
+
+_UNKNOWN_PART = (
+    "a proxy has refused an append as too large after an attempt without a response, so it is "
+    "unknown how much of it is stored"
+)
+
+_INHERITED = (
+    "this writer has a `name`, and belongs to the parent process: a copy would supersede it. Open "
+    "a writer with another name in the child"
+)
+
+raised_losses: WeakSet[StreamError] = WeakSet()
+"""The errors by which calls have reported messages that are not stored."""
+
 
 class Sender(Producer):
-    """Its coroutines and private methods run in the background loop, the rest in any thread."""
+    """Its coroutines and private methods run in the background loop, the rest in any thread.
+
+    A signal handler may raise an exception anywhere in `add`. So nothing counts the messages there:
+    their number follows from the queue.
+    """
 
     def __init__(self, link: Link, claim: Claim, settings: Settings) -> None:
-        super().__init__(claim.id, claim.incarnation_id, settings.content_type)
-        self._epoch = claim.epoch
-        self._sequence = claim.sequence
         self._link = link
-        self._claim = claim
+        self._settings = settings
         self._format = format_of(settings.content_type)
-        self._has_notes = claim.kind == "claimed" and claim.stored is not None
-        self._to_skip = (claim.stored or 0) if settings.replay else 0
+        self.encode = self._format.encode
+        self._is_ended = False
+        self.is_detached = False
+        self._is_closed = claim.is_closed
         # gevent does not replace this lock, so it works between all threads.
         self._lock = RLock()
-        self.added = 0
+        self._begin(claim)
+        self.is_inherited = False
+        """Whether this is a copy in the child of a fork, which needs `reopen`."""
+
+    def _begin(self, claim: Claim) -> None:
+        super().__init__(claim.id, claim.incarnation_id, self._settings.content_type)
+        self._epoch = claim.epoch
+        self._sequence = claim.sequence
+        self._claim = claim
+        self._has_notes = claim.kind == "claimed" and claim.stored is not None
+        self._to_skip = (claim.stored or 0) if self._settings.replay else 0
+        self._capacity = _BUFFER_BYTES
         self.stored = 0
+        self.offset = claim.offset
+        self._answered_at = time.time()
+        """By the wall clock, because the monotonic one may stop while a machine sleeps."""
         self._unsent = 0
         """Empty messages that needed no append."""
+        self._dropped = 0
         self._batch: list[bytes] = []
         self._batch_bytes = APPEND_BYTES
         self._shared_with: Target | None = None
         self._waiters = 0
         self._is_idle = True
         """Whether the next message must wake the loop."""
-        self._is_ended = False
-        self.is_detached = False
         self._wants_close = False
-        self._is_closed = claim.is_closed
         self._error: StreamError | None = None
-        self._reported = 0
-        """The application knows the fate of this many messages."""
+        self._is_excused = False
+        """Whether the application needs no report of a loss."""
+        self._logged = 0
+        """The loss of messages up to this number is logged."""
+
+    def __del__(self) -> None:
+        if self._error and self.has_unknown_loss:
+            fail_exit()
 
     @property
     def count(self) -> int | None:
         inherited = self._claim.stored
         return None if inherited is None else inherited + self._unsent + self.stored
 
-    def may_store(self, added: int) -> bool:
-        """Whether some of the first messages are on their way, and not reported as lost."""
-        return not self._error and added > max(self.stored, self._reported)
+    @property
+    def added(self) -> int:
+        """The number of messages that were ever queued. It is exact only in the background loop."""
+        return self.stored + len(self._batch) + len(self._queue.messages) + self._dropped
 
-    def add(self, message: Any) -> bool:
-        """Queues a message. Returns whether the caller must wait for `ready`."""
+    @property
+    def has_unknown_loss(self) -> bool:
+        """Whether an end now would lose messages, of which no call has told the application."""
+        return not self._is_excused and self.added > self.stored
+
+    @property
+    def may_store(self) -> bool:
+        return not self._error
+
+    @property
+    def is_full(self) -> bool:
+        return self._queue.size + len(self._append.body) > self._capacity
+
+    @property
+    def is_settled(self) -> bool:
+        """Whether nothing remains to wait for."""
+        return bool(self._error) or (self.added == self.stored and not self._is_closing)
+
+    @property
+    def _is_closing(self) -> bool:
+        return self._wants_close and not self._is_closed
+
+    def add(self, data: bytes) -> bool:
+        """Queues an encoded message. Returns whether the caller must wait for `ready`."""
         with self._lock:
-            if self._error or self._is_ended:
-                self.check()
-                raise self._own_error("closed", "this writer has ended")
-            # A message that was refused in the last run has not counted, so it is refused again.
-            data = self._format.encode(message)
+            if self._error or self._is_ended or sys.is_finalizing():
+                self.check_open()
             if self._to_skip:
                 self._to_skip -= 1
                 return False
             if self._is_closed:
-                self._error = self._own_error("closed", "the stream is closed")
-                self.check()
+                self._error = self._own_error("closed", f"the stream is closed. {CLOSE_ADVICE}")
+                self.check_open()
             # An append needs data or a note.
             if not data and not self._has_notes:
                 self._unsent += 1
                 return False
-            self.added += 1
             self._queue.push(data)
         if self._is_idle:
+            self._wake()
+        return self.is_full
+
+    def _wake(self) -> None:
+        """Runs in any thread."""
+        try:
             self._is_idle = False
             self._loop.call_soon_threadsafe(self._resume)
-        return self._is_full()
+        except BaseException:
+            self._is_idle = True
+            raise
 
-    def end(self, closes: bool) -> None:
-        """Refuses further messages. Those in the queue still travel."""
+    def end(self, closes: bool) -> bool:
+        """Refuses further messages. Those in the queue still travel, and then the stream is closed,
+        unless an earlier call has detached. Returns whether this call is the first.
+        """
         with self._lock:
-            if not self._is_ended:
+            is_first = not self._is_ended
+            if is_first:
                 self.is_detached = not closes
             self._is_ended = True
+        if closes and not self.is_detached and not self._error:
+            self._wants_close = True
+            self._wake()
+        return is_first
+
+    def block_appends(self) -> None:
+        """Makes each further `append` wait for ever, because the process is about to die."""
+        self._capacity = -1
 
     def disown(self) -> None:
-        """Ends the copy in the child of a fork, which has no background loop."""
+        """Ends the copy in the child of a fork. Its messages are those of the parent."""
         self._lock = RLock()
-        self._reported = self.added
-        self._error = self._own_error("refused", "this writer belongs to the parent process")
+        self._is_excused = True
+        self._queue = Queue()
+        self._batch = []
+        self._dropped = 0
+        if self._error:
+            return
+        if self._settings.name:
+            self._error = self._own_error("refused", _INHERITED)
+        elif self._is_ended:
+            self._error = self._own_error("closed", "this writer has ended")
+        else:
+            self.is_inherited = True
+
+    async def reopen(self) -> None:
+        """Continues in the child of a fork, as a new producer with an empty queue."""
+        if self.is_inherited:
+            self._link.forget_threads()
+            self._begin(self._claim.for_new_writer())
+            self._answered_at = -math.inf
+            self.is_inherited = False
 
     def check(self) -> None:
         """Raises the error that has ended the writer, if there is one."""
-        if self._error:
-            self._reported = self.added
-            raise self._error.with_traceback(None)
+        if not self._error:
+            return
+        # A logging handler that writes the report of this error has not handled the error.
+        self._is_excused |= not is_delivering()
+        if self.added > self.stored:
+            raised_losses.add(self._error)
+        raise self._error.with_traceback(None)
+
+    def check_open(self) -> None:
+        """Raises an error if the writer takes no messages."""
+        try:
+            self.check()
+            if self._is_ended:
+                raise self._own_error("closed", "this writer has ended")
+            if sys.is_finalizing():
+                raise self._own_error("closed", "the program has ended")
+        except StreamError as error:
+            raised_losses.add(error)
+            raise
+
+    def check_closable(self) -> None:
+        self.check()
+        if self.is_detached:
+            raise self._own_error("closed", "this writer has ended")
 
     def report_loss(self, added: int) -> None:
         """Logs it once if some of the first messages are not confirmed."""
-        if added > max(self.stored, self._reported):
-            self._reported = added
+        if not self._is_excused and added > max(self.stored, self._logged):
+            self._logged = added
             error = self._error or self._own_error("closed", "the program ends")
             logger.error("%s. Messages that are not confirmed: %d", error, added - self.stored)
 
     async def ready(self) -> None:
         """Waits until the buffer has room, or the writer has failed."""
-        await self._until(lambda: not self._is_full())
+        await self._until(lambda: not self.is_full)
 
     async def flush(self) -> None:
         """Waits until the messages that were added so far are stored, or the writer has failed."""
         added = self.added
         await self._until(lambda: self.stored >= added)
 
-    async def close(self) -> None:
-        """Waits until the stream is closed after the queue, or the writer has failed."""
-        if self.is_detached:
-            raise self._own_error("closed", "this writer has ended")
-        self._wants_close = True
-        await self._until(lambda: self._is_closed)
+    async def finish(self, added: int | None = None) -> None:
+        """As `flush`, or for the first messages only. It also waits for a close that has begun."""
+        goal = self.added if added is None else added
+        await self._until(lambda: self.stored >= goal and not self._is_closing)
 
     def _own_error(self, code: StreamErrorCode, message: str) -> StreamError:
         return self._link.error(Failure(code, message))
-
-    def _is_full(self) -> bool:
-        return self._queue.size + len(self._append.body) > _BUFFER_BYTES
 
     async def _until(self, is_done: Callable[[], bool]) -> None:
         self._waiters += 1
@@ -159,14 +280,25 @@ class Sender(Producer):
             return
         # In this order, either `add` sees the flag, or the test sees the message.
         self._is_idle = True
-        if not self._queue.messages and (self._is_closed or not self._wants_close):
+        if not self._queue.messages and not self._is_closing:
             return
         self._is_idle = False
         self._is_sending = True
-        if self._link.is_fresh or not self._claim.batch_name:
+        is_remembered = abs(time.time() - self._answered_at) < _REMEMBERED_SECONDS
+        if self._claim.kind == "temporary" and not is_remembered:
+            self._single = spawn(self._check_epoch_and_send(), self.fail)
+        elif self._link.is_fresh or not self._claim.batch_name:
             self._send()
         else:
-            spawn(self._renew_and_send(), self.fail)
+            self._single = spawn(self._renew_and_send(), self.fail)
+
+    async def _check_epoch_and_send(self) -> None:
+        """After an attempt without a response, it would be too late to change the epoch."""
+        offer = await ask(self._link, self._claim, note="0")
+        if offer.headers.get("producer-note") == "0" and epoch_of(offer):
+            self._epoch = epoch_of(offer)
+            self._sequence = 0
+        self._send()
 
     async def _renew_and_send(self) -> None:
         """A shared request has the credentials of its batcher, so they are renewed before it."""
@@ -201,37 +333,61 @@ class Sender(Producer):
     def settle(self, result: Result) -> None:
         status = result.get("status")
         if status in (200, 204):
-            self._stored()
+            self._stored(result.get("offset"))
             return
         self._link.has_doubt = not (isinstance(status, int) and 400 <= status < 500)
         self._send_alone(result.get("retryAfter") or 0)
 
     async def _post(self, delay: float) -> None:
+        """A 413 splits the batch. If an earlier attempt is in doubt, a repetition may then be that
+        of any version of the batch, and the stored note tells which.
+        """
         if delay:
             await asyncio.sleep(delay)
         link = self._link
-        doubted_split = None
+        versions: dict[str | None, int] = {}
+        """The sizes of the versions that may be stored, by their notes."""
+        stored_size = None
         while True:
             body = self._append.body
             reply = await link.request("POST", self._headers(), body, accept=(403, 409, 413))
             if reply.is_success:
-                break
+                if reply.status == 200 or not versions:
+                    break
+                if stored_size:
+                    self._queue.put_back(self._batch)
+                    self._batch = self._queue.take(stored_size)
+                    break
+                versions[self._append.note] = size_of(self._batch)
+                stored_size = await self._stored_version(versions)
+                # One more repetition proves that the note was that of this epoch.
+                link.has_doubt = True
+                continue
             error = failure_of(reply)
             if error.code == "closed" and not self._batch:
                 break
             if error.code == "too_large" and len(self._batch) > 1:
-                doubted_split = error if link.has_doubt else None
+                if link.has_doubt:
+                    versions[self._append.note] = size_of(self._batch)
                 self._batch_bytes = size_of(self._batch) // 2
             elif error.code == "superseded" and self._may_change_epoch:
                 self._change_epoch(reply)
+            elif error.code == "superseded" and self._claim.kind == "temporary":
+                raise error.restated(message=_FORGOTTEN)
             else:
                 raise error
             self._queue.put_back(self._batch)
             self._append = self._take_again()
-        # A repetition could be that of the whole batch or of its half.
-        if doubted_split and reply.status != 200:
-            raise doubted_split
-        self._stored()
+            if versions and not self._has_notes and self._claim.kind != "guessed":
+                self._append = self._append._replace(note=f"part-{len(self._batch)}")
+        self._stored(reply.headers.get("stream-next-offset"))
+
+    async def _stored_version(self, versions: dict[str | None, int]) -> int:
+        if self._claim.kind != "guessed":
+            offer = await ask(self._link, self._claim)
+            if offer.is_success and (size := versions.get(offer.headers.get("producer-note"))):
+                return size
+        raise Failure("too_large", _UNKNOWN_PART)
 
     @property
     def _may_change_epoch(self) -> bool:
@@ -248,7 +404,9 @@ class Sender(Producer):
         self._epoch = guess_above(last) if self._claim.kind == "guessed" else last + 1
         self._sequence = 0
 
-    def _stored(self) -> None:
+    def _stored(self, offset: str | None) -> None:
+        self.offset = offset or self.offset
+        self._answered_at = time.time()
         self.stored += len(self._batch)
         self._batch = []
         self._is_closed = self._append.closes
@@ -261,7 +419,7 @@ class Sender(Producer):
         else:
             self._error = self._own_error("refused", f"the append has failed: {error!r}")
             self._error.__cause__ = error
-        self._queue.messages.clear()
+        self._dropped += len(self._queue.take(sys.maxsize))
         self._progress.notify()
         # The application may never call the writer again.
         self._loop.call_later(_PATIENCE_SECONDS, lambda: self.report_loss(self.added))

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import re
 import ssl
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
 from typing import Any, TypeVar
 
 from ..._client.failure import Failure
-from ..._client.loop import background, call, running_loop
+from ..._client.loop import background, call, can_wait, run_in, running_loop
 from .._types import Status
 from .claim import Claimant, Settings
 from .link import Link
+from .pace import is_loop_overdue
 from .sender import Sender
 from .unconfirmed import watch
 
 T = TypeVar("T")
+
+_Wait = Callable[[], Coroutine[Any, Any, None]]
 
 _HEADER_VALUE = re.compile(r"[!-~]([ -~]*[!-~])?")
 """Text that a header carries unchanged."""
@@ -31,6 +36,7 @@ def open_writer(
     replay: bool = False,
     content_type: str = "application/json",
     ttl: int | None = None,
+    close: bool = True,
     headers: Mapping[str, str]
     | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]]
     | None = None,
@@ -62,12 +68,14 @@ def open_writer(
         content_type: The type of the stream.
         ttl: Seconds without a read or write after which the stream expires, if this call creates
             it.
+        close: Whether the end of a `with` block closes the stream. With `False` it detaches, so
+            that other writers can continue.
         headers: The headers of each request, or a function that returns them. A plain function
             runs in another thread; an async one in the loop of `async with`. Writers with equal
             headers share requests. For a shared request, the result of a function is reused for up
             to a second.
         on_status: Called when the writer has connected, and whenever it fails for a new reason. It
-            runs in the loop of `async with`, or else in the background thread, and must not block.
+            runs in the loop of `async with`, or else in another thread, and should not block.
             By default, failures are warnings of the logger `streamkeeper`.
         request_timeout: Seconds of silence after which a request is repeated.
         tls: The settings for HTTPS, such as your own authority or a client certificate.
@@ -88,20 +96,28 @@ def open_writer(
         raise ValueError("`request_timeout` must be seconds above 0")
     limit = min(request_timeout, _LONGEST_REQUEST_SECONDS)
     link = Link(url, headers, on_status, limit, tls, trust_env)
-    return Writer(link, Settings(name, replay, content_type, ttl))
+    return Writer(link, Settings(name, replay, content_type, ttl, close))
 
 
 class Writer:
     """Appends to one stream. Its first `StreamError` is final: every later call raises it, and the
     stream contains the messages up to some point, without a gap.
 
-    A background thread sends the messages. Threads may share a writer, but the child of a fork
-    must open its own. At exit, the messages that wait have 25 s. If they are not stored, and no
-    call has raised the error, the logger `streamkeeper` reports their number.
+    A background thread sends the messages. Threads may share a writer. In the child of a fork, a
+    writer without a name continues with an empty queue and a `count` of 0; one with a name fails.
 
-    The end of a `with` block calls `close`, unless you have called `detach`. An exception calls
-    `detach`. After `KeyboardInterrupt`, `SystemExit` or a cancellation, the block does not wait
-    for the messages, which continue to travel.
+    At an orderly end of the program, the messages that wait have 25 s. If some are not stored, and
+    no call has raised the error, the logger `streamkeeper` reports their number, and the exit
+    status is 1. A signal that kills the process loses the queue. Only a child of `multiprocessing`
+    first stores it at SIGTERM, and dies within 15 s.
+
+    The end of a `with` block calls `close`, unless you have called `detach` or passed
+    `close=False`. An exception calls `detach`. After `KeyboardInterrupt`, `SystemExit`, a
+    cancellation or this writer's `TimeoutError`, the block does not wait for the messages, which
+    continue to travel.
+
+    Each method takes a `timeout` in seconds, after which it raises `TimeoutError`. That ends only
+    the wait, not the writer.
     """
 
     def __init__(self, link: Link, settings: Settings) -> None:
@@ -109,6 +125,7 @@ class Writer:
         self._settings = settings
         self._opened: Sender | None = None
         self._opening = asyncio.Lock()
+        self._limits = _Limits()
         if not running_loop():
             self._sender()
 
@@ -120,31 +137,55 @@ class Writer:
         """
         return self._sender().count
 
-    def append(self, message: Any) -> None:
+    def append(self, message: Any, *, timeout: float | None = None) -> None:
         """Queues a message, and then waits while more than 4 MiB are not stored. A JSON stream
-        takes any JSON value, and a list is one message. Other streams take `str` or `bytes`.
+        takes any JSON value of up to 126 levels, and a list is one message. Other streams take
+        `str` or `bytes`.
 
         Raises:
             TypeError: If the message does not fit the stream's type. NaN causes a `ValueError`.
                 Such a call does not count, and the writer continues.
+            TimeoutError: If the queue has no room within `timeout`. With a limit, the call waits
+                before it queues, so this message is not queued and does not count.
         """
-        sender = self._opened or self._sender()
-        if sender.add(message):
-            self._wait(sender.ready)
+        if timeout is None:
+            sender = self._sender()
+            if sender.add(sender.encode(message)) and can_wait():
+                self._wait(sender.ready, None)
+            return
+        deadline = _deadline(timeout)
+        sender = self._sender(deadline)
+        data = sender.encode(message)
+        if sender.is_full and can_wait():
+            sender.check_open()
+            self._wait(sender.ready, deadline)
+        sender.add(data)
 
-    def flush(self) -> None:
-        """Waits until the messages that were appended so far are durable."""
-        self._wait(self._sender().flush)
+    def flush(self, *, timeout: float | None = None) -> str:
+        """Waits until the messages that were appended so far are durable. Returns an offset after
+        them, at which a reader can continue. Later messages, also of other writers, may precede it.
+        """
+        deadline = _deadline(timeout)
+        sender = self._sender(deadline)
+        self._wait(sender.flush, deadline)
+        return sender.offset
 
-    def close(self) -> None:
-        """Flushes, and closes the stream. It also succeeds if the stream is closed already."""
-        self._sender().end(closes=True)
-        self._wait(self._sender().close)
+    def close(self, *, timeout: float | None = None) -> None:
+        """Flushes, and closes the stream. It also succeeds if the stream is closed already. After a
+        `TimeoutError`, both continue in the background.
+        """
+        deadline = _deadline(timeout)
+        sender = self._sender(deadline)
+        sender.end(closes=True)
+        sender.check_closable()
+        self._wait(sender.finish, deadline)
 
-    def detach(self) -> None:
+    def detach(self, *, timeout: float | None = None) -> None:
         """Flushes, and ends the writer. The stream remains open."""
-        self._sender().end(closes=False)
-        self.flush()
+        deadline = _deadline(timeout)
+        sender = self._sender(deadline)
+        sender.end(closes=False)
+        self._wait(sender.flush, deadline)
 
     def __enter__(self) -> Writer:
         self._sender()
@@ -152,25 +193,29 @@ class Writer:
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         sender = self._sender()
-        sender.end(closes=error is None)
+        if not self._end_block(sender, error):
+            return
         if error is None:
-            self._wait(sender.flush if sender.is_detached else sender.close)
-        elif isinstance(error, Exception) and sender.may_store(sender.added):
+            self._wait(sender.finish, None)
+        else:
             # A failure is logged, so that it does not hide the block's exception.
             call(sender.flush())
 
     async def __aenter__(self) -> AsyncWriter:
-        self._link.caller_loop = asyncio.get_running_loop()
-        return AsyncWriter(self._opened or await _in_background(self._open()))
+        if self._opened:
+            _adopt(self._opened)
+        self._link.functions.caller_loop = asyncio.get_running_loop()
+        return AsyncWriter(self, self._opened or await run_in(background(), self._open()))
 
     async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
-        await AsyncWriter(self._sender()).__aexit__(_, error, __)
+        await AsyncWriter(self, self._sender()).__aexit__(_, error, __)
 
     def __await__(self) -> Generator[Any, None, AsyncWriter]:
         return self.__aenter__().__await__()
 
-    def _sender(self) -> Sender:
-        return self._opened or call(self._open())
+    def _sender(self, deadline: float | None = None) -> Sender:
+        sender = self._opened or call(self._limits.within(deadline, self._open))
+        return _adopt(sender) if sender.is_inherited else sender
 
     async def _open(self) -> Sender:
         """Runs in the background loop, where the first calls of all threads and tasks meet."""
@@ -185,58 +230,153 @@ class Writer:
                 self._opened = sender
             return self._opened
 
-    def _wait(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        self._sender().check()
-        call(work())
-        self._sender().check()
+    def _wait(self, work: _Wait, deadline: float | None) -> None:
+        sender = self._sender()
+        sender.check()
+        if can_wait() or not sender.is_settled:
+            call(self._limits.within(deadline, work))
+        sender.check()
+
+    def _end_block(self, sender: Sender, error: BaseException | None) -> bool:
+        """Ends the writer after a `with` block. Returns whether the block waits for it."""
+        is_first = sender.end(closes=self._settings.close and error is None)
+        if self._limits.was_reached and (isinstance(error, TimeoutError) or not is_first):
+            return False
+        return error is None or (isinstance(error, Exception) and sender.may_store)
 
 
 class AsyncWriter:
-    """A `Writer` for asyncio. A call that you cancel only stops waiting: its message is queued."""
+    """A `Writer` for asyncio. A call that you cancel only stops waiting. The message of a cancelled
+    `append` is queued, unless the call has a `timeout`.
+    """
 
-    def __init__(self, sender: Sender) -> None:
-        self._sender = sender
+    def __init__(self, writer: Writer, sender: Sender) -> None:
+        self._writer = writer
+        self._opened = sender
+        self._limits = writer._limits
+        self._line: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
 
     @property
     def count(self) -> int | None:
         """As `Writer.count`."""
-        return self._sender.count
+        return self._sender().count
 
-    async def append(self, message: Any) -> None:
-        """As `Writer.append`."""
-        if self._sender.add(message):
-            await self._wait(self._sender.ready)
+    async def append(self, message: Any, *, timeout: float | None = None) -> None:
+        """As `Writer.append`. It lets the event loop run if that has not run for 20 ms."""
+        sender = self._sender()
+        data = sender.encode(message)
+        if timeout is not None:
+            await self._wait_for_room(sender, _deadline(timeout))
+            sender.add(data)
+        elif sender.add(data):
+            async with self._turn():
+                await self._ready(sender)
+        elif is_loop_overdue():
+            await asyncio.sleep(0)
 
-    async def flush(self) -> None:
+    async def flush(self, *, timeout: float | None = None) -> str:
         """As `Writer.flush`."""
-        await self._wait(self._sender.flush)
+        sender = self._sender()
+        await self._wait(sender.flush, _deadline(timeout))
+        return sender.offset
 
-    async def close(self) -> None:
+    async def close(self, *, timeout: float | None = None) -> None:
         """As `Writer.close`."""
-        self._sender.end(closes=True)
-        await self._wait(self._sender.close)
+        deadline = _deadline(timeout)
+        sender = self._sender()
+        sender.end(closes=True)
+        sender.check_closable()
+        await self._wait(sender.finish, deadline)
 
-    async def detach(self) -> None:
+    async def detach(self, *, timeout: float | None = None) -> None:
         """As `Writer.detach`."""
-        self._sender.end(closes=False)
-        await self.flush()
+        deadline = _deadline(timeout)
+        sender = self._sender()
+        sender.end(closes=False)
+        await self._wait(sender.flush, deadline)
 
     async def __aenter__(self) -> AsyncWriter:
         return self
 
     async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
-        sender = self._sender
-        sender.end(closes=error is None)
+        sender = self._sender()
+        if not self._writer._end_block(sender, error):
+            return
         if error is None:
-            await self._wait(sender.flush if sender.is_detached else sender.close)
-        elif isinstance(error, Exception) and sender.may_store(sender.added):
-            await _in_background(sender.flush())
+            await self._wait(sender.finish, None)
+        else:
+            await run_in(background(), sender.flush())
 
-    async def _wait(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        self._sender.check()
-        await _in_background(work())
-        self._sender.check()
+    def _sender(self) -> Sender:
+        sender = self._opened
+        return _adopt(sender) if sender.is_inherited else sender
+
+    def _turn(self) -> asyncio.Lock:
+        """Appends wait for room in a line, so that a stored batch wakes only the first one."""
+        loop = asyncio.get_running_loop()
+        if not self._line or self._line[0] is not loop:
+            self._line = (loop, asyncio.Lock())
+        return self._line[1]
+
+    async def _wait_for_room(self, sender: Sender, deadline: float | None) -> None:
+        async def in_turn() -> None:
+            async with self._turn():
+                if is_loop_overdue():
+                    await asyncio.sleep(0)
+                await self._ready(sender)
+
+        sender.check_open()
+        try:
+            await self._limits.within(deadline, in_turn)
+        except TimeoutError:
+            if sender.is_full:
+                raise
+
+    async def _ready(self, sender: Sender) -> None:
+        if sender.is_full:
+            await self._wait(sender.ready, None)
+        sender.check()
+
+    async def _wait(self, work: _Wait, deadline: float | None) -> None:
+        sender = self._sender()
+        sender.check()
+        if can_wait() or not sender.is_settled:
+            await run_in(background(), self._limits.within(deadline, work))
+        sender.check()
 
 
-def _in_background(work: Coroutine[Any, Any, T]) -> Awaitable[T]:
-    return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, background()))
+class _Limits:
+    """Applies the time limits of one writer's calls."""
+
+    def __init__(self) -> None:
+        self.was_reached = False
+
+    async def within(self, deadline: float | None, work: Callable[[], Awaitable[T]]) -> T:
+        if deadline is None:
+            return await work()
+        try:
+            async with asyncio.timeout(deadline - time.monotonic()):
+                return await work()
+        except TimeoutError:
+            self.was_reached = True
+            raise TimeoutError("the writer's server has not answered within `timeout`") from None
+
+
+def _deadline(timeout: float | None) -> float | None:
+    if timeout is None:
+        return None
+    if math.isnan(timeout):
+        raise ValueError("`timeout` must be a number of seconds")
+    return time.monotonic() + timeout
+
+
+def _adopt(sender: Sender) -> Sender:
+    """Opens a writer again if this is its first use in the child of a fork."""
+
+    async def reopen() -> None:
+        watch(sender)
+        await sender.reopen()
+
+    if sender.is_inherited:
+        call(reopen())
+    return sender
