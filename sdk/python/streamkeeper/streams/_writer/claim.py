@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from typing import Literal, NamedTuple
 
 from ..._client.failure import Failure
@@ -15,11 +15,19 @@ from .link import Link, failure_of
 _NO_CLAIMS = 400
 """The status with which a server without claims refuses the empty append."""
 
-_COUNT = re.compile(r"([0-9]{1,15})(:|$)")
+_COUNT = re.compile(r"([0-9]{1,15})(?::(.*)|$)")
 """A note begins with the count. Anything else follows after a colon."""
 
 Kind = Literal["claimed", "temporary", "guessed"]
 """The origin of an epoch. It is guessed on a server without claims."""
+
+
+class Fence(NamedTuple):
+    """Ties a writer to a worker's hold."""
+
+    input: str
+    """Follows the count in each note. The count for another input message does not apply."""
+    confirm: Callable[[], Awaitable[object]]
 
 
 class Settings(NamedTuple):
@@ -28,6 +36,16 @@ class Settings(NamedTuple):
     content_type: str
     ttl: int | None
     close: bool
+    fence: Fence | None = None
+
+    def note(self, count: int) -> str:
+        return f"{count}:{self.fence.input}" if self.fence else str(count)
+
+    def count_of(self, reply: Reply) -> int | None:
+        found = _COUNT.match(reply.headers.get("producer-note", ""))
+        if self.fence:
+            return int(found[1]) if found and found[2] == self.fence.input else 0
+        return int(found[1]) if found else None
 
 
 class Claim(NamedTuple):
@@ -89,11 +107,6 @@ def epoch_of(reply: Reply) -> int:
     return int(reply.headers.get("producer-epoch", 0))
 
 
-def _count_of(reply: Reply) -> int | None:
-    found = _COUNT.match(reply.headers.get("producer-note", ""))
-    return int(found[1]) if found else None
-
-
 def _is_closed(reply: Reply) -> bool:
     return reply.headers.get("stream-closed") == "true"
 
@@ -119,9 +132,11 @@ class Claimant:
             if not self._settings.name:
                 return self._result("temporary", epoch, 0, offer)
             # A writer that will be refused must not supersede another one.
-            self._check_replay(_count_of(offer))
+            self._check_replay(self._settings.count_of(offer))
             if _is_closed(offer):
                 return self._result("claimed", epoch, 0, offer)
+            if self._settings.fence:
+                await self._settings.fence.confirm()
             sequence = secrets.randbits(32)
             taken = await self._send(epoch, sequence, (_NO_CLAIMS, 403))
             if taken.is_success:
@@ -133,6 +148,8 @@ class Claimant:
             if epoch_of(taken) != epoch:
                 raise failure_of(taken)
             offer = await self._send(0, 0, (_NO_CLAIMS,))
+        if self._settings.fence:
+            raise Failure("refused", "the output of a worker needs a server that supports claims")
         return self._result("guessed", guess_above(0), 0, None)
 
     async def _send(self, epoch: int, sequence: int, accept: Collection[int]) -> Reply:
@@ -171,7 +188,7 @@ class Claimant:
             )
 
     def _result(self, kind: Kind, epoch: int, sequence: int, reply: Reply | None) -> Claim:
-        named = _count_of(reply) if reply else None
+        named = self._settings.count_of(reply) if reply else None
         count = named if self._settings.name else 0
         self._check_replay(count)
         is_closed = bool(reply and _is_closed(reply))

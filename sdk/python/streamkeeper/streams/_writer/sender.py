@@ -65,6 +65,7 @@ class Sender(Producer):
         self._settings = settings
         self._format = format_of(settings.content_type)
         self.encode = self._format.encode
+        self.is_fenced = settings.fence is not None
         self._is_ended = False
         self.is_detached = False
         self._is_closed = claim.is_closed
@@ -97,7 +98,7 @@ class Sender(Producer):
         """Whether the next message must wake the loop."""
         self._wants_close = False
         self._error: StreamError | None = None
-        self._is_excused = False
+        self._is_excused = self.is_fenced
         """Whether the application needs no report of a loss."""
         self._logged = 0
         """The loss of messages up to this number is logged."""
@@ -216,7 +217,7 @@ class Sender(Producer):
         # A logging handler that writes the report of this error has not handled the error.
         self._is_excused |= not is_delivering()
         if self.added > self.stored:
-            raised_losses.add(self._error)
+            self._note_loss(self._error)
         raise self._error.with_traceback(None)
 
     def check_open(self) -> None:
@@ -228,8 +229,13 @@ class Sender(Producer):
             if sys.is_finalizing():
                 raise self._own_error("closed", "the program has ended")
         except StreamError as error:
-            raised_losses.add(error)
+            self._note_loss(error)
             raise
+
+    def _note_loss(self, error: StreamError) -> None:
+        """Runs in any thread."""
+        if not self.is_fenced:
+            raised_losses.add(error)
 
     def check_closable(self) -> None:
         self.check()
@@ -327,10 +333,12 @@ class Sender(Producer):
         batch = self._batch = self._queue.take(self._batch_bytes)
         if not batch:
             return Append(closes=True)
-        note = str((self.count or 0) + len(batch)) if self._has_notes else None
+        note = self._settings.note((self.count or 0) + len(batch)) if self._has_notes else None
         return Append(self._format.join(batch), note=note)
 
     def settle(self, result: Result) -> None:
+        if self._error:
+            return
         status = result.get("status")
         if status in (200, 204):
             self._stored(result.get("offset"))
@@ -412,6 +420,13 @@ class Sender(Producer):
         self._is_closed = self._append.closes
         self._advance()
         self._resume()
+
+    def abandon(self, reason: Failure) -> None:
+        """Drops the queue, and sends nothing more. It runs in the background loop."""
+        if self._single:
+            self._single.cancel()
+        if not self._error:
+            self.fail(reason)
 
     def fail(self, error: Exception) -> None:
         if isinstance(error, Failure):

@@ -32,6 +32,8 @@ _waited = 0.0
 
 def watch(sender: Sender) -> None:
     _senders.add(ref(sender, _senders.discard))
+    if sender.is_fenced:
+        return
     at_exit(_after_main_thread)
     after_exit_handlers(_after_program, raised_losses)
     # Nobody sees the status of a child that its pool ends. Any other process has crashed.
@@ -79,7 +81,7 @@ async def _store(seconds: float) -> bool:
     """Waits for the messages that are queued now, and logs those that remain. Returns whether the
     application knows the fate of all. Daemon threads may add more until the process ends.
     """
-    goals = {sender: sender.added for sender in _living()}
+    goals = {sender: sender.added for sender in _living() if not sender.is_fenced}
     try:
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):

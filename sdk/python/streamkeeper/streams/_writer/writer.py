@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from ..._client.failure import Failure
 from ..._client.loop import background, call, can_wait, run_in, running_loop
 from .._types import Status
-from .claim import Claimant, Settings
+from .claim import Claim, Claimant, Settings
 from .link import Link
 from .pace import is_loop_overdue
 from .sender import Sender
@@ -84,6 +84,37 @@ def open_writer(
     Raises:
         ValueError: If an argument is invalid. A wrong type causes a `TypeError`.
     """
+    link, settings = prepare(
+        url,
+        name=name,
+        replay=replay,
+        content_type=content_type,
+        ttl=ttl,
+        close=close,
+        headers=headers,
+        on_status=on_status,
+        request_timeout=request_timeout,
+        tls=tls,
+        trust_env=trust_env,
+    )
+    return Writer(link, settings)._open_unless_async()
+
+
+def prepare(
+    url: Any,
+    *,
+    name: str | None,
+    close: bool,
+    replay: bool = False,
+    content_type: str = "application/json",
+    ttl: int | None = None,
+    headers: Any = None,
+    on_status: Callable[[Status], object] | None = None,
+    request_timeout: float = 30.0,
+    tls: ssl.SSLContext | None = None,
+    trust_env: bool = False,
+) -> tuple[Link, Settings]:
+    """Checks the arguments of `open_writer`."""
     if name is not None and not _HEADER_VALUE.fullmatch(name):
         raise ValueError("`name` must be printable ASCII, without spaces at its ends")
     if replay and not name:
@@ -96,7 +127,7 @@ def open_writer(
         raise ValueError("`request_timeout` must be seconds above 0")
     limit = min(request_timeout, _LONGEST_REQUEST_SECONDS)
     link = Link(url, headers, on_status, limit, tls, trust_env)
-    return Writer(link, Settings(name, replay, content_type, ttl, close))
+    return link, Settings(name, replay, content_type, ttl, close)
 
 
 class Writer:
@@ -126,8 +157,6 @@ class Writer:
         self._opened: Sender | None = None
         self._opening = asyncio.Lock()
         self._limits = _Limits()
-        if not running_loop():
-            self._sender()
 
     @property
     def count(self) -> int | None:
@@ -213,6 +242,11 @@ class Writer:
     def __await__(self) -> Generator[Any, None, AsyncWriter]:
         return self.__aenter__().__await__()
 
+    def _open_unless_async(self) -> Writer:
+        if not running_loop():
+            self._sender()
+        return self
+
     def _sender(self, deadline: float | None = None) -> Sender:
         sender = self._opened or call(self._limits.within(deadline, self._open))
         return _adopt(sender) if sender.is_inherited else sender
@@ -222,13 +256,16 @@ class Writer:
         async with self._opening:
             if not self._opened:
                 try:
-                    claim = await Claimant(self._link, self._settings).claim()
+                    claim = await self._claim()
                 except Failure as failure:
                     raise self._link.error(failure) from failure.__cause__
                 sender = Sender(self._link, claim, self._settings)
                 watch(sender)
                 self._opened = sender
             return self._opened
+
+    async def _claim(self) -> Claim:
+        return await Claimant(self._link, self._settings).claim()
 
     def _wait(self, work: _Wait, deadline: float | None) -> None:
         sender = self._sender()
