@@ -49,7 +49,11 @@ test("the shared trials pass", async () => {
 test("the guide's programs work, and the job can run twice", async () => {
   const guide = readFileSync(join(ROOT, "docs/guides/writing.md"), "utf8")
   const blocks = guide.replaceAll("http://localhost:4437", server.url).matchAll(/```js\n(.*?)```/gs)
-  const [first, service, job] = Array.from(blocks, ([, code]) => ["--input-type=module", "-e", code])
+  const [first, service, job] = Array.from(blocks, ([, code]) => [
+    "--input-type=module",
+    "-e",
+    code,
+  ])
   assert.equal((await node(...first)).stdout, "3\n")
   for (let run = 0; run < 2; run++) assert.equal((await node(...job)).stdout, "1000\n")
   assert.equal((await messagesOf("/v1/stream/writing/squares")).length, 1000)

@@ -19,6 +19,9 @@ const LONGEST_TURN_MS = 1000
 /** The application's tests may replace the global functions. */
 const timers = { set: setTimeout.bind(globalThis), clear: clearTimeout.bind(globalThis) }
 
+/** Each `append` reads the clock, and this one costs least. If it jumps, one turn is needless. */
+const { now } = Date
+
 /** The writers that have an append to send. */
 export const busyWriters: Set<object> = new Set()
 
@@ -27,9 +30,11 @@ let currentTurn: Promise<void> | undefined
 /** Pending until the event loop runs `LONG_STEP_MS` after the last turn. */
 let stepTimer: ReturnType<typeof setTimeout> | undefined
 
+const stepMs = () => Math.abs(now() - lastTurnAt)
+
 /** Notes that the event loop has just run. */
 export function noteTurn() {
-  lastTurnAt = performance.now()
+  lastTurnAt = now()
   // A hidden page delays its timers, so a late one proves nothing there.
   if (!canShare || !host.process?.versions?.node) return
   timers.clear(stepTimer)
@@ -49,9 +54,9 @@ function nextTask() {
   })
 }
 
-async function takeTurn(stepMs: number) {
-  const isLong = stepTimer !== undefined && stepMs > LONG_STEP_MS
-  const limitMs = isLong ? Math.min(SHARE_OF_STEP * stepMs, LONGEST_TURN_MS) : 0
+async function takeTurn() {
+  const isLong = stepTimer !== undefined && stepMs() > LONG_STEP_MS
+  const limitMs = isLong ? Math.min(SHARE_OF_STEP * stepMs(), LONGEST_TURN_MS) : 0
   const deadline = performance.now() + limitMs
   // One task receives the last response, and the next sends the next append.
   await nextTask()
@@ -62,13 +67,12 @@ async function takeTurn(stepMs: number) {
   noteTurn()
 }
 
-/** Returns the promise of a turn, if one is due. It resolves early with the signal. */
-export function turnIfDue(signal?: AbortSignal) {
-  // Cloudflare Workers share no promise between requests, and their clock stops during a step.
-  if (!canShare) return undefined
-  const stepMs = performance.now() - lastTurnAt
-  if (stepMs < TURN_EVERY_MS) return undefined
-  const turn = (currentTurn ??= takeTurn(stepMs))
-  if (!signal) return turn
-  return new Promise<void>((resolve) => turn.then(onAbort(signal, resolve)).then(resolve))
+/** Cloudflare Workers share no promise between requests, and their clock stops during a step. */
+export const isTurnDue = () => canShare && stepMs() >= TURN_EVERY_MS
+
+/** Resolves after a turn, or early with the signal. */
+export function turn(signal?: AbortSignal) {
+  const shared = (currentTurn ??= takeTurn())
+  if (!signal) return shared
+  return new Promise<void>((resolve) => shared.then(onAbort(signal, resolve)).then(resolve))
 }

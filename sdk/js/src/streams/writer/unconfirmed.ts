@@ -10,7 +10,9 @@ const losses: Set<Loss> = new Set()
 const PATIENCE_MS = 1000
 
 let isListening = false
-let isExiting = false
+
+/** Whether the report at exit is made, so that each further message needs its own. */
+export let isExiting = false
 
 function reportAtExit() {
   isExiting = true

@@ -7,9 +7,9 @@ import type { Claim } from "./claim.ts"
 import { Halves, type Data, type Format } from "./format.ts"
 import type { Link } from "./link.ts"
 import { Sender } from "./sender.ts"
-import { busyWriters, noteTurn, turnIfDue } from "./turns.ts"
+import { busyWriters, isTurnDue, noteTurn, turn } from "./turns.ts"
 import type { WaitOptions, Writer } from "./types.ts"
-import { listenForExit, reportUnlessSeen, unwatch, watch } from "./unconfirmed.ts"
+import { isExiting, listenForExit, reportUnlessSeen, unwatch, watch } from "./unconfirmed.ts"
 import { Waiters, onAbort, reasonOf } from "./waiters.ts"
 
 const BUFFER_BYTES = 4 << 20
@@ -62,7 +62,7 @@ export class OpenWriter implements Writer {
   // Not `async`, so that calls which nobody awaits share their promises.
   append(message: unknown, options?: WaitOptions) {
     try {
-      return this.#append(message, options?.signal) ?? DONE
+      return this.#append(message, options?.signal)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -92,10 +92,17 @@ export class OpenWriter implements Writer {
     // A message that was refused in the last run has not counted, so it is refused again.
     const data = this.#encode(message)
     if (signal?.aborted) throw reasonOf(signal)
-    if (this.#line.size || (signal && !this.#hasRoom()))
-      return this.#line.wait(this.#hasRoom, signal, () => this.#add(data))
+    if (this.#line.size || (signal && !this.#hasRoom())) return this.#lineUp(data, signal)
     this.#add(data)
-    if (signal || this.#hasRoom()) return turnIfDue(signal)
+    if (!signal && !this.#hasRoom()) return this.#waitForRoom()
+    return isTurnDue() ? turn(signal) : DONE
+  }
+
+  #lineUp(data: Data, signal?: AbortSignal) {
+    return this.#line.wait(this.#hasRoom, signal, () => this.#add(data))
+  }
+
+  #waitForRoom() {
     const forget = () => (this.#room = undefined)
     return (this.#room ??= this.#overflow.wait(this.#hasRoom, undefined, forget))
   }
@@ -106,8 +113,9 @@ export class OpenWriter implements Writer {
     if (this.#toSkip) return void this.#toSkip--
     if (this.#sender.isClosed) this.#stop(this.#closed("the stream is closed"))
     this.#check()
+    const wasBusy = this.#sender.isBusy
     this.#sender.add(data)
-    this.#showState()
+    if (!wasBusy || isExiting) this.#showState()
   }
 
   #hasRoom = () => this.#sender.unstoredBytes <= BUFFER_BYTES
