@@ -104,9 +104,12 @@ export function formatOf(contentType: string): Format {
   }
 }
 
+/** Where it exists, the native function is several times faster. */
+const utf8Length: (text: string) => number = globalThis.Buffer?.byteLength ?? byteLength
+
 /** The bytes of a message with a separator, so that empty messages fill the buffer too. */
 export const sizeOf = (data: Data) =>
-  1 + (typeof data === "string" ? byteLength(data) : data.length)
+  1 + (typeof data === "string" ? utf8Length(data) : data.length)
 
 /** Keeps the first half of a surrogate pair for the next message. UTF-8 cannot encode it alone. */
 export class Halves {
