@@ -10,7 +10,7 @@ import pytest
 from django.conf import settings
 from django.test import RequestFactory
 
-from kit import HERE
+from kit import HERE, until
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def test_django_under_wsgi_keeps_and_resumes_lines(answers, name):
 
 def test_an_exception_of_a_flask_generator_is_an_error_event(ask, caplog):
     assert b": streamkeeper failed" in ask(1 / 0 for _ in "a").data
-    assert "ZeroDivisionError" in caplog.text
+    until(lambda: "ZeroDivisionError" in caplog.text, "report")
 
 
 GEVENT = """
