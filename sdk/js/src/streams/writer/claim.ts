@@ -1,10 +1,31 @@
 // Finds or creates the stream of a writer, and starts the epoch of its producer.
 
+import { headersOf, type Entry } from "../../core/batcher.ts"
 import { ASK_FOR_BATCH, Incarnation, creation } from "../../core/incarnation.ts"
 import type { Reply } from "../../core/reply.ts"
 import type { Link } from "./link.ts"
 
-type Settings = { name?: string; replay?: boolean; contentType: string; ttl?: number }
+/**
+ * Ties a named writer to a worker's hold on one input message. That message returns until it is
+ * acknowledged, so what such a writer drops is no loss.
+ */
+export interface Fence {
+  /** Names the input message, in at most 48 visible ASCII characters. The count belongs to it. */
+  input: string
+  /**
+   * Rejects unless the worker still has its hold. It is called between the two steps of the claim,
+   * so any successor asks later, and receives a higher epoch.
+   */
+  confirm(): Promise<unknown>
+}
+
+interface Settings {
+  name?: string
+  replay?: boolean
+  contentType: string
+  ttl?: number
+  fence?: Fence
+}
 
 export interface Claim {
   incarnation: Incarnation
@@ -14,13 +35,19 @@ export interface Claim {
   /** Of the first append. */
   seq: number
   count: number | null
+  /** The end of the stream, which is after the messages of earlier writers. */
+  offset: string
   isClosed: boolean
   /** Of the epoch. It is guessed on a server without claims. */
   kind: "claimed" | "temporary" | "guessed"
+  fence?: Fence
 }
 
 /** The status with which a server without claims refuses the empty append. */
 const NO_CLAIMS = 400
+
+/** The note with which a producer begins. The server returns it if it does not know the producer. */
+export const FIRST_NOTE = "0"
 
 /** @param bits at most 32 */
 const randomBits = (bits: number) => Math.floor(Math.random() * 2 ** bits)
@@ -35,13 +62,29 @@ export const guessAbove = (epoch: number) => epoch + 1 + randomBits(20)
 
 export const epochOf = ({ headers }: Reply) => Number(headers.get("producer-epoch"))
 
+export const noteOf = ({ headers }: Reply) => headers.get("producer-note") ?? undefined
+
 const isClosed = ({ headers }: Reply) => headers.get("stream-closed") === "true"
 
 /** A note begins with the count. Anything else follows after a colon. */
-function countOf({ headers }: Reply) {
-  const digits = /^(\d{1,15})(:|$)/.exec(headers.get("producer-note") ?? "")?.[1]
+export const noteFor = (count: number, fence?: Fence) =>
+  fence ? `${count}:${fence.input}` : `${count}`
+
+function countOf(reply: Reply, fence?: Fence) {
+  const [, digits, rest] = /^(\d{1,15})(?::(.*))?$/.exec(noteOf(reply) ?? "") ?? []
+  if (fence && rest !== fence.input) return 0
   return digits ? Number(digits) : null
 }
+
+/** One step of a claim. With the epoch 0, it only asks for an offer, and stores nothing. */
+const step = (producer: NonNullable<Entry["producer"]>, note?: string) => ({
+  method: "POST",
+  headers: { "Producer-Claim": "true", ...headersOf({ producer, note }), ...ASK_FOR_BATCH },
+})
+
+/** Asks what the stream knows of a writer's producer. */
+export const ask = (link: Link, { incarnation, id }: Claim, note?: string) =>
+  link.request(incarnation.bound({ ...step({ id, epoch: 0, seq: 0 }, note), accept: [NO_CLAIMS] }))
 
 class Claimant {
   #link
@@ -56,6 +99,7 @@ class Claimant {
   }
 
   async claim(): Promise<Claim> {
+    const { fence } = this.#settings
     // The claim comes first, because it needs only the grant `append`.
     let offer = await this.#send(0, 0, [NO_CLAIMS, 404])
     if (!offer.ok) {
@@ -67,8 +111,9 @@ class Claimant {
       const epoch = epochOf(offer)
       if (!this.#settings.name) return this.#result("temporary", epoch, 0, offer)
       // A writer that will be refused must not supersede another one.
-      this.#checkReplay(countOf(offer))
+      this.#checkReplay(countOf(offer, fence))
       if (isClosed(offer)) return this.#result("claimed", epoch, 0, offer)
+      await fence?.confirm()
       const seq = randomBits(32)
       const taken = await this.#send(epoch, seq, [NO_CLAIMS, 403])
       if (taken.ok) return this.#result("claimed", epoch, seq + 1, taken)
@@ -77,20 +122,13 @@ class Claimant {
       if (epochOf(taken) !== epoch) throw this.#link.refusal(taken)
       offer = await this.#send(0, 0, [NO_CLAIMS])
     }
+    if (fence) throw this.#link.failure("refused", "a worker's output needs a server with claims")
     return this.#result("guessed", guessAbove(0), 0)
   }
 
-  /** With the epoch 0, it only asks for an offer. The note counts only for a new producer. */
   async #send(epoch: number, seq: number, accept: number[]) {
-    const headers = {
-      "Producer-Claim": "true",
-      "Producer-Id": this.#id,
-      "Producer-Epoch": `${epoch}`,
-      "Producer-Seq": `${seq}`,
-      ...(this.#settings.name && { "Producer-Note": "0" }),
-      ...ASK_FOR_BATCH,
-    }
-    const init = { method: "POST", headers, accept }
+    const note = this.#settings.name && FIRST_NOTE
+    const init = { ...step({ id: this.#id, epoch, seq }, note), accept }
     const reply = await this.#link.request(this.#incarnation?.bound(init) ?? init)
     if (reply.problem === "invalid_producer") throw this.#link.refusal(reply)
     return reply
@@ -125,12 +163,14 @@ class Claimant {
   }
 
   #result(kind: Claim["kind"], epoch: number, seq: number, reply?: Reply): Claim {
-    const named = reply ? countOf(reply) : null
+    const { fence } = this.#settings
+    const named = reply ? countOf(reply, fence) : null
     const count = this.#settings.name ? named : 0
     this.#checkReplay(count)
     const incarnation = this.#incarnation ?? new Incarnation(this.#link.stream, new Headers())
-    const id = this.#id
-    return { incarnation, id, epoch, seq, count, isClosed: Boolean(reply && isClosed(reply)), kind }
+    const offset = reply?.headers.get("stream-next-offset") ?? incarnation.offset
+    const closed = Boolean(reply && isClosed(reply))
+    return { incarnation, id: this.#id, epoch, seq, count, offset, isClosed: closed, kind, fence }
   }
 }
 

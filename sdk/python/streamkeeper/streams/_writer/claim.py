@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from typing import Literal, NamedTuple
 
 from ..._client.failure import Failure
@@ -15,11 +15,19 @@ from .link import Link, failure_of
 _NO_CLAIMS = 400
 """The status with which a server without claims refuses the empty append."""
 
-_COUNT = re.compile(r"([0-9]{1,15})(:|$)")
+_COUNT = re.compile(r"([0-9]{1,15})(?::(.*)|$)")
 """A note begins with the count. Anything else follows after a colon."""
 
 Kind = Literal["claimed", "temporary", "guessed"]
 """The origin of an epoch. It is guessed on a server without claims."""
+
+
+class Fence(NamedTuple):
+    """Ties a writer to a worker's hold."""
+
+    input: str
+    """Follows the count in each note. The count for another input message does not apply."""
+    confirm: Callable[[], Awaitable[object]]
 
 
 class Settings(NamedTuple):
@@ -27,6 +35,17 @@ class Settings(NamedTuple):
     replay: bool
     content_type: str
     ttl: int | None
+    close: bool
+    fence: Fence | None = None
+
+    def note(self, count: int) -> str:
+        return f"{count}:{self.fence.input}" if self.fence else str(count)
+
+    def count_of(self, reply: Reply) -> int | None:
+        found = _COUNT.match(reply.headers.get("producer-note", ""))
+        if self.fence:
+            return int(found[1]) if found and found[2] == self.fence.input else 0
+        return int(found[1]) if found else None
 
 
 class Claim(NamedTuple):
@@ -40,6 +59,41 @@ class Claim(NamedTuple):
     is_closed: bool
     incarnation_id: str | None
     batch_name: str | None
+    offset: str
+    """The end of the stream at the time of the claim."""
+
+    def for_new_writer(self) -> Claim:
+        """The claim of another writer without a name, for the same incarnation. Its epoch is still
+        to be checked.
+        """
+        epoch = guess_above(0) if self.kind == "guessed" else self.epoch
+        return self._replace(id=_temporary_id(), epoch=epoch)
+
+
+def _temporary_id() -> str:
+    return f"sk-temporary-{secrets.token_hex(8)}"
+
+
+async def ask(link: Link, claim: Claim, note: str | None = None) -> Reply:
+    """Repeats the first step of a claim, which stores nothing. The response has the producer's
+    note, or the given one if the stream does not know the producer.
+    """
+    headers = _claim_headers(claim.id, 0, 0, note, claim.incarnation_id)
+    return await link.request("POST", headers, accept=(_NO_CLAIMS,))
+
+
+def _claim_headers(
+    id: str, epoch: int, sequence: int, note: str | None, incarnation_id: str | None
+) -> dict[str, str]:
+    headers = {
+        "producer-claim": "true",
+        "producer-id": id,
+        "producer-epoch": str(epoch),
+        "producer-seq": str(sequence),
+        "producer-note": note,
+        "stream-incarnation": incarnation_id,
+    }
+    return {name: value for name, value in headers.items() if value}
 
 
 def guess_above(epoch: int) -> int:
@@ -53,11 +107,6 @@ def epoch_of(reply: Reply) -> int:
     return int(reply.headers.get("producer-epoch", 0))
 
 
-def _count_of(reply: Reply) -> int | None:
-    found = _COUNT.match(reply.headers.get("producer-note", ""))
-    return int(found[1]) if found else None
-
-
 def _is_closed(reply: Reply) -> bool:
     return reply.headers.get("stream-closed") == "true"
 
@@ -66,9 +115,10 @@ class Claimant:
     def __init__(self, link: Link, settings: Settings) -> None:
         self._link = link
         self._settings = settings
-        self._id = settings.name or f"sk-temporary-{secrets.token_hex(8)}"
+        self._id = settings.name or _temporary_id()
         self._incarnation_id: str | None = None
         self._batch_name: str | None = None
+        self._offset = "-1"
 
     async def claim(self) -> Claim:
         # The claim comes first, because it needs only the grant `append`.
@@ -82,12 +132,15 @@ class Claimant:
             if not self._settings.name:
                 return self._result("temporary", epoch, 0, offer)
             # A writer that will be refused must not supersede another one.
-            self._check_replay(_count_of(offer))
+            self._check_replay(self._settings.count_of(offer))
             if _is_closed(offer):
                 return self._result("claimed", epoch, 0, offer)
+            if self._settings.fence:
+                await self._settings.fence.confirm()
             sequence = secrets.randbits(32)
             taken = await self._send(epoch, sequence, (_NO_CLAIMS, 403))
             if taken.is_success:
+                self._bind(taken)
                 return self._result("claimed", epoch, sequence + 1, taken)
             if taken.status == _NO_CLAIMS:
                 break
@@ -95,21 +148,15 @@ class Claimant:
             if epoch_of(taken) != epoch:
                 raise failure_of(taken)
             offer = await self._send(0, 0, (_NO_CLAIMS,))
+        if self._settings.fence:
+            raise Failure("refused", "the output of a worker needs a server that supports claims")
         return self._result("guessed", guess_above(0), 0, None)
 
     async def _send(self, epoch: int, sequence: int, accept: Collection[int]) -> Reply:
         """With the epoch 0, it only asks for an offer. The note counts only for a new producer."""
-        headers = {
-            "producer-claim": "true",
-            "producer-id": self._id,
-            "producer-epoch": str(epoch),
-            "producer-seq": str(sequence),
-            "stream-batch": "true",
-        }
-        if self._settings.name:
-            headers["producer-note"] = "0"
-        if self._incarnation_id:
-            headers["stream-incarnation"] = self._incarnation_id
+        note = "0" if self._settings.name else None
+        headers = _claim_headers(self._id, epoch, sequence, note, self._incarnation_id)
+        headers["stream-batch"] = "true"
         reply = await self._link.request("POST", headers, accept=accept)
         if reply.problem == "invalid_producer":
             raise failure_of(reply)
@@ -127,6 +174,7 @@ class Claimant:
             self._bind(reply)
 
     def _bind(self, reply: Reply) -> None:
+        self._offset = reply.headers.get("stream-next-offset", self._offset)
         if not self._incarnation_id:
             self._incarnation_id = reply.headers.get("stream-incarnation")
             self._batch_name = reply.headers.get("stream-batch-name")
@@ -140,7 +188,7 @@ class Claimant:
             )
 
     def _result(self, kind: Kind, epoch: int, sequence: int, reply: Reply | None) -> Claim:
-        named = _count_of(reply) if reply else None
+        named = self._settings.count_of(reply) if reply else None
         count = named if self._settings.name else 0
         self._check_replay(count)
         is_closed = bool(reply and _is_closed(reply))
@@ -153,4 +201,5 @@ class Claimant:
             is_closed,
             self._incarnation_id,
             self._batch_name,
+            self._offset,
         )

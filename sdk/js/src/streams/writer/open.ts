@@ -1,0 +1,51 @@
+// Checks the options of a writer, and opens it.
+
+import { streamErrorOf } from "../error.ts"
+import type { Renewable } from "../types.ts"
+import { claim, type Fence } from "./claim.ts"
+import { formatOf } from "./format.ts"
+import { Link } from "./link.ts"
+import type { Writer, WriterOptions } from "./types.ts"
+import { onAbort, reasonOf } from "./waiters.ts"
+import { OpenWriter } from "./writer.ts"
+
+/** Text that a header carries unchanged. */
+const HEADER_VALUE = /^[!-~]([ -~]*[!-~])?$/
+
+const isHeaderValue = (value: unknown) => typeof value === "string" && HEADER_VALUE.test(value)
+
+/** Refuses the mistakes that no retry can correct. */
+function settingsOf({ name, replay, contentType = "application/json", ttl }: WriterOptions) {
+  if (name !== undefined && !isHeaderValue(name))
+    throw new TypeError("`name` must be printable ASCII, without spaces at its ends")
+  if (replay && !name) throw new TypeError("`replay` needs a `name`, whose appends are counted")
+  if (!isHeaderValue(contentType))
+    throw new TypeError('`contentType` must be a type such as "text/plain"')
+  if (ttl !== undefined && !(Number.isInteger(ttl) && ttl > 0))
+    throw new TypeError("`ttl` must be a whole number of seconds above 0")
+  return { name, replay, contentType, ttl }
+}
+
+/** Opens the writer of an application, or with a fence that of a worker's handler. */
+export async function open<Message = unknown>(
+  url: Renewable<string | URL>,
+  options: WriterOptions,
+  fence?: Fence,
+): Promise<Writer<Message>> {
+  const { signal, replay } = options
+  const settings = settingsOf(options)
+  const format = formatOf(settings.contentType)
+  const link = new Link(url, options)
+  const forgetSignal = signal && onAbort(signal, () => link.abort(reasonOf(signal)))
+  try {
+    if (signal?.aborted) throw reasonOf(signal)
+    const claimed = await claim(link, { ...settings, fence })
+    if (signal?.aborted) throw reasonOf(signal)
+    return new OpenWriter(link, claimed, { format, replay, signal })
+  } catch (error) {
+    link.abort()
+    throw streamErrorOf(error)
+  } finally {
+    forgetSignal?.()
+  }
+}
