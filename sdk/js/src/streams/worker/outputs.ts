@@ -4,11 +4,9 @@ import { nameOf, parseUrl } from "../../core/credentials.ts"
 import { Failure } from "../../core/failure.ts"
 import type { Status } from "../types.ts"
 import type { Fence } from "../writer/claim.ts"
+import { open } from "../writer/open.ts"
 import type { Settings } from "./settings.ts"
 import type { OutputOptions, OutputWriter } from "./types.ts"
-
-const open = async (url: string, options: object, fence: Fence) =>
-  (await import("../writer/open.ts")).open(url, options, fence)
 
 export class Outputs {
   #settings
