@@ -77,6 +77,22 @@ def test_a_handler_finishes_within_the_grace_after_sigterm(jobs, code, wait):
     assert jobs.pending() == jobs.names[1:]
 
 
+def test_an_idle_worker_notices_a_signal_that_another_thread_has_received(jobs):
+    """The kernel chooses another thread if the process was paused, or is being resumed."""
+    code = """
+        import signal, threading
+        from streamkeeper.streams import work
+
+        def handle(stream, batch):
+            if stream == B:
+                threading.Timer(0.5, signal.raise_signal, [signal.SIGTERM]).start()
+
+        work(URL, handle)
+    """
+    with jobs.program(code) as process:
+        assert end_of(process) == ("", 0)
+
+
 def test_a_second_ctrl_c_ends_the_grace(jobs):
     code = """
         import signal

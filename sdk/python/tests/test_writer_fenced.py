@@ -21,7 +21,7 @@ async def is_held():
 
 
 async def attempt(input, confirm=is_held):
-    return FencedWriters("job", input, confirm)
+    return FencedWriters("job", input, asyncio.get_running_loop(), confirm)
 
 
 def test_the_count_of_a_plain_handler_belongs_to_its_input_message(url):
@@ -133,7 +133,7 @@ from streamkeeper.streams import open_writer
 from streamkeeper.streams._writer.fenced import FencedWriters
 async def main():
     for number in "12":
-        writers = FencedWriters("job", "a", lambda: asyncio.sleep(0))
+        writers = FencedWriters("job", "a", asyncio.get_running_loop(), lambda: asyncio.sleep(0))
         await (await writers.open(sys.argv[1] + number, on_status=bool)).append(1)
     writers.abandon()
 other = open_writer(sys.argv[1])

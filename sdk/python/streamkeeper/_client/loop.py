@@ -25,6 +25,9 @@ T = TypeVar("T")
 
 _Purpose = Literal["background", "application"]
 
+_SIGNAL_SECONDS = 1.0
+"""If the kernel gives a signal to another thread, its handler waits until the main thread wakes."""
+
 _loops: dict[tuple[int, _Purpose], asyncio.AbstractEventLoop] = {}
 """By process id: the child of a fork has no threads."""
 
@@ -50,7 +53,7 @@ def call_in(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
     if running_loop() is loop:
         work.close()
         raise WouldBlock("this synchronous call would block its own event loop: use the async form")
-    with _running(loop, work) as (start, tasks), _waiting() as wake:
+    with _running(loop, work) as (start, tasks), waiting() as wake:
         start(wake)
     return tasks[0].result()
 
@@ -127,7 +130,7 @@ def _loop_for(purpose: _Purpose) -> asyncio.AbstractEventLoop:
     if key not in _loops:
         _check_threads()
         errors: list[Exception] = []
-        with _waiting() as wake:
+        with waiting() as wake:
             start_thread(lambda: _serve(purpose, wake, errors))
         if errors:
             raise RuntimeError(f"the background thread cannot start: {errors[0]!r}") from errors[0]
@@ -169,13 +172,14 @@ def _serve(purpose: _Purpose, wake: Callable[[], object], errors: list[Exception
 
 
 @contextmanager
-def _waiting() -> Iterator[Callable[[], object]]:
+def waiting() -> Iterator[Callable[[], object]]:
     """Waits at the end of the block until another thread has called the function."""
     if not gevent_monkey():
         lock = threading.Lock()
         lock.acquire()
         yield lock.release
-        lock.acquire()
+        while not lock.acquire(timeout=_SIGNAL_SECONDS):
+            pass
         return
     # A socket lets other greenlets run meanwhile, and any thread can close its other end.
     near, far = _socket.socketpair()

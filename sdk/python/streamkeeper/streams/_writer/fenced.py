@@ -10,62 +10,77 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
+from urllib.parse import unquote
 
 from ..._client.failure import Failure
-from ..._client.loop import background, run_in
+from ..._client.loop import WouldBlock, background, run_in, running_loop
 from ..._client.tasks import spawn
 from .claim import Claim, Fence, Settings
 from .link import Link
+from .sender import Sender
 from .writer import AsyncWriter, Writer, prepare
 
 _ENDED = "the attempt of this writer has ended"
 
 
 class FencedWriters:
-    """The writers of one attempt. Create it in the worker's event loop, in which `confirm` runs.
+    """The writers of one attempt.
 
     Args:
         name: The producer's id, which all attempts at the input stream share.
         input: Names the input message, in at most 48 visible ASCII characters.
+        loop: The worker's event loop, in which `confirm` runs.
         confirm: Asks the server whether the hold is still valid, and raises an error if it is not.
     """
 
     def __init__(
-        self, name: str, input: str, confirm: Callable[[], Coroutine[Any, Any, object]]
+        self,
+        name: str,
+        input: str,
+        loop: asyncio.AbstractEventLoop,
+        confirm: Callable[[], Coroutine[Any, Any, object]],
     ) -> None:
-        loop = asyncio.get_running_loop()
+        self._loop = loop
         self._name = name
         self._fence = Fence(input, lambda: run_in(loop, confirm()))
-        self._writers: list[_FencedWriter] = []
+        self._writers: dict[str, _FencedWriter] = {}
+        """By stream. A second writer of the same producer would supersede the first."""
         self._is_abandoned = False
 
-    def open(self, url: Any, **options: Any) -> Writer:
+    def open(self, url: str, **options: Any) -> Writer:
         """As `open_writer`, in any thread. The end of a `with` block detaches by default."""
         link, settings = prepare(url, name=self._name, **{"close": False, **options})
-        writer = _FencedWriter(link, settings._replace(fence=self._fence))
+        created = _FencedWriter(link, settings._replace(fence=self._fence), self._loop)
         # In this order, either `abandon` sees the writer, or the test sees the flag.
-        self._writers.append(writer)
+        writer = self._writers.setdefault(unquote(link.target.url.partition("?")[0]), created)
         if self._is_abandoned:
             writer.abandon()
         return writer._open_unless_async()
 
     async def detach(self) -> None:
         """Flushes and ends all writers. Raises the error of one that has failed at any time."""
-        for writer in self._writers:
+        for writer in list(self._writers.values()):
             await writer.detach_if_open()
 
     def abandon(self) -> None:
         """Drops the queues, and fails all calls with `closed`. It works in any thread."""
         self._is_abandoned = True
-        for writer in self._writers:
+        for writer in list(self._writers.values()):
             writer.abandon()
 
 
 class _FencedWriter(Writer):
-    def __init__(self, link: Link, settings: Settings) -> None:
+    def __init__(self, link: Link, settings: Settings, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(link, settings)
+        self._worker_loop = loop
+        self._async_form: AsyncWriter | None = None
         self._is_abandoned = False
         self._claiming: asyncio.Task[Claim] | None = None
+
+    async def __aenter__(self) -> AsyncWriter:
+        opened = await super().__aenter__()
+        self._async_form = self._async_form or opened
+        return self._async_form
 
     def abandon(self) -> None:
         self._is_abandoned = True
@@ -76,6 +91,11 @@ class _FencedWriter(Writer):
     async def detach_if_open(self) -> None:
         if self._opened:
             await AsyncWriter(self, self._opened).detach()
+
+    def _sender(self, deadline: float | None = None) -> Sender:
+        if not self._opened and running_loop() is self._worker_loop:
+            raise WouldBlock("in an `async def` handler, await the result of `open_writer`")
+        return super()._sender(deadline)
 
     def _stop(self) -> None:
         if self._claiming:
