@@ -6,6 +6,7 @@ mod attack;
 mod client;
 mod cluster;
 mod crash;
+mod fleet;
 mod simulation;
 mod stall;
 mod storm;

@@ -10,4 +10,5 @@ mod login;
 mod proxies;
 mod readers;
 mod restarts;
+mod workers;
 mod writers;
