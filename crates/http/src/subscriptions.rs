@@ -13,7 +13,7 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, Header
 use http::request::Parts;
 use http::{Method, StatusCode};
 use streamkeeper::protocol::subscription::{
-    AckRequest, Backlog, ClaimRequest, Creation, Description, LinkPage, MAX_LINKS_PAGE,
+    AckRequest, Backlog, ClaimRequest, Description, LinkPage, MAX_LINKS_PAGE, NewSubscription,
     ReleaseRequest, Signing, Status, SubscriptionConfig, SubscriptionId, stream_from_path,
     streams_from_json,
 };
@@ -170,7 +170,7 @@ impl Call<'_> {
     }
 
     async fn create(&self, body: &[u8]) -> Result<Response, Failure> {
-        let creation = Creation::from_json(body)?;
+        let creation = NewSubscription::from_json(body)?;
         let config = &creation.config;
         self.authorization.check_config(config, self.request).await?;
         self.check_pattern(config)?;

@@ -40,7 +40,7 @@ pub use config::{
     DEFAULT_LEASE_TTL, Delivery, InvalidConfig, MAX_DESCRIPTION_BYTES, SubscriptionConfig,
 };
 pub use config::{MAX_LEASE_TTL, MAX_URL_BYTES, MIN_LEASE_TTL};
-pub use creation::{Creation, StartFrom};
+pub use creation::{NewSubscription, StartFrom};
 pub use delivery::{Attempt, DeliveryOutcome, backoff};
 pub use description::{
     Acknowledged, Backlog, Claimed, Description, LinkInfo, LinkPage, Signing, Status,

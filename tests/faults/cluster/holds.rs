@@ -1,11 +1,12 @@
 //! Holds on streams of other nodes, while the subscription moves.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::json;
 use streamkeeper_testkit::stream::{MOUNT, answer, in_background};
 use streamkeeper_testkit::{DEADLINE, Holder, Request, Subscription, eventually};
 use tokio::task::block_in_place;
+use tokio::time::Instant;
 
 use crate::cluster::kit::{Cluster, LEASE, LONG_LEASE};
 use crate::cluster::subscriptions::{LONG_WORK, Map, through};

@@ -275,7 +275,7 @@ impl From<WorkError> for Failure {
                 Self::refused(StatusCode::CONFLICT, "stale_request", detail)
             }
             WorkError::Rejected(WorkRejection::TooManyWorkers) => {
-                Self::refused(StatusCode::SERVICE_UNAVAILABLE, "too_many_workers", detail)
+                Self::refused(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail)
                     .with((RETRY_AFTER, HeaderValue::from_static("1")))
             }
             WorkError::Invalid(_) | WorkError::Rejected(_) => Self::invalid(detail),

@@ -7,7 +7,7 @@ use super::{Delivery, InvalidConfig, SubscriptionConfig};
 
 /// A request to create a subscription, or to confirm that it exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Creation {
+pub struct NewSubscription {
     /// The configuration.
     pub config: SubscriptionConfig,
     /// What happens to existing data. It is no part of the configuration.
@@ -27,7 +27,7 @@ pub enum StartFrom {
     Empty,
 }
 
-impl Creation {
+impl NewSubscription {
     /// Parses the body of a request.
     pub fn from_json(body: &[u8]) -> Result<Self, InvalidConfig> {
         let members = object(body)?;
@@ -57,7 +57,7 @@ impl Creation {
     }
 }
 
-impl From<SubscriptionConfig> for Creation {
+impl From<SubscriptionConfig> for NewSubscription {
     fn from(config: SubscriptionConfig) -> Self {
         Self { config, from: StartFrom::Now, accepts_any_lease: false }
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::holds::{Sharing, WITH_HOLDS};
 use super::membership::Waiting;
 use super::{
-    Creation, LinkType, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent,
+    LinkType, NewSubscription, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent,
     SubscriptionState, WakeId, backoff,
 };
 use crate::stream::{Epochs, StreamId};
@@ -158,7 +158,7 @@ impl Tracker {
     }
 
     /// Confirms that the subscription has this configuration; `false` if it differs.
-    pub fn confirm(&mut self, creation: &Creation, callback_url: Option<String>) -> bool {
+    pub fn confirm(&mut self, creation: &NewSubscription, callback_url: Option<String>) -> bool {
         if !creation.is_met_by(&self.state.config) {
             return false;
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{
-    AckRequest, Acknowledged, Backlog, ClaimRequest, Claimed, Creation, Delivery, Description,
-    LinkPage, ReleaseRequest, SubscriptionId,
+    AckRequest, Acknowledged, Backlog, ClaimRequest, Claimed, Delivery, Description, LinkPage,
+    NewSubscription, ReleaseRequest, SubscriptionId,
 };
 use tokio::time::Instant;
 
@@ -98,14 +98,14 @@ pub struct CreatedSubscription {
 
 impl Subscriptions {
     /// Creates a subscription, or confirms that it exists as described (section 6.2). Pass a
-    /// configuration to link existing streams at their tails, or a [`Creation`] to choose.
+    /// configuration to link existing streams at their tails, or a [`NewSubscription`] to choose.
     ///
     /// `callback_url` is the address of the subscription's callback route as this client sees the
     /// server; webhook calls include it. It may differ between confirmations.
     pub async fn create(
         &self,
         id: &SubscriptionId,
-        creation: impl Into<Creation>,
+        creation: impl Into<NewSubscription>,
         callback_url: Option<String>,
     ) -> Result<CreatedSubscription, CreateSubscriptionError> {
         let creation = creation.into();

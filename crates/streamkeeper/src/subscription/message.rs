@@ -8,8 +8,8 @@ use std::time::Duration;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    AckRejection, AckRequest, Attempt, Backlog, ClaimRejection, Creation, DeliveryOutcome,
-    Description, Grant, LinkPage, ReleaseRequest,
+    AckRejection, AckRequest, Attempt, Backlog, ClaimRejection, DeliveryOutcome, Description,
+    Grant, LinkPage, NewSubscription, ReleaseRequest,
 };
 use streamkeeper_storage::StorageError;
 
@@ -65,7 +65,7 @@ pub(crate) enum Message {
 pub(crate) enum Request {
     /// Creates the subscription, or confirms that it matches the description.
     Create {
-        creation: Creation,
+        creation: NewSubscription,
         callback_url: Option<String>,
         reply: Reply<Created, Conflict>,
     },

@@ -7,7 +7,8 @@ use ractor::ActorProcessingErr;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Creation, Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, StartFrom, Tracker,
+    Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, NewSubscription, StartFrom,
+    Tracker,
 };
 
 use super::actor::{Commit, State};
@@ -33,7 +34,11 @@ pub(super) enum AwaitingTails {
     /// Loads an existing subscription.
     Load,
     /// Creates the subscription.
-    Create { creation: Creation, callback_url: Option<String>, reply: Reply<Created, Conflict> },
+    Create {
+        creation: NewSubscription,
+        callback_url: Option<String>,
+        reply: Reply<Created, Conflict>,
+    },
     /// Adds streams to the subscription.
     Add { streams: BTreeSet<StreamName>, reply: Reply<(), TooManyStreams> },
 }
@@ -159,7 +164,7 @@ impl State {
 
     fn create(
         &mut self,
-        creation: Creation,
+        creation: NewSubscription,
         callback_url: Option<String>,
         reply: Reply<Created, Conflict>,
     ) {

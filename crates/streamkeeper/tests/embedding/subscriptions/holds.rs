@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use streamkeeper::protocol::subscription::{
-    Creation, HoldResult, MAX_LINKED_STREAMS, Outcome, WorkRequest, WorkResponse,
+    HoldResult, MAX_LINKED_STREAMS, NewSubscription, Outcome, WorkRequest, WorkResponse,
 };
 use streamkeeper::{CreateRequest, WorkError};
 use streamkeeper_testkit::until;
@@ -30,7 +30,7 @@ async fn work(
 
 async fn subscribe(system: &SubscriptionSystem) {
     let creation = br#"{"type":"pull-wake","pattern":"e/*","from":"-1","lease_ttl_ms":10000}"#;
-    let creation = Creation::from_json(creation).unwrap();
+    let creation = NewSubscription::from_json(creation).unwrap();
     system.keeper.subscriptions().create(&subscription("s"), creation, None).await.unwrap();
 }
 
