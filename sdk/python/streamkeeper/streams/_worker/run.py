@@ -29,6 +29,9 @@ _STOP_SECONDS = 5.0
 _POLL_SECONDS = 0.1
 """An event loop cannot wait for the event of another thread."""
 
+_LINGER_SECONDS = 0.001
+"""The time that new steps have before a request is sent, which their results would replace."""
+
 _LONGEST_LIMIT_SECONDS = 30.0
 
 
@@ -64,6 +67,9 @@ class Run:
         self._retries = Retries(ENDLESS)
         self._timeouts = 0
         self._resume_at = 0.0
+        """The end of the pause after a failed request."""
+        self._wait_at = 0.0
+        """The earliest time for a request that has no news."""
         self._has_given_up = False
         self._ended: deque[Step] = deque()
         self._is_woken = False
@@ -152,8 +158,9 @@ class Run:
                 self._leave_at = min(self._leave_at, now + _STOP_SECONDS)
                 if holds.is_released or self._has_given_up or now >= self._leave_at:
                     return
-            if now < self._resume_at:
-                due_at = min(due_at, self._resume_at)
+            send_at = self._resume_at if holds.is_urgent else self._wait_at
+            if now < send_at:
+                due_at = min(due_at, send_at)
             elif self._may_send:
                 self._send(now)
             if self._request and not self._request.waits and not holds.is_stopping:
@@ -185,9 +192,8 @@ class Run:
             holds.stop()
             self._resume_at = 0
         if now >= holds.valid_until and holds.expire():
-            self.report(
-                Failure("unavailable", "a hold is lost: the lease was not extended in time")
-            )
+            message = "a hold is lost: the lease was not extended in time"
+            self.report(Failure("unavailable", message))
         if now >= self._abort_at:
             holds.abort_all()
             return math.inf
@@ -237,6 +243,7 @@ class Run:
         self._retries.reset()
         self._timeouts = 0
         self.holds.accept(answer, request.sent_at, now)
+        self._wait_at = now + _LINGER_SECONDS if answer.granted else now
         self._answers.notify()
         if self.holds.answered == self.holds.sent:
             self._status.connected()

@@ -42,7 +42,10 @@ _NO_SUBSCRIPTIONS = (
 )
 """The server answers a tenant as it answers a wrong path, and no retry cures either."""
 
-_NO_HOLDS = "404 the server is too old for this worker. Upgrade it"
+_NO_HOLDS = "the server is too old for this worker. Upgrade it"
+
+_UNKNOWN_FROM = 'there is no member "from"'
+"""The words of such a server for a creation. They change only the message."""
 
 _START_ADVICE = 'In Python, give the `Subscription` `start="-1"` or `start="now"`'
 
@@ -194,8 +197,8 @@ class SubscriptionClient:
             return failure.restated("not_found")
         if reply.problem == "from_required":
             return failure.restated(message=f"{str(failure).rstrip('.')}. {_START_ADVICE}")
-        if reply.problem == "reserved_name":
-            return failure.restated("refused", _NO_HOLDS)
+        if reply.problem == "reserved_name" or _UNKNOWN_FROM in str(failure):
+            return failure.restated("refused", f"{reply.status} {_NO_HOLDS}")
         return failure
 
 
