@@ -41,7 +41,7 @@ async fn worked(case: Case, faults: Arc<Faults>) {
     env.ledger(GOOD).due_from(FIRST);
     env.add_unused_stream(&case, "jobs/unused").await;
 
-    let has_rival = case.random().random();
+    let has_rival: bool = case.random().random();
     let has_outage = case.plan.count(OUTAGES) > 0;
     // An acknowledgement is lost only if its worker ends, or if an outage outlasts the lease.
     let is_stopped = case.plan.count(&[Fault::KillSubject]) > 0;
