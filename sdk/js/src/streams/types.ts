@@ -28,7 +28,8 @@ export interface ReadOptions {
   credentials?: "omit" | "same-origin" | "include"
   /**
    * Sends each request, for example with your own dispatcher or a client certificate, or as a mock.
-   * It must pass on the `signal` of `init`, and replace connections that have gone silent.
+   * It must pass on the `signal` of `init`, and replace connections that have gone silent. After a
+   * redirect, it may be called with another origin, so pass a key in `headers` instead.
    *
    * By default, Node.js uses `node:http` or `node:https`, with the proxy and the certificates of
    * their global agent. Other runtimes use the global `fetch`.
