@@ -112,12 +112,18 @@ export function byNode(url: string, { method, headers, body }: Message): Transfe
       resolve({ status, headers: headersOf(response), body: new Download(source) })
     })
   })
-  // The timer of each wait keeps the program alive, so a response that nobody awaits does not.
-  request.on("socket", (socket) => socket.unref())
   // Without a listener, the agent of a library may end a quiet read at its own time limit.
   request.on("timeout", () => {})
   request.end(body)
-  return { head, abort: () => request.destroy(), avoidConnections: () => connections.retire(agent) }
+  return {
+    head,
+    abort: () => request.destroy(),
+    keepProgram(isAwaited) {
+      // After the response, the socket may serve another request.
+      if (!request.destroyed) request.socket?.[isAwaited ? "ref" : "unref"]()
+    },
+    avoidConnections: () => connections.retire(agent),
+  }
 }
 
 const isPersistent = ({ httpVersion, headers }: IncomingMessage) =>

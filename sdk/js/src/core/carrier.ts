@@ -34,6 +34,8 @@ export interface Head {
 export interface Transfer {
   head: Promise<Head>
   abort(): void
+  /** Sets whether the connection keeps the program alive, if the carrier can decide that. */
+  keepProgram?(isAwaited: boolean): void
   /**
    * Makes later requests use new connections. When one has gone silent, the idle ones beside it are
    * probably dead too, and with HTTP/2 an abort does not even close it.

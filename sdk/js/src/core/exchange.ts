@@ -160,6 +160,8 @@ export class Exchange {
 
   async wait<Value>(promise: Promise<Value>) {
     const timer = this.#limitMs < Infinity ? setTimeout(this.#giveUp, this.#limitMs) : undefined
+    // The timer keeps no program whose tests have replaced `setTimeout`.
+    this.#transfer?.keepProgram?.(true)
     try {
       return await new Promise<Value>((resolve, reject) => {
         this.#interrupt = reject
@@ -168,6 +170,7 @@ export class Exchange {
       })
     } finally {
       clearTimeout(timer)
+      this.#transfer?.keepProgram?.(false)
     }
   }
 

@@ -218,3 +218,20 @@ test("a refusal reaches each call that waits", async (context) => {
   release()
   await Promise.all(calls.map((call) => assert.rejects(call, { code: "deleted" })))
 })
+
+test("a time limit of the wrong type fails its call, which then does nothing", async () => {
+  const path = newPath()
+  const writer = await openWriter(server.url + path)
+  const controller = new AbortController()
+  const wrong = [controller.signal, { signal: 100 }, { signal: controller }, { timeout: 100 }]
+  for (const options of wrong) {
+    await assert.rejects(writer.append(0, options), TypeError)
+    for (const method of ["flush", "close", "detach"])
+      await assert.rejects(writer[method](options), TypeError)
+  }
+  // A method may be a callback, which receives further arguments.
+  await Promise.all([1, 2].map(writer.append, writer))
+  await writer.append(3, { signal: undefined })
+  await writer.close(null)
+  assert.deepEqual(await messagesOf(path), [1, 2, 3])
+})

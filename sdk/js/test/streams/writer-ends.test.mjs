@@ -127,3 +127,30 @@ for (const [end, [code, ...outcomes]] of Object.entries(ENDS)) {
     })
   }
 }
+
+test("a program that has mocked `setTimeout` remains for its requests", async () => {
+  const url = `${server.url}/v1/stream/${randomUUID()}`
+  const code = `const { mock } = await import("node:test")
+    mock.timers.enable({ apis: ["setTimeout"] })
+    await open(); write(); await writer.close()`
+  assert.equal((await run(url, code)).status, 0)
+  assert.deepEqual(await (await fetch(url)).json(), [1, 2, 3])
+})
+
+test("a close that is not confirmed is logged, but is no loss", async () => {
+  const url = `${server.url}/v1/stream/${randomUUID()}`
+  const { status, log } = await run(url, "await open(); writer.close(); process.exit()")
+  assert.equal(status, 0)
+  assert.match(log, /The stream may still be open$/m)
+})
+
+test("a refusal that no call receives is logged once", async (context) => {
+  const refuse = ({ body }, response) => body && SERVERS["a refusing"](response)
+  const front = await proxy(context, server, refuse)
+  const code = `const { error } = console
+    const timer = setInterval(() => {}, 1000)
+    console.error = (text) => (error(text), clearInterval(timer))
+    await open(); write()`
+  const { status, log } = await run(`${front.url}/v1/stream/${randomUUID()}`, code)
+  assert.deepEqual([status, log.match(/not confirmed/g).length], [1, 1])
+})

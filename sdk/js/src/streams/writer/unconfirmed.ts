@@ -3,9 +3,11 @@
 import { host } from "../../core/runtime.ts"
 
 /** Describes the messages of one writer whose fate the program does not know. */
-type Loss = () => string
+type Loss = () => { reason: unknown; count: number }
 
 const losses: Set<Loss> = new Set()
+
+const logged: WeakSet<Loss> = new WeakSet()
 
 const PATIENCE_MS = 1000
 
@@ -14,10 +16,18 @@ let isListening = false
 /** Whether the report at exit is made, so that each further message needs its own. */
 export let isExiting = false
 
+function log(loss: Loss) {
+  const { reason, count } = loss()
+  const doubt = count ? `Messages that are not confirmed: ${count}` : "The stream may still be open"
+  console.error(`${reason}. ${doubt}`)
+}
+
 function reportAtExit() {
   isExiting = true
-  for (const describe of losses) console.error(describe())
-  if (losses.size && host.process) host.process.exitCode ||= 1
+  for (const loss of losses) {
+    if (!logged.has(loss)) log(loss)
+    if (loss().count && host.process) host.process.exitCode ||= 1
+  }
   losses.clear()
 }
 
@@ -43,7 +53,11 @@ export const unwatch = (loss: Loss) => void losses.delete(loss)
 
 /** Logs the failure of a writer, unless the program soon receives it from a call. */
 export function reportUnlessSeen(loss: Loss) {
-  const report = () => losses.has(loss) && console.error(loss())
+  const report = () => {
+    if (!losses.has(loss)) return
+    logged.add(loss)
+    log(loss)
+  }
   // In browsers, a timer is a number.
   setTimeout(report, PATIENCE_MS).unref?.()
 }

@@ -1,8 +1,25 @@
 // Calls that wait for a writer's progress. Each costs constant time, however many there are.
 
+import type { WaitOptions } from "./types.ts"
+
 /** The signals of React Native have no reason. */
 export const reasonOf = (signal: AbortSignal | undefined) =>
   signal?.reason ?? Object.assign(new Error("The writer was aborted."), { name: "AbortError" })
+
+const isSignal = (value: unknown) =>
+  typeof (value as Partial<AbortSignal> | null)?.aborted === "boolean"
+
+/**
+ * Refuses the options whose time limit would be ignored. Other values pass, because a method that
+ * serves as a callback receives further arguments, such as an index.
+ */
+export function signalOf(options: WaitOptions | undefined) {
+  if (!options || typeof options !== "object") return undefined
+  const signal = options.signal ?? undefined
+  if (signal === undefined ? isSignal(options) || "timeout" in options : !isSignal(signal))
+    throw new TypeError("a time limit must have the form `{ signal: AbortSignal.timeout(ms) }`")
+  return signal
+}
 
 const listenersOf: WeakMap<AbortSignal, Set<() => void>> = new WeakMap()
 

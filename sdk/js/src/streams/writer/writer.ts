@@ -10,7 +10,7 @@ import { Sender } from "./sender.ts"
 import { busyWriters, isTurnDue, noteTurn, turn } from "./turns.ts"
 import type { WaitOptions, Writer } from "./types.ts"
 import { isExiting, listenForExit, reportUnlessSeen, unwatch, watch } from "./unconfirmed.ts"
-import { Waiters, onAbort, reasonOf } from "./waiters.ts"
+import { Waiters, onAbort, reasonOf, signalOf } from "./waiters.ts"
 
 const BUFFER_BYTES = 4 << 20
 
@@ -62,7 +62,7 @@ export class OpenWriter implements Writer {
   // Not `async`, so that calls which nobody awaits share their promises.
   append(message: unknown, options?: WaitOptions) {
     try {
-      return this.#append(message, options?.signal)
+      return this.#append(message, options && signalOf(options))
     } catch (error) {
       return Promise.reject(error)
     }
@@ -70,20 +70,21 @@ export class OpenWriter implements Writer {
 
   async flush(options?: WaitOptions) {
     const sender = this.#sender
+    const signal = signalOf(options)
     this.#check()
-    if (this.#line.size) await this.#line.wait(this.#hasRoom, options?.signal)
+    if (this.#line.size) await this.#line.wait(this.#hasRoom, signal)
     const { added } = sender
-    await this.#until(() => sender.stored >= added, options?.signal)
+    await this.#until(() => sender.stored >= added, signal)
     return sender.offset
   }
 
   async close(options?: WaitOptions) {
-    await this.#end("close", options?.signal)
+    await this.#end("close", signalOf(options))
     if (this.#ending !== "close") throw this.#closed("this writer has ended")
   }
 
-  detach(options?: WaitOptions) {
-    return this.#end("detach", options?.signal)
+  async detach(options?: WaitOptions) {
+    await this.#end("detach", signalOf(options))
   }
 
   #append(message: unknown, signal?: AbortSignal) {
@@ -198,6 +199,6 @@ export class OpenWriter implements Writer {
   #describeLoss = () => {
     const { message } = membersOf(this.#failure?.error ?? this.#closed("the program ends"))
     const { added, stored } = this.#sender
-    return `${message}. Messages that are not confirmed: ${added - stored}`
+    return { reason: message, count: added - stored }
   }
 }
