@@ -16,7 +16,8 @@ from streamkeeper.streams._writer import unconfirmed
 
 url, patience, count = sys.argv[1:]
 if patience != "default":
-    unconfirmed.EXIT_SECONDS = unconfirmed.SIGTERM_SECONDS = unconfirmed._LEAST_SECONDS = 0.2
+    unconfirmed.EXIT_SECONDS = unconfirmed.SIGTERM_SECONDS = 0.3
+    unconfirmed._RESERVE_SECONDS = 0.1
 
 def write(*_):
     for number in range(int(count)):
@@ -69,7 +70,7 @@ def healthy(request):
 
 
 def absent(request):
-    return "reset" if is_append(request) else None
+    return "reset" if is_append(request) or "stream-closed" in request.headers else None
 
 
 def refusing(request):
@@ -108,6 +109,43 @@ def test_a_signal_without_a_handler_kills_the_main_process_at_once(end):
     result, messages = end("begin(); write(); signal.raise_signal(signal.SIGTERM)", absent)
     assert (result.returncode, messages) == (KILLED, [])
     assert "not confirmed" not in result.stderr
+
+
+def test_ctrl_c_ends_a_program_by_its_signal_despite_a_loss(end):
+    main = """signal.signal(signal.SIGINT, signal.default_int_handler)
+    begin(); write(); signal.raise_signal(signal.SIGINT)"""
+    result, _ = end(main, absent)
+    assert result.returncode == -signal.SIGINT
+    assert "not confirmed: 3" in result.stderr
+
+
+def test_all_waits_of_exit_handlers_share_one_limit(end):
+    main = """begin(); write(); atexit.register(writer.close); atexit.register(fail_in_block)
+    for _ in range(500): atexit.register(writer.flush)"""
+    definitions = """
+def fail_in_block():
+    with writer: raise KeyError
+"""
+    result, _ = end(main, absent, definitions)
+    assert result.returncode == 1
+    assert "not confirmed: 3" in result.stderr
+
+
+def test_the_limit_of_the_exit_spares_a_thread_that_outlives_the_main_thread(end):
+    definitions = """
+def work():
+    threading.main_thread().join(); write(); writer.flush(); print("stored")
+"""
+    main = "unconfirmed.EXIT_SECONDS = 0; begin(); threading.Thread(target=work).start()"
+    assert end(main, healthy, definitions)[0].stdout == "stored\n"
+
+
+def test_a_close_that_is_not_confirmed_is_logged(end):
+    main = """begin()
+    try: writer.close(timeout=0)
+    except TimeoutError: pass"""
+    result, _ = end(main, absent)
+    assert (result.returncode, result.stderr.count("The stream may still be open")) == (0, 1)
 
 
 def test_a_loss_skips_no_exit_handler_and_no_open_file(end, tmp_path):
@@ -153,7 +191,7 @@ def test_a_writer_that_an_exit_handler_opens_stores_its_queue(end):
     assert (result.returncode, messages) == (0, [0, 1, 2]), result.stderr
 
 
-@pytest.mark.parametrize("call, status", [("detach()", 0), ("append(3)", 1)])
+@pytest.mark.parametrize("call, status", [("detach()", 0), ("close()", 0), ("append(3)", 1)])
 def test_a_call_in_del_does_not_hang_the_exit(end, call, status):
     definitions = f"""
 class Owner:
@@ -164,6 +202,7 @@ class Owner:
     main = "owner = Owner(); writer = owner.writer = open_writer(url); write()"
     result, messages = end(main, healthy, definitions)
     assert (result.returncode, result.stdout, messages) == (status, "destroyed\n", [0, 1, 2])
+    assert "WouldBlock" not in result.stderr
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
@@ -180,7 +219,7 @@ def child():
     assert (result.stdout, messages) == (("0\n", [1]) if fault is healthy else ("1\n", []))
 
 
-@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"] if LONG else ["fork", "spawn"])
 def test_a_pool_stores_what_it_appends_to_the_writer_of_a_module(end, method):
     main = f"with multiprocessing.get_context({method!r}).Pool(1) as pool: pool.apply(write)"
     result, messages = end(main, healthy, "begin()")
@@ -201,28 +240,80 @@ def child():
     assert end(TERMINATED, healthy, definitions)[0].stdout == "7\n"
 
 
-@pytest.mark.parametrize("library", ["CDLL", "PyDLL"] if LONG else ["CDLL"])
-def test_a_child_in_native_code_dies_at_sigterm(end, library):
-    # With `PyDLL`, the call keeps the global interpreter lock.
-    definitions = f"""
-def child():
-    import ctypes
+# With `PyDLL`, the call keeps the global interpreter lock.
+NATIVE = """
+import ctypes
+def block_in(library):
     lock = ctypes.create_string_buffer(256)
-    native = ctypes.{library}(None)
-    begin(); native.pthread_mutex_init(lock, None); native.pthread_mutex_lock(lock); is_busy.set()
+    native = library(None)
+    native.pthread_mutex_init(lock, None); native.pthread_mutex_lock(lock); is_busy.set()
     native.pthread_mutex_lock(lock)
 """
+
+
+@pytest.mark.parametrize("library", ["CDLL", "PyDLL"] if LONG else ["CDLL"])
+def test_a_child_in_native_code_dies_at_sigterm(end, library):
+    definitions = f"""{NATIVE}
+def child():
+    begin(); write(); block_in(ctypes.{library})
+"""
     expected = KILLED if library == "CDLL" else -signal.SIGALRM
-    assert end(TERMINATED, healthy, definitions)[0].stdout == f"{expected}\n"
+    assert end(TERMINATED, absent, definitions)[0].stdout == f"{expected}\n"
+
+
+def test_a_child_with_nothing_to_store_has_the_default_action_of_sigterm(end):
+    definitions = f"""{NATIVE}
+def child():
+    signal.signal(signal.SIGALRM, print)
+    begin(); write(); writer.flush(); block_in(ctypes.PyDLL)
+"""
+    assert end(TERMINATED, healthy, definitions)[0].stdout == f"{KILLED}\n"
+
+
+def test_a_child_keeps_a_handler_that_it_installs_while_messages_wait(end):
+    definitions = """
+def child():
+    begin(); write(); signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
+    writer.flush(); is_busy.set(); time.sleep(100)
+"""
+    assert end(TERMINATED, healthy, definitions)[0].stdout == "7\n"
+
+
+def test_a_pool_stores_its_queue_after_a_temporary_handler_of_sigterm(end):
+    definitions = """
+def task():
+    begin(); writer.append(0); writer.flush()
+    signal.signal(signal.SIGTERM, signal.signal(signal.SIGTERM, print))
+    writer.append(1); time.sleep(0.03); writer.append(2)
+"""
+    main = "with multiprocessing.get_context('fork').Pool(1) as pool: pool.apply(task)"
+    assert end(main, healthy, definitions)[1] == [0, 1, 2]
+
+
+@pytest.mark.parametrize("call", ["writer.append(2)", "writer.close()", "begin(); write()"])
+def test_a_terminated_child_stores_only_what_it_had_queued(end, server, name, call):
+    def slow(request):
+        time.sleep(1 if b"slowly" in request.body else 0)
+
+    definitions = f"""
+def child():
+    begin(); writer.append(1); writer.flush(); open_writer(url + "-other").append("slowly")
+    signal.raise_signal(signal.SIGTERM); time.sleep(0.3)
+    {call}; print("returned", flush=True)
+"""
+    main = """process = multiprocessing.get_context("fork").Process(target=child)
+    process.start(); process.join(); print(process.exitcode)"""
+    assert end(main, slow, definitions)[0].stdout == f"{KILLED}\n"
+    assert stored(f"{server.url}/{name}") == ([1], False)
 
 
 def test_the_end_of_a_grandchild_does_not_end_the_child(end):
     definitions = """
 def child():
-    begin()
+    begin(); write()
     grandchild = multiprocessing.get_context("fork").Process(target=time.sleep, args=(100,))
     grandchild.start(); grandchild.terminate(); grandchild.join(); print(grandchild.exitcode)
-    write(); writer.flush()
+    writer.flush()
 """
     main = """process = multiprocessing.get_context("fork").Process(target=child)
     process.start(); process.join(); print(process.exitcode)"""

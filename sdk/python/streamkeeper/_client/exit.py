@@ -44,13 +44,14 @@ class _Status:
 
     def __init__(self) -> None:
         self.has_failed = False
+        self.is_interrupted = False
         self._exit = os._exit
 
     def __call__(self, _encoding: str) -> None:
         return None
 
     def exit_if_failed(self) -> None:
-        if self.has_failed:
+        if self.has_failed and not self.is_interrupted:
             self._exit(1)
 
     __del__ = exit_if_failed
@@ -111,8 +112,16 @@ def after_exit_handlers(handler: Callable[[], None], failures: Container[object]
 
 
 def fail_exit() -> None:
-    """Makes 1 the status of the program's orderly end."""
+    """Makes 1 the status of the program's orderly end, unless Ctrl-C has caused that. Python does
+    not reveal the argument of `sys.exit`, so that is replaced, too.
+    """
     _status.has_failed = True
+
+
+def is_exit_handler() -> bool:
+    """Whether the caller runs in the main thread after its end."""
+    main = threading.main_thread()
+    return threading.get_ident() == main.ident and not main.is_alive()
 
 
 def is_multiprocessing_child() -> bool:
@@ -187,6 +196,9 @@ def _end_with(handler: Callable[[], None]) -> None:
         if _is_forked_child():
             _status.exit_if_failed()
         else:
+            # Python then kills itself with SIGINT, unless it has shown a prompt.
+            uncaught = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
+            _status.is_interrupted = isinstance(uncaught, KeyboardInterrupt)
             codecs.register(_status)
             _status = cast(_Status, weakref.proxy(_status))
 

@@ -1,103 +1,143 @@
 """Delays the default action of SIGTERM, by which a pool of `multiprocessing` ends its children.
 
-A handler in Python would not run while the main thread is in native code, so the process might
-never die. Two handlers in C therefore take the signal:
+It does so only while there is unfinished work. A handler in Python would not run while the main
+thread is in native code, so the process might never die. Two handlers in C therefore take the
+signal:
 
 1. That of `faulthandler` writes to a pipe. This wakes a thread, which does the last work and then
    lets the signal kill the process.
 2. It also calls the previous handler, which is the C function `alarm`. The argument of a handler is
    the signal's number, so SIGALRM kills the process 15 s later, even if native code keeps the
-   global interpreter lock from that thread.
+   global interpreter lock from that thread. That fails if the program handles SIGALRM.
 
 For the module `signal`, the action remains the default, and the program can replace it as usual.
+Nothing here waits for a lock, because the caller may be interrupted by a signal handler.
 """
 
 from __future__ import annotations
 
 import faulthandler
-import functools
 import os
 import signal
 import threading
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from contextlib import suppress
+from typing import Any
 
 from .threads import start_thread
 
 SIGTERM_SECONDS = signal.SIGTERM - 2.0
 """The time that the last work may wait, so that it can still report before the alarm."""
 
-_DEFAULT = None
-"""`SIG_DFL` as a pointer of ctypes."""
+has_arrived = False
+"""Whether the process only lives for its last work."""
 
-
-class _Native(NamedTuple):
-    get_handler: Callable[[int], int | None]
-    set_handler: Callable[[int, Any], object]
-    alarm: Any
-
-
-class _Installed(NamedTuple):
-    handler: int | None
-    pipe: tuple[int, int]
-
-
-_installed: _Installed | None = None
+_trap: _Trap | None = None
+_owners: set[object] = set()
+"""Those who have unfinished work."""
 _forking = threading.local()
 
 
-@functools.cache
-def _native() -> _Native | None:
-    """`None` on Windows, which ends a child without a signal, and in a Python without ctypes."""
-    if os.name != "posix":
-        return None
-    try:
+def before_sigterm(work: Callable[[], object]) -> None:
+    """Sets the last work of this process, which runs in another thread. Without it, `delay` does
+    nothing. That is also so on Windows, which ends a child without a signal, and without ctypes.
+    """
+    global _trap
+    if not _trap and os.name == "posix":
+        with suppress(ImportError, AttributeError, OSError):
+            _trap = _Trap(work)
+
+
+def delay(owner: object) -> None:
+    """Intercepts the signal until `release`, if its action is now the default."""
+    if _trap:
+        _owners.add(owner)
+        _trap.arm()
+
+
+def release(owner: object) -> None:
+    _owners.discard(owner)
+    if _trap and not _owners:
+        _trap.disarm()
+        # Another thread may have called `delay` meanwhile.
+        if _owners:
+            _trap.arm()
+
+
+class _Trap:
+    """An action is a `struct sigaction`. Its first member is the handler, and zeros are the
+    default.
+    """
+
+    def __init__(self, work: Callable[[], object]) -> None:
         import ctypes
 
-        pointer = ctypes.c_void_p
-        getter = ctypes.PYFUNCTYPE(pointer, ctypes.c_int)
-        setter = ctypes.PYFUNCTYPE(pointer, ctypes.c_int, pointer)
-        return _Native(
-            getter(("PyOS_getsig", ctypes.pythonapi)),
-            setter(("PyOS_setsig", ctypes.pythonapi)),
-            ctypes.CDLL(None).alarm,
-        )
-    except (ImportError, AttributeError, OSError):
-        return None
+        libc = ctypes.PyDLL(None)
+        self._sigaction = libc.sigaction
+        self._action = ctypes.c_void_p * 32
+        self._default = self._action()
+        self._alarm = self._action(ctypes.cast(libc.alarm, ctypes.c_void_p))
+        self._armed = self._action()
+        self._pipe: tuple[int, ...] = ()
+        self._first_use = threading.Lock()
+        self._work = work
 
+    def arm(self) -> None:
+        if self._armed[0]:
+            self._replace(self._default, self._armed)
+        elif not self._swap(None)[0] and self._first_use.acquire(False):
+            # Python 3.12 starts no thread in an exit handler.
+            with suppress(RuntimeError, OSError):
+                self._install()
 
-def before_sigterm(work: Callable[[], object]) -> None:
-    """Calls the function in another thread before SIGTERM kills the process. Does nothing unless
-    that is the signal's current action. A process has one such function.
-    """
-    global _installed
-    native = _native()
-    if not native or native.get_handler(signal.SIGTERM) is not _DEFAULT:
-        return
-    pipe = _installed.pipe if _installed else os.pipe()
-    if not _installed:
-        os.set_blocking(pipe[1], False)
-        start_thread(lambda: _await_signal(native, pipe[0], work))
-    faulthandler.unregister(signal.SIGTERM)
-    native.set_handler(signal.SIGTERM, native.alarm)
-    faulthandler.register(signal.SIGTERM, pipe[1], all_threads=False, chain=True)
-    _installed = _Installed(native.get_handler(signal.SIGTERM), pipe)
+    def disarm(self) -> None:
+        self._replace(self._armed, self._default)
 
+    def remove(self) -> None:
+        self.disarm()
+        if self._armed[0]:
+            current = self._swap(None)
+            faulthandler.unregister(signal.SIGTERM)
+            self._swap(current)
+        for end in self._pipe:
+            os.close(end)
 
-def _await_signal(native: _Native, pipe: int, work: Callable[[], object]) -> None:
-    os.read(pipe, 1)
-    try:
-        work()
-    finally:
-        # The handler of `faulthandler` installs itself again when it ends, which may be only now.
-        while True:
-            native.set_handler(signal.SIGTERM, _DEFAULT)
-            os.kill(os.getpid(), signal.SIGTERM)
+    def _install(self) -> None:
+        self._pipe = os.pipe()
+        os.set_blocking(self._pipe[1], False)
+        start_thread(self._await_signal)
+        faulthandler.unregister(signal.SIGTERM)
+        self._swap(self._alarm)
+        faulthandler.register(signal.SIGTERM, self._pipe[1], all_threads=False, chain=True)
+        self._armed = self._swap(None)
+
+    def _await_signal(self) -> None:
+        global has_arrived
+        os.read(self._pipe[0], 1)
+        has_arrived = True
+        try:
+            self._work()
+        finally:
+            # `faulthandler` installs its handler again when that ends, which may be only now.
+            while True:
+                self._swap(self._default)
+                os.kill(os.getpid(), signal.SIGTERM)
+
+    def _replace(self, old: Any, new: Any) -> None:
+        """Keeps any other action, even one that the program sets at this moment."""
+        if self._swap(None)[0] == old[0] and (previous := self._swap(new))[0] != old[0]:
+            self._swap(previous)
+
+    def _swap(self, action: Any) -> Any:
+        """Returns the previous action. `None` changes nothing."""
+        previous = self._action()
+        self._sigaction(signal.SIGTERM, action, previous)
+        return previous
 
 
 def _block_signal() -> None:
     """Until a new child has its own action, its SIGTERM would reach the parent's pipe."""
-    if _installed:
+    if _trap:
         _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 
 
@@ -106,19 +146,16 @@ def _restore_mask() -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
-def _uninstall() -> None:
-    global _installed
-    if _installed and (native := _native()):
-        current = native.get_handler(signal.SIGTERM)
-        faulthandler.unregister(signal.SIGTERM)
-        native.set_handler(signal.SIGTERM, _DEFAULT if current == _installed.handler else current)
-        for end in _installed.pipe:
-            os.close(end)
-        _installed = None
+def _forget_parent() -> None:
+    global _trap, has_arrived
+    if _trap:
+        _trap.remove()
+    _trap, has_arrived = None, False
+    _owners.clear()
     _restore_mask()
 
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(
-        before=_block_signal, after_in_parent=_restore_mask, after_in_child=_uninstall
+        before=_block_signal, after_in_parent=_restore_mask, after_in_child=_forget_parent
     )

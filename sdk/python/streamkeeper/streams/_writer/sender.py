@@ -10,6 +10,7 @@ from _thread import RLock
 from collections.abc import Callable
 from weakref import WeakSet
 
+from ..._client import sigterm
 from ..._client.batcher import Result, batcher
 from ..._client.credentials import Target
 from ..._client.exit import fail_exit
@@ -82,7 +83,6 @@ class Sender(Producer):
         self._claim = claim
         self._has_notes = claim.kind == "claimed" and claim.stored is not None
         self._to_skip = (claim.stored or 0) if self._settings.replay else 0
-        self._capacity = _BUFFER_BYTES
         self.stored = 0
         self.offset = claim.offset
         self._answered_at = time.time()
@@ -128,7 +128,7 @@ class Sender(Producer):
 
     @property
     def is_full(self) -> bool:
-        return self._queue.size + len(self._append.body) > self._capacity
+        return self._queue.size + len(self._append.body) > _BUFFER_BYTES or sigterm.has_arrived
 
     @property
     def is_settled(self) -> bool:
@@ -140,7 +140,12 @@ class Sender(Producer):
         return self._wants_close and not self._is_closed
 
     def add(self, data: bytes) -> bool:
-        """Queues an encoded message. Returns whether the caller must wait for `ready`."""
+        """Queues an encoded message. Returns whether the caller must wait for `ready`.
+
+        After SIGTERM, the message is dropped, and that wait lasts until the process dies.
+        """
+        if sigterm.has_arrived:
+            return True
         with self._lock:
             if self._error or self._is_ended or sys.is_finalizing():
                 self.check_open()
@@ -155,9 +160,16 @@ class Sender(Producer):
                 self._unsent += 1
                 return False
             self._queue.push(data)
+        if len(self._queue.messages) <= 1:
+            self._delay_sigterm()
         if self._is_idle:
             self._wake()
         return self.is_full
+
+    def _delay_sigterm(self) -> None:
+        """Runs in any thread."""
+        if not self.is_fenced:
+            sigterm.delay(self)
 
     def _wake(self) -> None:
         """Runs in any thread."""
@@ -177,14 +189,10 @@ class Sender(Producer):
             if is_first:
                 self.is_detached = not closes
             self._is_ended = True
-        if closes and not self.is_detached and not self._error:
+        if closes and not (self.is_detached or self._error or sigterm.has_arrived):
             self._wants_close = True
             self._wake()
         return is_first
-
-    def block_appends(self) -> None:
-        """Makes each further `append` wait for ever, because the process is about to die."""
-        self._capacity = -1
 
     def disown(self) -> None:
         """Ends the copy in the child of a fork. Its messages are those of the parent."""
@@ -249,6 +257,11 @@ class Sender(Producer):
             error = self._error or self._own_error("closed", "the program ends")
             logger.error("%s. Messages that are not confirmed: %d", error, added - self.stored)
 
+    def report_open_stream(self) -> None:
+        if self._is_closing and not self._error and self.added == self.stored:
+            error = self._own_error("closed", "the program ends")
+            logger.error("%s. The stream may still be open", error)
+
     async def ready(self) -> None:
         """Waits until the buffer has room, or the writer has failed."""
         await self._until(lambda: not self.is_full)
@@ -258,10 +271,16 @@ class Sender(Producer):
         added = self.added
         await self._until(lambda: self.stored >= added)
 
-    async def finish(self, added: int | None = None) -> None:
-        """As `flush`, or for the first messages only. It also waits for a close that has begun."""
-        goal = self.added if added is None else added
-        await self._until(lambda: self.stored >= goal and not self._is_closing)
+    async def finish(self) -> None:
+        """As `flush`, but also waits for a close. After SIGTERM, which prevents a close, it never
+        returns.
+        """
+        await self.drain(self.added)
+        await self._until(lambda: not sigterm.has_arrived)
+
+    async def drain(self, added: int) -> None:
+        """Waits for the first messages, and for a close that has begun."""
+        await self._until(lambda: self.stored >= added and not self._is_closing)
 
     def _own_error(self, code: StreamErrorCode, message: str) -> StreamError:
         return self._link.error(Failure(code, message))
@@ -284,9 +303,13 @@ class Sender(Producer):
     def _resume(self) -> None:
         if self._is_sending or self._error:
             return
-        # In this order, either `add` sees the flag, or the test sees the message.
+        if not self._queue.messages:
+            sigterm.release(self)
+        # In this order, either `add` sees these changes, or the test sees the message.
         self._is_idle = True
-        if not self._queue.messages and not self._is_closing:
+        if self._queue.messages:
+            self._delay_sigterm()
+        elif not self._is_closing:
             return
         self._is_idle = False
         self._is_sending = True
@@ -437,4 +460,8 @@ class Sender(Producer):
         self._dropped += len(self._queue.take(sys.maxsize))
         self._progress.notify()
         # The application may never call the writer again.
-        self._loop.call_later(_PATIENCE_SECONDS, lambda: self.report_loss(self.added))
+        self._loop.call_later(_PATIENCE_SECONDS, self._report_failure)
+
+    def _report_failure(self) -> None:
+        self.report_loss(self.added)
+        sigterm.release(self)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from contextlib import suppress
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from weakref import ref
 
 from ..._client.exit import (
@@ -20,14 +21,17 @@ from ..._client.sigterm import SIGTERM_SECONDS, before_sigterm
 from ..._client.threads import finish_serial_calls
 from .sender import Sender, raised_losses
 
-_LEAST_SECONDS = 2.0
-"""The time for the messages of exit handlers, if an outage has used up `EXIT_SECONDS`."""
+_RESERVE_SECONDS = 1.0
+"""All waits of the exit share `EXIT_SECONDS`: the one after the main thread, those of exit
+handlers, and the last one. Each kind leaves this much for each later one, which may wait for a
+healthy server.
+"""
 
 _senders: set[ref[Sender]] = set()
 """The background loop refers to those that have work, or an error to report."""
 
 _waited = 0.0
-"""The part of `EXIT_SECONDS` that has passed when the main thread ended."""
+"""The part of `EXIT_SECONDS` that is used up."""
 
 
 def watch(sender: Sender) -> None:
@@ -45,16 +49,27 @@ def _living() -> list[Sender]:
     return [sender for each in _senders.copy() if (sender := each())]
 
 
+@asynccontextmanager
+async def exit_limit(reserves: int = 1) -> AsyncIterator[None]:
+    """Limits a wait of the exit, by default that of an exit handler. Such waits may overlap."""
+    global _waited
+    origin = time.monotonic() - _waited
+    end = EXIT_SECONDS - reserves * _RESERVE_SECONDS
+    try:
+        async with asyncio.timeout(end - _waited):
+            yield
+    finally:
+        _waited = max(_waited, min(time.monotonic() - origin, end))
+
+
 def _after_main_thread() -> None:
     """Exit handlers may remove what the writers need, such as the source of their credentials."""
     global _waited
-    began = time.monotonic()
-    # After Ctrl-C, the user wants no second wait.
-    _waited = EXIT_SECONDS
-    # An exception would also skip the wait for the program's threads.
-    with suppress(KeyboardInterrupt):
-        call(_store(EXIT_SECONDS))
-        _waited = time.monotonic() - began
+    try:
+        call(_store(exit_limit(reserves=2)))
+    except KeyboardInterrupt:
+        # The user wants no second wait. An exception would skip the wait for the program's threads.
+        _waited = EXIT_SECONDS - 2 * _RESERVE_SECONDS
     finish_serial_calls()
 
 
@@ -63,7 +78,7 @@ def _after_program() -> None:
     is_stored = False
     try:
         finish_serial_calls()
-        is_stored = call(_store(max(EXIT_SECONDS - _waited, _LEAST_SECONDS)))
+        is_stored = call(_store(exit_limit(reserves=0), is_last=True))
     finally:
         if not is_stored and any(sender.has_unknown_loss for sender in _living()):
             fail_exit()
@@ -71,29 +86,34 @@ def _after_program() -> None:
 
 
 def _before_termination() -> None:
-    for sender in _living():
-        sender.block_appends()
-    call(_store(SIGTERM_SECONDS))
+    async def store() -> None:
+        await _store(asyncio.timeout(SIGTERM_SECONDS), is_last=True)
+
+    call(store())
     finish_serial_calls()
 
 
-async def _store(seconds: float) -> bool:
+async def _store(limit: AbstractAsyncContextManager[object], *, is_last: bool = False) -> bool:
     """Waits for the messages that are queued now, and logs those that remain. Returns whether the
     application knows the fate of all. Daemon threads may add more until the process ends.
     """
     goals = {sender: sender.added for sender in _living() if not sender.is_fenced}
     try:
         with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
+            async with limit:
                 for sender, added in goals.items():
-                    await sender.finish(added)
+                    await sender.drain(added)
     finally:
         for sender, added in goals.items():
             sender.report_loss(added)
+            if is_last:
+                sender.report_open_stream()
     return not any(each.has_unknown_loss and each.stored < added for each, added in goals.items())
 
 
 def _disown() -> None:
+    global _waited
+    _waited = 0.0
     for sender in _living():
         sender.disown()
 

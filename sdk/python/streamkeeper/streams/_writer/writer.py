@@ -8,8 +8,10 @@ import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
+from contextlib import nullcontext, suppress
 from typing import Any, TypeVar
 
+from ..._client.exit import is_exit_handler
 from ..._client.failure import Failure
 from ..._client.loop import background, call, can_wait, run_in, running_loop
 from .._types import Status
@@ -17,7 +19,7 @@ from .claim import Claim, Claimant, Settings
 from .link import Link
 from .pace import is_loop_overdue
 from .sender import Sender
-from .unconfirmed import watch
+from .unconfirmed import exit_limit, watch
 
 T = TypeVar("T")
 
@@ -137,10 +139,13 @@ class Writer:
     A background thread sends the messages. Threads may share a writer. In the child of a fork, a
     writer without a name continues with an empty queue and a `count` of 0; one with a name fails.
 
-    At an orderly end of the program, the messages that wait have 25 s. If some are not stored, and
-    no call has raised the error, the logger `streamkeeper` reports their number, and the exit
-    status is 1. A signal that kills the process loses the queue. Only a child of `multiprocessing`
-    first stores it at SIGTERM, and dies within 15 s.
+    At an orderly end of the program, the queue and the calls of exit handlers have 25 s together.
+    If messages remain, the logger `streamkeeper` reports their number, and the exit status is 1,
+    except after Ctrl-C. Neither happens once a call has raised the writer's error, even in a thread
+    or future where nobody catches it.
+
+    A signal that kills the process loses the queue. Only a child of `multiprocessing` first stores
+    it at SIGTERM, for up to 15 s. Its code runs on meanwhile, but can neither append nor close.
 
     The end of a `with` block calls `close`, unless you have called `detach` or passed
     `close=False`. An exception calls `detach`. After `KeyboardInterrupt`, `SystemExit`, a
@@ -228,13 +233,15 @@ class Writer:
             self._wait(sender.finish, None)
         else:
             # A failure is logged, so that it does not hide the block's exception.
-            call(sender.flush())
+            with suppress(TimeoutError):
+                call(self._limits.within(None, sender.flush))
 
     async def __aenter__(self) -> AsyncWriter:
         if self._opened:
             _adopt(self._opened)
         self._link.functions.caller_loop = asyncio.get_running_loop()
-        return AsyncWriter(self, self._opened or await run_in(background(), self._open()))
+        sender = self._opened or await run_in(background(), self._limits.within(None, self._open))
+        return AsyncWriter(self, sender)
 
     async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
         await AsyncWriter(self, self._sender()).__aexit__(_, error, __)
@@ -269,8 +276,7 @@ class Writer:
 
     def _wait(self, work: _Wait, deadline: float | None) -> None:
         sender = self._sender()
-        sender.check()
-        if can_wait() or not sender.is_settled:
+        if _must_wait(sender):
             call(self._limits.within(deadline, work))
         sender.check()
 
@@ -279,7 +285,7 @@ class Writer:
         is_first = sender.end(closes=self._settings.close and error is None)
         if self._limits.was_reached and (isinstance(error, TimeoutError) or not is_first):
             return False
-        return error is None or (isinstance(error, Exception) and sender.may_store)
+        return error is None or (isinstance(error, Exception) and sender.may_store and can_wait())
 
 
 class AsyncWriter:
@@ -342,7 +348,8 @@ class AsyncWriter:
         if error is None:
             await self._wait(sender.finish, None)
         else:
-            await run_in(background(), sender.flush())
+            with suppress(TimeoutError):
+                await run_in(background(), self._limits.within(None, sender.flush))
 
     def _sender(self) -> Sender:
         sender = self._opened
@@ -376,8 +383,7 @@ class AsyncWriter:
 
     async def _wait(self, work: _Wait, deadline: float | None) -> None:
         sender = self._sender()
-        sender.check()
-        if can_wait() or not sender.is_settled:
+        if _must_wait(sender):
             await run_in(background(), self._limits.within(deadline, work))
         sender.check()
 
@@ -388,15 +394,35 @@ class _Limits:
     def __init__(self) -> None:
         self.was_reached = False
 
-    async def within(self, deadline: float | None, work: Callable[[], Awaitable[T]]) -> T:
-        if deadline is None:
+    def within(
+        self, deadline: float | None, work: Callable[[], Awaitable[T]]
+    ) -> Coroutine[Any, Any, T]:
+        """Call it in the application's thread, because an exit handler always has a limit."""
+        return self._within(deadline, work, is_exit_handler())
+
+    async def _within(
+        self, deadline: float | None, work: Callable[[], Awaitable[T]], is_exiting: bool
+    ) -> T:
+        if deadline is None and not is_exiting:
             return await work()
+        own = asyncio.timeout(None if deadline is None else deadline - time.monotonic())
         try:
-            async with asyncio.timeout(deadline - time.monotonic()):
+            async with exit_limit() if is_exiting else nullcontext(), own:
                 return await work()
         except TimeoutError:
             self.was_reached = True
-            raise TimeoutError("the writer's server has not answered within `timeout`") from None
+            limit = "within `timeout`" if own.expired() else "before the program ends"
+            raise TimeoutError(f"the writer's server has not answered {limit}") from None
+
+
+def _must_wait(sender: Sender) -> bool:
+    """Raises the writer's error, or another one if the wait would never end."""
+    sender.check()
+    if can_wait():
+        return True
+    if sender.is_settled:
+        return False
+    raise RuntimeError("a writer cannot wait in `__del__`: end it earlier, as in a `with` block")
 
 
 def _deadline(timeout: float | None) -> float | None:
