@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import sys
+import threading
 import time
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from streamkeeper.streams import Skipped, StreamError, Subscription, work
 
 given = json.loads(sys.argv[2])
 base = given["url"].partition("/__ds/")[0]
+printing = threading.Lock()
 
 
 class Aborted(BaseException):
@@ -24,7 +26,9 @@ ABORTS = (Aborted, SystemExit, asyncio.CancelledError)
 
 
 def show(type, **members):
-    os.write(1, json.dumps({"type": type, **members}).encode() + b"\n")
+    with printing:
+        sys.stdout.write(json.dumps({"type": type, **members}) + "\n")
+        sys.stdout.flush()
 
 
 class Plain:
