@@ -38,6 +38,8 @@ if __name__ == "__main__":
 
 KILLED = -signal.SIGTERM
 
+START_METHODS = ["fork", "spawn", "forkserver"] if LONG else ["fork", "spawn"]
+
 # The program, and its status with a healthy server and with any other.
 ENDINGS = {
     "return": ("begin(); write()", 0, 1),
@@ -205,7 +207,7 @@ class Owner:
     assert "WouldBlock" not in result.stderr
 
 
-@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+@pytest.mark.parametrize("method", START_METHODS)
 @pytest.mark.parametrize("fault", [healthy, refusing] if LONG else [refusing])
 def test_the_status_of_a_child_process_reports_what_its_last_thread_loses(end, method, fault):
     definitions = """
@@ -219,7 +221,7 @@ def child():
     assert (result.stdout, messages) == (("0\n", [1]) if fault is healthy else ("1\n", []))
 
 
-@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"] if LONG else ["fork", "spawn"])
+@pytest.mark.parametrize("method", START_METHODS)
 def test_a_pool_stores_what_it_appends_to_the_writer_of_a_module(end, method):
     main = f"with multiprocessing.get_context({method!r}).Pool(1) as pool: pool.apply(write)"
     result, messages = end(main, healthy, "begin()")

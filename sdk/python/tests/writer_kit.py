@@ -14,7 +14,8 @@ ENVIRONMENT = {**os.environ, "PYTHONPATH": str(HERE.parent)}
 
 
 def stored(url):
-    response = httpx.get(f"{url}?page-size=all")
+    # Loading the certificates would take longer than the request.
+    response = httpx.get(f"{url}?page-size=all", verify=False)
     return response.json(), "stream-closed" in response.headers
 
 

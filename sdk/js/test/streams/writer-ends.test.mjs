@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { after, test } from "node:test"
-import { Program, newFolder, proxy } from "../kit/index.mjs"
+import { IS_LONG, Program, newFolder, proxy } from "../kit/index.mjs"
 
 const server = await Program.server().start()
 const folder = newFolder()
@@ -77,6 +77,17 @@ const ENDS = {
   ],
 }
 
+/** One end of each kind. */
+const PLAIN = new Set([
+  "a return",
+  "an exception",
+  "an exit call",
+  "an exit handler from before the opening",
+  "a pool whose thread returns",
+  "a fork that disconnects",
+  "a signal",
+])
+
 /** What each server does with an append. An absent one returns only for a program that waits. */
 const SERVERS = {
   "a healthy": () => false,
@@ -110,6 +121,8 @@ function run(url, code) {
 
 for (const [end, [code, ...outcomes]] of Object.entries(ENDS)) {
   for (const [column, [kind, answer]] of Object.entries(SERVERS).entries()) {
+    // A short run skips a server that makes no difference.
+    if (!IS_LONG && outcomes.indexOf(outcomes[column]) < column && !PLAIN.has(end)) continue
     test(`${end}, with ${kind} server`, async (context) => {
       const expected = outcomes[column]
       const state = { attempts: 0, isAwaited: expected === STORED }
