@@ -121,10 +121,13 @@ impl Link {
         self.confirmations.extend(confirmations);
     }
 
-    pub(super) fn note_success(&mut self) {
+    pub(super) fn note_success(&mut self, request: &Request) {
         self.has_connected = true;
         self.timeouts = 0;
-        self.pauses.reset();
+        // A draining server answers at once, and refuses only the requests that wait.
+        if request.wait || !request.results.is_empty() {
+            self.pauses.reset();
+        }
     }
 
     /// Begins the pause after a request without a response.

@@ -184,7 +184,7 @@ impl Run {
             self.ask(confirmations);
             return Ok(());
         };
-        self.link.note_success();
+        self.link.note_success(&request);
         for question in confirmations.into_iter().filter(|it| self.holds.is_valid(it.fence)) {
             // The handler may have stopped waiting.
             let _ = question.confirmed.send(());
