@@ -167,6 +167,29 @@ def test_an_error_that_the_program_handles_after_its_report_changes_no_status(en
     assert (result.returncode, result.stdout) == (0, "forbidden\n")
 
 
+def test_an_exit_handler_may_last_long_while_its_calls_succeed(end):
+    definitions = """
+def write_slowly():
+    unconfirmed.EXIT_SECONDS = 3
+    for number in range(30):
+        writer.append(number)
+        writer.flush()
+"""
+    result, messages = end("begin(); atexit.register(write_slowly)", healthy, definitions)
+    assert (result.returncode, messages) == (0, list(range(30))), result.stderr
+
+
+def test_an_exit_handler_that_the_limit_has_cut_off_is_a_failure(end):
+    definitions = """
+def write_late():
+    unconfirmed.EXIT_SECONDS, unconfirmed._RESERVE_SECONDS = 20.01, 20
+    write()
+    writer.flush()
+"""
+    result, messages = end("begin(); atexit.register(write_late)", healthy, definitions)
+    assert (result.returncode, messages) == (1, [0, 1, 2]), result.stderr
+
+
 def test_an_error_that_ends_an_exit_handler_is_not_handled(end):
     result, _ = end("begin(); atexit.register(writer.close); writer.append(1)", refusing)
     assert result.returncode == 1

@@ -26,7 +26,7 @@ import os
 import sys
 import threading
 import weakref
-from collections.abc import Callable, Container
+from collections.abc import Callable
 from contextlib import suppress
 from typing import cast
 
@@ -89,19 +89,19 @@ def at_exit(handler: Callable[[], None], *, again_after_threads: bool = False) -
         atexit.register(handler)
 
 
-def after_exit_handlers(handler: Callable[[], None], failures: Container[object]) -> None:
+def after_exit_handlers(handler: Callable[[], None], is_failure: Callable[[object], bool]) -> None:
     """Calls the handler after all threads and exit handlers, also those that were registered
     earlier. A process has one such handler.
 
-    Python ignores an exception of an exit handler or of `__del__`. If one of `failures` is ignored
-    while the program ends, the status is 1.
+    Python ignores an exception of an exit handler or of `__del__`. If a failure is ignored while
+    the program ends, the status is 1.
     """
     if not _is_new(handler):
         return
     has_handlers = sys.version_info >= (3, 13) or not _is_forked_child()
 
     def begin() -> None:
-        _fail_if_ignored(failures)
+        _fail_if_ignored(is_failure)
         if not has_handlers:
             threading.Thread(target=_end_after_threads, args=(handler,), daemon=False).start()
 
@@ -161,15 +161,13 @@ def _when_main_thread_ends(handler: Callable[[], None]) -> bool:
     return True
 
 
-def _fail_if_ignored(failures: Container[object]) -> None:
+def _fail_if_ignored(is_failure: Callable[[object], bool]) -> None:
     previous = sys.unraisablehook
 
     def hook(ignored: sys.UnraisableHookArgs) -> None:
         previous(ignored)
-        # The exception may be unhashable.
-        with suppress(TypeError):
-            if ignored.exc_value in failures:
-                fail_exit()
+        if is_failure(ignored.exc_value):
+            fail_exit()
 
     sys.unraisablehook = hook
 

@@ -19,10 +19,14 @@ from ..._client.exit import (
 from ..._client.loop import call
 from ..._client.sigterm import SIGTERM_SECONDS, before_sigterm
 from ..._client.threads import finish_serial_calls
+from .._errors import StreamError
 from .sender import Sender, raised_losses
 
+CUT_OFF = "the writer's server has not answered before the program ends"
+"""The message of the `TimeoutError` that ends a wait of an exit handler."""
+
 _RESERVE_SECONDS = 1.0
-"""All waits of the exit share `EXIT_SECONDS`: the one after the main thread, those of exit
+"""All failed waits of the exit share `EXIT_SECONDS`: the one after the main thread, those of exit
 handlers, and the last one. Each kind leaves this much for each later one, which may wait for a
 healthy server.
 """
@@ -39,10 +43,16 @@ def watch(sender: Sender) -> None:
     if sender.is_fenced:
         return
     at_exit(_after_main_thread)
-    after_exit_handlers(_after_program, raised_losses)
+    after_exit_handlers(_after_program, _reports_loss)
     # Nobody sees the status of a child that its pool ends. Any other process has crashed.
     if is_multiprocessing_child():
         before_sigterm(_before_termination)
+
+
+def _reports_loss(error: object) -> bool:
+    if type(error) is TimeoutError:
+        return error.args == (CUT_OFF,)
+    return isinstance(error, StreamError) and error in raised_losses
 
 
 def _living() -> list[Sender]:
@@ -58,8 +68,9 @@ async def exit_limit(reserves: int = 1) -> AsyncIterator[None]:
     try:
         async with asyncio.timeout(end - _waited):
             yield
-    finally:
+    except BaseException:
         _waited = max(_waited, min(time.monotonic() - origin, end))
+        raise
 
 
 def _after_main_thread() -> None:

@@ -19,7 +19,7 @@ from .claim import Claim, Claimant, Settings
 from .link import Link
 from .pace import is_loop_overdue
 from .sender import Sender
-from .unconfirmed import exit_limit, watch
+from .unconfirmed import CUT_OFF, exit_limit, watch
 
 T = TypeVar("T")
 
@@ -411,8 +411,8 @@ class _Limits:
                 return await work()
         except TimeoutError:
             self.was_reached = True
-            limit = "within `timeout`" if own.expired() else "before the program ends"
-            raise TimeoutError(f"the writer's server has not answered {limit}") from None
+            too_late = "the writer's server has not answered within `timeout`"
+            raise TimeoutError(too_late if own.expired() else CUT_OFF) from None
 
 
 def _must_wait(sender: Sender) -> bool:
