@@ -73,6 +73,17 @@ impl Tracker {
         self.compare(stream);
     }
 
+    /// Whether a report says that the linked incarnation has ended, without naming it. A lookup may
+    /// have overtaken such a report, so only another lookup can tell whether it is true.
+    pub fn is_doubtful(&self, stream: &StreamName, seen: &Seen) -> bool {
+        let reported = match seen {
+            Seen::At(Tail { life, .. }) | Seen::Gone(life) => Some(*life),
+            Seen::Absent => None,
+        };
+        let linked = self.state.links.get(stream).and_then(|link| link.life);
+        linked.is_some() && linked != reported
+    }
+
     /// Whether the tail of a stream is known.
     pub fn has_seen(&self, stream: &StreamName) -> bool {
         self.tails.contains_key(stream)

@@ -64,7 +64,7 @@ pub(crate) struct State {
     /// The actor's follower number for streams of other systems.
     pub(super) follower: u64,
     /// Whether to look up the tails of all streams again as soon as the actor is idle.
-    tails_outdated: bool,
+    pub(super) tails_outdated: bool,
     /// The time of the last warning that the subscription is full.
     pub(super) warned_at: Option<Timestamp>,
     pub(super) busy: Busy,

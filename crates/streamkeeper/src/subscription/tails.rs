@@ -85,7 +85,11 @@ impl State {
             if let Seen::Gone(incarnation) = seen {
                 ended.insert(incarnation);
             }
-            tracker.see(&stream, seen);
+            if tracker.is_doubtful(&stream, &seen) {
+                self.tails_outdated = true;
+            } else {
+                tracker.see(&stream, seen);
+            }
         }
         ended
     }

@@ -6,15 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
+use streamkeeper::protocol::stream::StreamId;
 use streamkeeper::protocol::subscription::{
-    HoldResult, MAX_LINKED_STREAMS, NewSubscription, Outcome, WorkRequest, WorkResponse,
+    HoldResult, MAX_LINKED_STREAMS, NewSubscription, Outcome, Seen, Tail, WorkRequest, WorkResponse,
 };
-use streamkeeper::{CreateRequest, WorkError};
+use streamkeeper::{CreateRequest, Timestamp, WorkError};
 use streamkeeper_testkit::until;
 use streamkeeper_testkit_embedded::faulty::Fault;
 use tokio::time::sleep;
+use uuid::Uuid;
 
-use crate::subscriptions::kit::{LEASE, SubscriptionSystem, TIMEOUT, subscription};
+use crate::subscriptions::kit::{LEASE, SubscriptionSystem, TIMEOUT, name, subscription};
 
 fn request(worker: &str, capacity: usize) -> WorkRequest {
     WorkRequest { worker: worker.to_owned(), capacity, ..WorkRequest::default() }
@@ -105,6 +107,20 @@ async fn only_pending_data_that_expires_during_a_downtime_is_reported() {
     sleep(LEASE).await;
     let [notice] = &work(&system, request("w", 9)).await.unwrap().granted[..] else { panic!() };
     assert_eq!((notice.stream.as_str(), notice.removed.unwrap().position()), ("e/pending", 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn overtaken_news_of_another_system_neither_ends_a_link_nor_moves_its_cursor() {
+    let system = SubscriptionSystem::new().await;
+    system.create("e/a", "1").await;
+    system.subscribe("s").await;
+    let life = StreamId::new(Uuid::from_u128(1));
+    let earlier = Tail { life, position: 9, epochs: None, appended_at: Timestamp::default() };
+    for seen in [Seen::Absent, Seen::At(earlier), Seen::Gone(life)] {
+        system.keeper.subscriptions().tell(&name("e/a"), seen, None);
+        assert_eq!(work(&system, request("w", 1)).await.unwrap().granted, []);
+        assert_eq!(system.cursors("s").await, [("e/a".to_owned(), 2)]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
