@@ -118,7 +118,7 @@ impl Fleet {
         let site = Site::start(SimEnv::new(seed), rng.random()).await;
         let network = Network::new(ledger.clone(), rng.random());
         network.connect(site.routes());
-        let is_single = seed % 4 != 0;
+        let is_single = !seed.is_multiple_of(4);
         Self {
             rng,
             ledger,
