@@ -139,6 +139,24 @@ test("a server without holds ends the worker, with the cure", async (context) =>
   await assert.rejects(work(url, Object), { code: "refused", message: /Upgrade/ })
 })
 
+test("a worker pauses longer each time that a draining server refuses to wait", async (context) => {
+  const url = await subscribe("draining")
+  const refusedAt = []
+  const front = await proxy(context, server, (request, response) => {
+    if (!JSON.parse(request.body).wait) return false
+    refusedAt.push(performance.now())
+    const headers = { "content-type": "application/problem+json" }
+    return response.writeHead(503, headers).end('{"code":"shutting_down"}')
+  })
+  const stop = new AbortController()
+  const options = { signal: stop.signal, onStatus() {} }
+  const running = work(url.replace(server.url, front.url), () => {}, options)
+  await eventually("five refusals", () => refusedAt.length >= 5)
+  stop.abort()
+  await running
+  assert.ok(refusedAt[4] - refusedAt[3] >= 390)
+})
+
 test("invalid arguments throw at once", () => {
   const url = `${base}/__ds/subscriptions/a`
   for (const [pattern, ...all] of [

@@ -103,7 +103,9 @@ export class Run {
     if (outcome) this.#timeouts = now - sentAt >= limitMs ? this.#timeouts + 1 : 0
     if (outcome && !(outcome instanceof Failure)) {
       this.#leaseMs = outcome.lease_ms
-      this.#retries.reset()
+      // A server that shuts down refuses only to wait, so any other answer does not show its health.
+      if (request.wait || request.results.length) this.#retries.reset()
+      else this.#retries.after(undefined)
       this.#holds.receive(outcome, request.results, now)
       if (request.wait && !outcome.granted.length) this.#holds.rest()
       this.#isUrgent ||= outcome.granted.length >= MAX_ITEMS

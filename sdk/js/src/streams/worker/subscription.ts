@@ -28,7 +28,7 @@ const NO_SUBSCRIPTIONS =
   "404 the server offers no subscriptions here. A key with a tenant cannot use them, so give the " +
   "worker a key without a tenant. Otherwise check the URL"
 
-const NO_HOLDS = "404 the server is too old for this worker. Upgrade it"
+const NO_HOLDS = "the server is too old for this worker. Upgrade it"
 
 const utf8 = new TextEncoder()
 
@@ -144,10 +144,15 @@ export class Subscription {
     if (!url.startsWith(this.#url)) return error
     if (hasProblem(error, "subscription_not_found")) return error.as("not_found")
     if (hasProblem(error, "not_found")) return error.as("refused").about(subject, NO_SUBSCRIPTIONS)
-    if (hasProblem(error, "reserved_name")) return error.as("refused").about(subject, NO_HOLDS)
+    if (lacksHolds(error)) return error.as("refused").about(subject, NO_HOLDS)
     return error
   }
 }
+
+/** Such a server knows neither the route `work`, nor the member `from`. */
+const lacksHolds = (error: StreamFailure) =>
+  hasProblem(error, "reserved_name") ||
+  (hasProblem(error, "invalid_request") && error.message.includes('no member "from"'))
 
 const isWorkResponse = (body: Partial<WorkResponse> | undefined): body is WorkResponse =>
   typeof body?.lease_ms === "number" && Array.isArray(body.held) && Array.isArray(body.granted)
