@@ -329,6 +329,24 @@ def test_only_the_origin_of_the_subscription_receives_the_headers(server, jobs):
     assert {request.headers["x-secret"] for request in other.requests} == {None}
 
 
+def test_a_worker_backs_off_from_a_server_that_refuses_only_to_wait(server, name):
+    stop = threading.Event()
+    refused_at = []
+
+    def drain(request):
+        if b'"wait":true' not in request.body:
+            return None
+        refused_at.append(request.at)
+        if len(refused_at) == 5:
+            stop.set()
+        return {"status": 503, "code": "shutting_down"}
+
+    with Gateway(server.url, drain) as gateway:
+        url = f"{gateway.url}/__ds/subscriptions/{name}"
+        work(url, print, create=Subscription(pattern=f"{name}/*"), stop=stop, on_status=bool)
+    assert refused_at[4] - refused_at[3] >= 0.4
+
+
 def test_existing_data_needs_a_start(server, name):
     httpx.put(f"{server.url}/{name}/a", json=[1]).raise_for_status()
     url = f"{server.url}/__ds/subscriptions/{name}"

@@ -39,6 +39,7 @@ class _Request(NamedTuple):
     task: asyncio.Task[Answer | None]
     sent_at: float
     waits: bool
+    has_results: bool
     is_stopping: bool
 
 
@@ -203,7 +204,8 @@ class Run:
         members = None if self._to_create else self.holds.next_request()
         task = spawn(self._exchange(members) if members else self._create(), None)
         waits = bool(members and members["wait"])
-        self._request = _Request(task, now, waits, self.holds.is_stopping)
+        has_results = bool(members and members["results"])
+        self._request = _Request(task, now, waits, has_results, self.holds.is_stopping)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(lambda _: self._wake())
@@ -237,10 +239,12 @@ class Run:
             return self._note_failure(request, failure, now)
         except Exception as error:
             return self._give_up(error)
+        self._retries.note_authorized()
         if not answer:
-            self._retries.note_authorized()
             return self.holds.hurry()
-        self._retries.reset()
+        # A server that drains refuses only to wait, so the answer to the retry is no progress.
+        if request.waits or request.has_results:
+            self._retries.reset()
         self._timeouts = 0
         self.holds.accept(answer, request.sent_at, now)
         self._wait_at = now + _LINGER_SECONDS if answer.granted else now
