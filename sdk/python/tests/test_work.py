@@ -297,6 +297,20 @@ def test_an_output_is_one_writer_that_stays_open_and_ends_with_its_attempt(jobs)
             late()
 
 
+def test_the_worker_flushes_an_output_without_a_failure(server, jobs):
+    stop = threading.Event()
+    events = []
+
+    def handle(stream, batch):
+        batch.open_writer(jobs.base.replace(server.url, slow.url) + "/out").append(stream)
+        stop.set()
+
+    with Gateway(server.url, lambda _: time.sleep(0.1)) as slow:
+        work(jobs.url, handle, single=True, stop=stop, grace=60, on_event=events.append)
+    assert (events, len(jobs.pending())) == ([], 1)
+    assert len(httpx.get(f"{jobs.base}/out").json()) == 1
+
+
 def test_an_async_handler_must_await_its_writer(jobs):
     stop = threading.Event()
     events = []

@@ -383,8 +383,8 @@ class AsyncWriter:
 
     async def _wait(self, work: _Wait, deadline: float | None) -> None:
         sender = self._sender()
-        if _must_wait(sender):
-            await run_in(background(), self._limits.within(deadline, work))
+        sender.check()
+        await run_in(background(), self._limits.within(deadline, work))
         sender.check()
 
 
