@@ -23,8 +23,8 @@ const CONCURRENCY = 16
 const TURNS = 20
 /** The rows with `single`: the messages of each inbox, and the slots of a worker. */
 const INBOX = { messages: 5, slots: 50 }
-/** The fleet of `delay`, and the pause between its appends. */
-const DELAY = { workers: 3, inboxes: 10, pauseMs: 10 }
+/** The fleet of `delay`, and the pause between appends. Writers would gather appends 20 ms apart. */
+const DELAY = { workers: 3, inboxes: 10, pauseMs: 50 }
 /** The workers of `fleet`. */
 const SLEEPER = { slots: 2, inboxes: 8 }
 

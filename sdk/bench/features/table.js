@@ -176,7 +176,7 @@ export const GROUPS = [
   { name: "Redis", size: 10_000, unit: "streams", start: sites.redis, rows:
     onInboxes("worker's steps", "$N", "steps"),
   },
-  { name: "Redis", size: 200, unit: "appends", start: sites.redis, rows: [
+  { name: "Redis", size: 100, unit: "appends", start: sites.redis, rows: [
     ...onInboxes("worker's delay when idle", "0", "delay"),
     ...onInboxes("worker's delay beside slow steps", "4", "delay"),
     row("worker's delay when idle, Node.js", "node_client inboxes ours 0; node_client delay ours", ["one sync", "node_client sync"]),
