@@ -96,7 +96,7 @@ def test_a_call_that_would_block_the_background_loop_is_no_error_of_answers(serv
         writer.append(1)
         writer.flush()
 
-    with pytest.raises(RuntimeError, match="would block"):
+    with pytest.raises(RuntimeError, match="cannot wait"):
         call(flush_in_background())
     writer.close()
 

@@ -24,7 +24,8 @@ test("a bundler gives the writer and the worker only to a page that imports them
   for (const name of ["follow", "openWriter", "work"]) {
     const stdin = { contents: `export { ${name} } from "streamkeeper/streams"`, resolveDir: PACKAGE }
     const { outputFiles } = await build({ stdin, bundle: true, format: "esm", write: false })
-    assert.equal(outputFiles[0].text.includes("Producer-Seq"), name === "openWriter")
-    assert.equal(outputFiles[0].text.includes("wake_id"), name === "work")
+    // A worker's handler can open a writer.
+    assert.equal(outputFiles[0].text.includes("Producer-Seq"), name !== "follow")
+    assert.equal(outputFiles[0].text.includes("retry_pause_ms"), name === "work")
   }
 })
