@@ -59,6 +59,15 @@ fn many_streams_on_one_connection() {
 }
 
 #[test]
+fn example_of_agents() {
+    if rig::require(Tool::Python) {
+        run("agents.test.mjs", |command| {
+            command.env("STREAMKEEPER_PYTHON", rig::python::install().expect("it is installed"));
+        });
+    }
+}
+
+#[test]
 fn readers_of_the_manual() {
     if rig::require(Tool::Program("nginx")) {
         run("snippets.test.mjs", |_| {});

@@ -1,0 +1,1 @@
+../../sdk/python/streamkeeper/static/streams.js
