@@ -22,7 +22,7 @@ def run(job: str, steps: int) -> None:
             time.sleep(0.02)
             log.append({"n": n, "text": f"compiled module {n}"})
             if n % 10 == 0 or n == steps:
-                progress.append({"done": n, "of": steps})
+                progress.append({"done": n, "of": steps, "time": time.time()})
 
 
 run(sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 500)

@@ -1,1 +1,1 @@
-../../sdk/js/streams/client.mjs
+../../sdk/python/streamkeeper/static/streams.js
