@@ -24,14 +24,16 @@ const PAGES: &[(&str, &[&str])] = &[
     ("docs/operations/object-storage.md", &[]),
     ("docs/ai/chats-operations.md", &[]),
     ("docs/operations/accidents.md", &[]),
+    ("docs/operations/backlog.md", &[]),
     ("docs/operations/operations.md", &[]),
     ("docs/guides/pipes.md", &[]),
     ("docs/guides/reading.md", &[]),
     ("docs/operations/security.md", &[]),
     ("docs/guides/retention.md", &["--retention-interval", "100ms"]),
-    ("docs/guides/subscriptions.md", &["--webhook-allow-localhost"]),
+    ("docs/guides/subscriptions.md", &[]),
     ("docs/guides/tables.md", &[]),
     ("docs/operations/troubleshooting.md", &[]),
+    ("docs/guides/wakes.md", &["--webhook-allow-localhost"]),
 ];
 
 const NEEDS_EXAMPLE: &str = "needs the program of the page, which is an example with a test";
