@@ -1,5 +1,6 @@
 //! Subscriptions: work that is claimed, processed and acknowledged (PROTOCOL.md sections 6 and 7).
 
+mod backlog;
 mod error;
 mod lease;
 mod list;
@@ -15,9 +16,12 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use backlog::{BacklogEntry, ListBacklog, ListedBacklog};
 pub use error::SubscriptionError;
 pub use lease::{Ack, Lease};
 pub use list::{ListSubscriptions, ListedSubscription, ListedSubscriptionPage};
+#[doc(inline)]
+pub use streamkeeper_protocol::subscription::Backlog;
 pub use wire::{SubscriptionInfo, SubscriptionLink, WorkItem};
 pub use worker::{Worker, WorkerEvent, WorkerExit};
 
@@ -210,7 +214,8 @@ impl Subscription {
         parse(&call, &response)
     }
 
-    /// Deletes the subscription. Claimed work can no longer be acknowledged.
+    /// Deletes the subscription. Claimed work can no longer be acknowledged, and pending work is
+    /// never delivered. [`delete_if_idle`](Self::delete_if_idle) prevents that.
     ///
     /// # Errors
     ///

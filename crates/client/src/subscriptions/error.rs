@@ -60,11 +60,19 @@ pub enum SubscriptionError {
         /// The name of the other worker.
         holder: String,
     },
-    /// There is no work to claim.
+    /// There is no work to claim, or to [`seek`](crate::Subscription::seek) in.
     #[error("{context}: no pending work")]
     NoPendingWork {
         /// The failed request.
         context: RequestContext,
+    },
+    /// The subscription was not deleted, because it has pending work, or may have some.
+    #[error("{context}: {detail}")]
+    PendingWork {
+        /// The failed request.
+        context: RequestContext,
+        /// The amount of work.
+        detail: String,
     },
     /// The lease has expired, and another worker may have claimed the work.
     #[error("{context}: the lease has ended, another worker may have the work")]
@@ -94,6 +102,9 @@ impl SubscriptionError {
                 match code.as_deref().map(str::to_ascii_uppercase).as_deref() {
                     Some("FENCED") => Self::Fenced { context },
                     Some("NO_PENDING_WORK") => Self::NoPendingWork { context },
+                    Some("PENDING_WORK") => {
+                        Self::PendingWork { context, detail: response.detail() }
+                    }
                     Some("ALREADY_CLAIMED") => {
                         let holder = response.member("current_holder");
                         let holder = holder.unwrap_or_else(|| "another worker".to_owned());

@@ -4,6 +4,7 @@ use futures::{TryStreamExt, stream};
 use http::Method;
 use serde::Deserialize;
 
+use super::Backlog;
 use crate::{Client, List, ListError};
 
 /// A listing of subscriptions, sorted bytewise by id. Requests are only sent when pages are polled.
@@ -67,6 +68,9 @@ pub struct ListedSubscription {
     pub status: String,
     /// The pattern that selects streams. `None` if all streams are named.
     pub pattern: Option<String>,
+    /// A summary of the pending work. `None` if the server does not report it, or cannot at the
+    /// moment.
+    pub backlog: Option<Backlog>,
 }
 
 /// A page of a listing of subscriptions.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Backlog;
 use super::worker::Outputs;
 use crate::StreamOffset;
 
@@ -148,6 +149,9 @@ pub struct SubscriptionInfo {
     pub status: String,
     /// A description for humans.
     pub description: Option<String>,
+    /// A summary of the pending work. `None` if the server does not report it, or cannot at the
+    /// moment.
+    pub backlog: Option<Backlog>,
 }
 
 /// A stream of a subscription.
