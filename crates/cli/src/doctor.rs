@@ -1,8 +1,10 @@
 //! `streamkeeper doctor`: checks a data directory or a server for common problems.
 
+mod subscriptions;
+
 use std::fs;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use crate::findings::{Findings, Severity};
 use crate::platform;
 use crate::remote::address::{has_port, with_scheme};
+use crate::remote::connection::Access;
 use crate::remote::explain::{CERTIFICATE_HINT, cause};
 use crate::remote::server::current_url;
 use crate::remote::trust::Trust;
@@ -30,7 +33,8 @@ use crate::terminal::exit::Failure;
 /// Check a data directory or a running server
 ///
 /// For a directory, it reports the file system, the free space and the sync time, using a temporary
-/// file. For a server, it reports whether the server is ready, and if not, why.
+/// file. For a server, it reports whether the server is ready, and if not, why. It also names
+/// the subscriptions whose work has waited too long, as far as your token may read them.
 ///
 /// Exit status: 0 if nothing is wrong, 1 otherwise.
 #[derive(Debug, Args)]
@@ -39,6 +43,14 @@ pub(crate) struct Doctor {
     /// current context, or http://localhost:4437
     #[arg(value_name = "DIR or URL")]
     target: Option<String>,
+
+    /// Time for which a pending stream of a subscription may wait without a warning
+    #[arg(long, value_name = "TIME", default_value = "15m")]
+    max_wait: humantime::Duration,
+
+    /// File with the token for listing subscriptions. Default: STREAM_AUTH, or that of the context
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
 
     #[command(flatten)]
     trust: Trust,
@@ -125,6 +137,12 @@ impl Doctor {
             // Both routes have the same warnings.
             if path == "/readyz" {
                 report_warnings(findings, &body);
+            }
+        }
+        if findings.is_fine() {
+            match Access::new(self.token_file.clone(), self.trust.clone()).client(url) {
+                Ok(client) => subscriptions::check(findings, &client, *self.max_wait).await,
+                Err(failure) => subscriptions::not_checked(findings, &failure),
             }
         }
         Ok(())

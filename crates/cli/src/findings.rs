@@ -6,6 +6,8 @@ use std::io::{self, Write};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Severity {
     Ok,
+    /// A check that could not be made, although nothing need be wrong.
+    Skipped,
     Warning,
     Error,
 }
@@ -23,6 +25,7 @@ impl Findings {
     pub(crate) fn report(&mut self, severity: Severity, text: &str) {
         let word = match severity {
             Severity::Ok => "ok  ",
+            Severity::Skipped => "skip",
             Severity::Warning => "warn",
             Severity::Error => "FAIL",
         };

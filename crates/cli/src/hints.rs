@@ -25,6 +25,7 @@ const COMMANDS: &[(&[&str], &str)] = &[
     (&["purge", "truncate"], "streamkeeper trim STREAM --before now"),
     (&["xtrim"], "streamkeeper trim STREAM --before now-50"),
     (&["xgroup", "xreadgroup"], "streamkeeper sub"),
+    (&["xpending", "backlog", "lag"], "streamkeeper sub list"),
     (&["redact", "scrub", "xdel"], "streamkeeper erase STREAM message:7"),
     (&["status", "health"], "streamkeeper doctor http://localhost:4437"),
     (&["tree", "top", "actors", "processes"], "streamkeeper ps --tree"),

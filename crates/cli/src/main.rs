@@ -2,6 +2,7 @@
 
 mod actors;
 mod allocator;
+mod backlog;
 mod backup;
 mod chain;
 mod cli;

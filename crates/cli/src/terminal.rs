@@ -4,6 +4,7 @@ mod colour;
 pub(crate) mod exit;
 pub(crate) mod notes;
 pub(crate) mod output;
+pub(crate) mod table;
 
 use std::process;
 use std::time::Duration;

@@ -12,12 +12,12 @@ use serde_json::{Value, json};
 use streamkeeper_protocol::MaxAge;
 
 use self::preview::Preview;
-use super::text::table;
 use super::{print, print_json, print_lines};
 use crate::remote::admin::AdminFlags;
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
+use crate::terminal::table::table;
 
 /// The length of the unit `y`, in seconds.
 const YEAR: u64 = 31_557_600;

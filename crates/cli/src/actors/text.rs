@@ -9,6 +9,7 @@ use serde_json::Value;
 use streamkeeper_server::Timestamp;
 
 use crate::terminal::notes::counted;
+use crate::terminal::table::table;
 
 /// Formats a page of `GET /processes`.
 pub(super) fn processes(page: &Value) -> Vec<String> {
@@ -204,21 +205,6 @@ fn timestamp(value: &Value) -> Option<Timestamp> {
 fn utc(time: Timestamp) -> String {
     let text = time.to_rfc3339();
     format!("{}Z", text.split(['.', 'Z']).next().unwrap_or_default())
-}
-
-/// Aligns cells in columns.
-pub(super) fn table<const N: usize>(
-    headings: [&str; N],
-    rows: impl IntoIterator<Item = [String; N]>,
-) -> Vec<String> {
-    let rows: Vec<[String; N]> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or_default());
-    let line = |row: &[String; N]| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ pub(crate) struct Connection {
 }
 
 /// Connection options for a server whose URL is known.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Server")]
 pub(crate) struct Access {
     /// File with the token. STREAM_AUTH may hold the token itself, or a whole Authorization header.
@@ -180,6 +180,11 @@ impl Connection {
 }
 
 impl Access {
+    /// The options of a command that has no --retry-for.
+    pub(crate) fn new(token_file: Option<PathBuf>, trust: Trust) -> Self {
+        Self { token_file, trust, ..Self::default() }
+    }
+
     /// A client of the server at a URL that was typed. It gets no token of another server.
     pub(crate) fn client(&self, url: &str) -> Result<Client, Failure> {
         self.client_of(&ServerChoice::new(None, None).target_at(url)?, self.limit_or(SHORT))

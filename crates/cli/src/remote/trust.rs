@@ -12,7 +12,7 @@ use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
 
 /// The flags for a server with TLS.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Trust {
     /// Certificates to trust in addition to the machine's (PEM)
     #[arg(long, value_name = "FILE", hide_short_help = true)]

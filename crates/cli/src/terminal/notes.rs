@@ -25,6 +25,12 @@ pub(super) fn escaped(text: &[u8]) -> String {
     shown
 }
 
+/// Escapes a text from outside, also for a file, and joins its lines. So it cannot pose as another
+/// line of a report.
+pub(crate) fn plain_line(text: &str) -> String {
+    escaped(text.as_bytes()).replace(['\n', '\t'], " ")
+}
+
 /// A number with its noun: `1 stream`, `2 streams`.
 pub(crate) fn counted(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })

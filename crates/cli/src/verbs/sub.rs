@@ -1,23 +1,19 @@
-//! `sub`: creates, shows, lists and deletes subscriptions, and works for them.
+//! `sub`: creates and deletes subscriptions, shows and repairs their backlogs, and works for them.
 
 mod process_group;
+mod seek;
+mod show;
 mod work;
 
 use clap::{ArgGroup, Args, Subcommand};
-use futures::TryStreamExt;
-use serde_json::json;
-use streamkeeper_client::subscriptions::{ListedSubscription, SubscriptionInfo};
 use streamkeeper_client::{
-    Client, CreateError, ListError, RequestError, RetentionLimits, SubscriptionError,
+    Client, CreateError, RequestError, RetentionLimits, Subscription, SubscriptionError,
     SubscriptionSpec,
 };
 
-use super::manage::print_object;
-use crate::remote::connection::{Connection, Format};
-use crate::remote::nearest::or_other_url;
+use crate::remote::connection::Connection;
 use crate::terminal::exit::{Code, Failure, Outcome};
 use crate::terminal::notes::{for_shell, note};
-use crate::terminal::output::Output;
 
 /// Number of wakes that a new wake stream keeps. Workers need only the newest.
 const KEPT_WAKES: u64 = 1000;
@@ -32,14 +28,12 @@ pub(crate) struct Sub {
 #[derive(Debug, Subcommand)]
 enum Action {
     Create(Create),
-    /// Show a subscription and the acknowledged offsets of its streams
-    Show {
-        /// Name of the subscription
-        id: String,
-        #[command(flatten)]
-        connection: Connection,
-    },
-    /// List the subscriptions of a server: id, type, status and pattern
+    Show(show::Show),
+    /// List the subscriptions of a server, with their backlogs
+    ///
+    /// PENDING is the number of streams with unacknowledged data, and SIZE that data. OLDEST is the
+    /// longest time that one of them has waited without an acknowledgement. RUNNING and FAILING
+    /// count pending streams, too.
     ///
     /// With --output json each line is the object of one subscription.
     #[command(visible_alias = "ls")]
@@ -50,11 +44,23 @@ enum Action {
         #[command(flatten)]
         connection: Connection,
     },
-    /// Delete a subscription
+    /// Try a pending stream again now: end its pause, or abort its hanging handler
+    ///
+    /// The stream's attempts are counted from 1 again.
+    Retry(seek::Selection),
+    /// Pass over the next message of a pending stream, and print that message
+    ///
+    /// A handler that is running for the stream is aborted. The message remains in its stream, and
+    /// other subscriptions still receive it.
+    Skip(seek::Selection),
+    /// Delete a subscription that has no pending work
     #[command(visible_alias = "rm")]
     Delete {
         /// Name of the subscription
         id: String,
+        /// Delete it even if work is pending. No worker then receives that work
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         connection: Connection,
     },
@@ -99,13 +105,13 @@ impl Sub {
     pub(super) async fn run(self) -> Result<(), Failure> {
         match self.action {
             Action::Create(create) => create.run().await,
-            Action::Show { id, connection } => {
-                let client = connection.client()?;
-                let info = or_other_url(&client, client.subscription(&id).get().await).await?;
-                show(&info, connection.output)
+            Action::Show(show) => show.run().await,
+            Action::List { prefix, connection } => show::list(&prefix, &connection).await,
+            Action::Retry(selection) => selection.retry().await,
+            Action::Skip(selection) => selection.skip().await,
+            Action::Delete { id, force, connection } => {
+                delete(&connection.client()?, &id, force).await
             }
-            Action::List { prefix, connection } => list(&prefix, &connection).await,
-            Action::Delete { id, connection } => delete(&connection.client()?, &id).await,
             Action::Work(work) => work.run().await,
         }
     }
@@ -145,7 +151,7 @@ impl Create {
             }
             None => failure,
         })?;
-        show(&info, self.connection.output)
+        show::print(&info, None, self.connection.output)
     }
 }
 
@@ -166,68 +172,43 @@ async fn create_wakes(client: &Client, path: &str) -> Result<bool, Failure> {
     Ok(stream.created)
 }
 
-async fn delete(client: &Client, id: &str) -> Result<(), Failure> {
+async fn delete(client: &Client, id: &str, force: bool) -> Result<(), Failure> {
     let subscription = client.subscription(id);
+    let deleted = if force {
+        delete_anyway(&subscription).await
+    } else {
+        subscription.delete_if_idle().await
+    };
+    let quoted = for_shell(id);
+    match deleted {
+        Ok(()) => note(format_args!("deleted: {id}")),
+        Err(SubscriptionError::NotFound { .. }) => note(format_args!(
+            "nothing to delete: the subscription {quoted} does not exist. `streamkeeper sub list` shows the existing ones"
+        )),
+        Err(SubscriptionError::PendingWork { detail, .. }) => {
+            return Err(Failure::new(Code::Conflict, format!("{id}: {detail}"))
+                .with_outcome(Some(Outcome::Unchanged))
+                .then(format!("`streamkeeper sub show {quoted}` shows the backlog"))
+                .then("Let the workers finish, or add --force to give that work up"));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(())
+}
+
+/// Deletes a subscription, even one that cannot be read.
+async fn delete_anyway(subscription: &Subscription) -> Result<(), SubscriptionError> {
     // The server confirms the deletion of a subscription that does not exist, too.
     let found = match subscription.get().await {
         // A portal's page. It would also seem to confirm the deletion.
-        Err(SubscriptionError::Request(error @ RequestError::Protocol { .. })) => Err(error)?,
+        Err(error @ SubscriptionError::Request(RequestError::Protocol { .. })) => {
+            return Err(error);
+        }
         found => found,
     };
     subscription.delete().await?;
     match found {
-        Err(SubscriptionError::NotFound { .. }) => note(format_args!(
-            "nothing to delete: the subscription {} does not exist. `streamkeeper sub list` shows the existing ones",
-            for_shell(id)
-        )),
-        _ => note(format_args!("deleted: {id}")),
+        Err(error @ SubscriptionError::NotFound { .. }) => Err(error),
+        _ => Ok(()),
     }
-    Ok(())
-}
-
-async fn list(prefix: &str, connection: &Connection) -> Result<(), Failure> {
-    let mut found = connection.client()?.subscriptions(prefix).page_size(1000).all();
-    let mut out = Output::stdout();
-    let mut is_empty = true;
-    while let Some(found) = found.try_next().await.map_err(not_listed)? {
-        is_empty = false;
-        let ListedSubscription { id, kind, status, pattern, .. } = found;
-        out.line(match connection.output {
-            Format::Text => {
-                let pattern = pattern.unwrap_or_default();
-                format!("{id}  {kind}  {status}  {pattern}").trim_end().to_owned()
-            }
-            Format::Json => {
-                json!({ "id": id, "type": kind, "status": status, "pattern": pattern }).to_string()
-            }
-        })?;
-    }
-    out.finish()?;
-    if is_empty {
-        note("there are no such subscriptions; `streamkeeper sub create` creates one");
-    }
-    Ok(())
-}
-
-fn not_listed(error: ListError) -> Failure {
-    match error {
-        ListError::NotOffered { context, detail } => Failure::general(format!(
-            "{}: the server does not list its subscriptions: {detail}. `streamkeeper sub show NAME` shows one.",
-            context.url
-        )),
-        error => error.into(),
-    }
-}
-
-fn show(info: &SubscriptionInfo, format: Format) -> Result<(), Failure> {
-    let streams: Vec<_> = info
-        .streams
-        .iter()
-        .map(|link| json!({ "path": link.path, "ackedOffset": link.acked_offset.as_str() }))
-        .collect();
-    let value = json!({
-        "id": info.id, "type": info.kind, "pattern": info.pattern, "status": info.status,
-        "wakeStream": info.wake_stream, "leaseMs": info.lease_ttl_ms, "streams": streams,
-    });
-    print_object(&value, format)
 }

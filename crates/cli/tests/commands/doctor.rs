@@ -83,7 +83,7 @@ fn the_doctor_prints_each_warning_once() {
     let said = out(&run(&["doctor", &server.url]));
     assert_eq!(said.matches("quarantined").count(), 1, "{said}");
     let end = "ok    /readyz: {\"status\":\"ok\",\"reasons\":[]}\nwarn  quarantined: 2";
-    assert!(said.trim_end().ends_with(end), "{said}");
+    assert!(said.contains(&format!("{end}\nskip  subscriptions: ")), "{said}");
 }
 
 #[test]

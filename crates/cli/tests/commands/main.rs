@@ -1,6 +1,7 @@
 //! Tests of the command line through the real binary.
 
 mod accidents;
+mod backlog;
 mod base_paths;
 mod config;
 mod defaults;

@@ -258,8 +258,28 @@ fn commands_that_remove_data_remove_all_of_it_or_fail() {
 fn commands_for_subscriptions_do_their_work_or_fail() {
     let mut site = Site::start("memory");
     site.check("sub create @-new --pattern @/x/* --wake-stream @/wakes");
-    for line in ["sub show @", "sub list @", "sub delete @"] {
+    for line in ["sub show @", "sub list @", "sub delete @", "sub delete @ --force"] {
         site.check(line);
+    }
+}
+
+#[test]
+fn the_doctor_fails_without_a_health_check_and_admits_a_missing_list() {
+    const HEALTH_CHECKS: usize = 2;
+    let mut site = Site::start("memory");
+    for line in ["doctor URL", "doctor ADMIN"] {
+        for first in 0..=HEALTH_CHECKS {
+            for answer in answers(line, first) {
+                let (output, _) = site.run(line, answer, first..usize::MAX);
+                let case = format!("{line}, {answer:?} from request {first}: {output:?}");
+                let admits = text(&output.stdout).contains("skip  subscriptions: not checked");
+                assert_eq!(
+                    [output.status.success(), admits],
+                    [first == HEALTH_CHECKS; 2],
+                    "{case}"
+                );
+            }
+        }
     }
 }
 
@@ -277,7 +297,6 @@ fn commands_for_operators_fail() {
         "retention show @/open",
         "retention preview max-age=1d:@/",
         "retention release",
-        "doctor ADMIN",
         "backup ADMIN @.backup",
         "probe ready ADMIN",
     ] {

@@ -363,11 +363,18 @@ fn a_worker_gives_its_work_back_when_it_stops() {
     let closed = server.run(&["sub", "create", "c", "--pattern=in/*", "--wake-stream=new"]);
     assert!(text(&closed.stderr).contains("the wake stream new is closed"), "{closed:?}");
     server.does(&["append", "in/1", "--json", "1"]);
-    assert_eq!(server.does(&["sub", "list"]), "s  pull-wake  active  in/*\n");
+    let table = server.does(&["sub", "list"]);
+    let cells: Vec<&str> = table.lines().nth(1).expect("a row").split_whitespace().collect();
+    // The waiting time between these cells varies.
+    assert_eq!(cells[..6], ["s", "pull-wake", "active", "1", "2", "B"], "{table}");
+    assert!(cells.ends_with(&["0", "0", "0", "in/*"]) && table.lines().count() == 2, "{table}");
     assert_eq!(server.does(&["sub", "ls", "t"]), "");
     let json = server.does(&["sub", "list", "--output", "json"]);
-    let listed = r#"{"id":"s","pattern":"in/*","status":"active","type":"pull-wake"}"#;
-    assert_eq!(json, format!("{listed}\n"));
+    let backlog = r#"{"backlog":{"bytes":2,"failing":0,"full":false,"oldestMs":"#;
+    let listed = r#""id":"s","pattern":"in/*","status":"active","type":"pull-wake"}"#;
+    let (waited, rest) = json.trim_start_matches(backlog).split_once(',').expect("members");
+    assert!(waited.parse::<u64>().is_ok(), "{json}");
+    assert_eq!(rest, format!("\"running\":0,\"streams\":1,\"workers\":0}},{listed}\n"));
     // A command that cannot be started is the fault of the caller.
     let unknown = server.run(&["sub", "work", "s", "--", "/nonexistent/program"]);
     assert_eq!(unknown.status.code(), Some(2), "{}", text(&unknown.stderr));

@@ -14,12 +14,12 @@ use streamkeeper_server::config::{RetentionRuleList, retention_rule};
 use streamkeeper_server::{RuleEffect, RulePreview, ServerConfig, StreamPreview};
 
 use super::size;
-use crate::actors::text::table;
 use crate::actors::{print_json, print_lines};
 use crate::progress;
 use crate::remote::admin::{Admin, AdminFlags, escape};
 use crate::remote::connection::Format;
 use crate::terminal::exit::Failure;
+use crate::terminal::table::table;
 
 /// Maximum size of the rules in one URL, in bytes. A URL cannot exceed 64 KiB.
 const MAX_QUERY_BYTES: usize = 32 << 10;

@@ -1,0 +1,165 @@
+//! `sub retry` and `sub skip`. Both name the cursor that they have seen, so the server refuses them
+//! if a worker has moved it meanwhile.
+
+use clap::Args;
+use serde_json::json;
+use streamkeeper_client::{Client, ReadError, StreamOffset, Subscription, SubscriptionError};
+
+use crate::messages::items::{Item, Items, Split, is_json};
+use crate::messages::printer::{Form, Printer};
+use crate::remote::connection::{Connection, Format};
+use crate::remote::nearest::or_other_url;
+use crate::terminal::exit::{Code, Failure, Outcome};
+use crate::terminal::notes::{for_shell, note};
+use crate::terminal::output::Output;
+use crate::verbs::manage::print_object;
+
+/// A pending stream of a subscription.
+#[derive(Debug, Args)]
+pub(super) struct Selection {
+    /// Name of the subscription
+    id: String,
+    /// Path of the stream, or its URL
+    stream: String,
+    /// Act only if the stream still waits at this offset, which `sub show` prints. Default: the
+    /// offset at which it waits now
+    #[arg(long, value_name = "OFFSET")]
+    at: Option<String>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The position at which a stream waits.
+struct Cursor {
+    client: Client,
+    subscription: Subscription,
+    path: String,
+    offset: StreamOffset,
+}
+
+/// The data after a cursor.
+struct Next {
+    /// `None` if the data was trimmed.
+    message: Option<Item>,
+    end: StreamOffset,
+}
+
+impl Selection {
+    pub(super) async fn retry(self) -> Result<(), Failure> {
+        let cursor = self.cursor().await?;
+        cursor.move_to(&cursor.offset).await?;
+        let Cursor { path, offset, .. } = &cursor;
+        match self.connection.output {
+            Format::Text => note(format_args!("retrying: {path} at {offset}")),
+            Format::Json => {
+                print_object(
+                    &json!({ "path": path, "ackedOffset": offset.as_str() }),
+                    Format::Json,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn skip(self) -> Result<(), Failure> {
+        let cursor = self.cursor().await?;
+        let Next { message, end } = cursor.next().await.map_err(unchanged)?;
+        cursor.move_to(&end).await?;
+        // First, because these offsets find the message again if it cannot be printed.
+        note(format_args!("skipped: {} from {} to {end}", cursor.path, cursor.offset));
+        let Some(message) = message else {
+            note("there is no message to print, because that data was trimmed");
+            return Ok(());
+        };
+        print(&cursor.path, &message, self.connection.output)
+    }
+
+    async fn cursor(&self) -> Result<Cursor, Failure> {
+        let client = self.connection.client()?;
+        let path = self.connection.path(&client, &self.stream)?;
+        let subscription = client.subscription(&self.id);
+        let listed = subscription.backlog().stream(&path).page().await;
+        let mut listed = or_other_url(&client, listed).await.map_err(unchanged)?;
+        let Some(entry) = listed.streams.pop() else {
+            return Err(refused(&self.id, format!("{path} has no pending work in {}", self.id)));
+        };
+        let offset = entry.acked_offset;
+        if let Some(at) = self.at.as_deref().filter(|at| *at != offset.as_str()) {
+            return Err(refused(&self.id, format!("{path} waits at {offset}, and --at is {at}")));
+        }
+        Ok(Cursor { client, subscription, path, offset })
+    }
+}
+
+impl Cursor {
+    /// Reads the message at the cursor.
+    async fn next(&self) -> Result<Next, Failure> {
+        let stream = self.client.stream(&self.path).with_parameter("page-size", "1");
+        let batch = match stream.read(self.offset.clone()).await {
+            Ok(batch) => batch,
+            Err(ReadError::Gone { earliest, .. }) => {
+                return Ok(Next { message: None, end: earliest });
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let has_values = is_json(&stream.head().await?.content_type);
+        let split = if has_values { Split::Values } else { Split::Batches };
+        let end = batch.next_offset;
+        let items = Items::new(split, false, None).push(&batch.data, Some(&end))?;
+        match <[Item; 1]>::try_from(items) {
+            Ok([message]) => Ok(Next { message: Some(message), end }),
+            Err(items) => Err(Failure::general(format!(
+                "{}: a read of one message at {} has returned {}",
+                stream.url(),
+                self.offset,
+                items.len()
+            ))
+            .then("A proxy must pass the query on")),
+        }
+    }
+
+    async fn move_to(&self, to: &StreamOffset) -> Result<(), Failure> {
+        let Self { subscription, path, offset, .. } = self;
+        let failure = match subscription.seek(path, offset, to).await {
+            Ok(()) => return Ok(()),
+            Err(SubscriptionError::Conflict { code: Some(code), .. }) if code == "cursor_moved" => {
+                let reason = format!("{path}: the cursor has moved from {offset} meanwhile");
+                return Err(refused(subscription.id(), reason));
+            }
+            Err(SubscriptionError::Conflict { detail, .. }) => {
+                return Err(refused(subscription.id(), format!("{path}: {detail}")));
+            }
+            Err(SubscriptionError::NoPendingWork { .. }) => {
+                return Err(refused(subscription.id(), format!("{path} is no longer pending")));
+            }
+            Err(error) => Failure::from(error),
+        };
+        if failure.may_have_changed() {
+            return Err(
+                failure.then(format!("With --at {offset}, you can safely repeat the command"))
+            );
+        }
+        Err(failure)
+    }
+}
+
+fn print(path: &str, message: &Item, format: Format) -> Result<(), Failure> {
+    let form = if format == Format::Json { Form::Object } else { Form::Plain };
+    let mut printer = Printer::new(Output::stdout(), form, false);
+    if format == Format::Text && !message.is_json {
+        // Unlike `read`, which prints such data unescaped: the operator has not chosen this message.
+        printer.out.text(&message.data)?;
+    } else {
+        printer.print(path, message)?;
+    }
+    printer.out.finish()
+}
+
+fn refused(id: &str, reason: String) -> Failure {
+    let next = format!("`streamkeeper sub show {}` shows the pending streams", for_shell(id));
+    unchanged(Failure::new(Code::Conflict, reason)).then(next)
+}
+
+fn unchanged(failure: Failure) -> Failure {
+    failure.with_outcome(Some(Outcome::Unchanged))
+}
