@@ -86,6 +86,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the machine's clock has jumped, so data may be deleted early or late"
           description: "streamkeeper doctor says what to do, and by when."
+      - alert: StreamkeeperWorkWaiting
+        # No `for`: the metric is a duration already. A restart can shorten it, which must not end the alert at once.
+        expr: max_over_time(streamkeeper_backlog_oldest_seconds[5m]) > 900
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }}: work of {{ or $labels.subscription "a subscription" }} has waited {{ $value | humanizeDuration }}'
+          description: "streamkeeper doctor names the subscription, and streamkeeper sub show its streams and errors."
       - alert: StreamkeeperCertificateOrdersFail
         # The delay between orders grows to a day. One failure is usually followed by a success.
         expr: increase(streamkeeper_acme_failures_total[2d]) > 1.5

@@ -1,5 +1,6 @@
 //! Reports on the running server: log events, metrics, traces, and health.
 
+mod backlog;
 pub mod descriptions;
 pub(crate) mod disk;
 pub(crate) mod health;

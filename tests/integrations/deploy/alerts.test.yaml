@@ -20,6 +20,8 @@ tests:
       - { series: 'streamkeeper_archive_read_failures_total', values: 3x60 }
       - { series: 'streamkeeper_clock_lag_seconds', values: 2x60 }
       - { series: 'streamkeeper_acme_failures_total', values: 0x20 1x40 }
+      - { series: 'streamkeeper_backlog_oldest_seconds', values: 0x23 0+60x14 0 0 }
+      - { series: 'streamkeeper_backlog_streams', values: 100000x60 }
       - { series: 'streamkeeper_warnings{code="quotas_differ"}', values: 0x30 1x10 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -185,3 +187,22 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples: [{ labels: '{alertname="StreamkeeperNatsNearlyFull"}', value: 2 }]
+  # One of the two has restarted a minute ago.
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_backlog_oldest_seconds{instance="a"}', values: 0+60x38 0 60 }
+      - { series: 'streamkeeper_backlog_oldest_seconds{instance="a",subscription="mail"}', values: 0x23 0+60x16 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperWorkWaiting"}', value: 2 }]
+    alert_rule_test:
+      - alertname: StreamkeeperWorkWaiting
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: "a: work of a subscription has waited 38m 0s"
+              description: &next "streamkeeper doctor names the subscription, and streamkeeper sub show its streams and errors."
+          - exp_labels: { severity: warning, instance: a, subscription: mail }
+            exp_annotations: { summary: "a: work of mail has waited 16m 0s", description: *next }

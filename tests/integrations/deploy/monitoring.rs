@@ -8,6 +8,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use streamkeeper_client::{Client, SubscriptionSpec};
 use streamkeeper_testkit::Server;
 use streamkeeper_testkit::rig::{self, Tool};
 
@@ -90,4 +91,31 @@ fn prometheus_accepts_the_queries_of_the_dashboard() {
     fs::write(&file, json!({ "groups": [{ "name": "dashboard", "rules": rules }] }).to_string())
         .unwrap();
     run("promtool", &["check", "rules", file.path().to_str().unwrap()]).unwrap();
+}
+
+#[tokio::test]
+async fn waiting_work_has_only_the_labels_that_the_operator_has_named() {
+    let flags = ["--admin-listen=127.0.0.1:0", "--storage=memory", "--metrics-subscription=mail"];
+    let server = Server::start(&flags).unwrap();
+    let client = Client::new(format!("http://{}/v1/stream", server.authority())).unwrap();
+    for id in ["mail", "chosen-by-a-client", "another"] {
+        let spec = SubscriptionSpec::workers().pattern("in/*");
+        client.subscription(id).create(&spec).await.unwrap();
+    }
+    client.stream("in/a").create().data("12345").await.unwrap();
+    let value = |name: &str, label: &str| -> f64 {
+        let series = format!("streamkeeper_backlog_{name}{{subscription=\"{label}\"}} ");
+        scrape(&server)
+            .lines()
+            .find_map(|line| line.strip_prefix(&series))
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+    assert_eq!([value("streams", "mail"), value("bytes", "mail")], [1.0, 5.0]);
+    assert_eq!([value("streams", ""), value("bytes", "")], [2.0, 10.0]);
+    assert!(value("oldest_seconds", "") > 0.0);
+    assert!(!scrape(&server).contains("chosen-by-a-client"));
+    client.subscription("mail").delete().await.unwrap();
+    assert_eq!([value("streams", "mail"), value("oldest_seconds", "mail")], [0.0, 0.0]);
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use streamkeeper::protocol::subscription::SubscriptionId;
 
 use super::variable::variables;
 use super::{RestartRule, RetentionRuleList, value};
@@ -84,6 +85,12 @@ pub struct OperationConfig {
     /// Example: `https://streams.example`
     #[arg(long, value_name = "URL", value_parser = value::public_url)]
     pub public_url: Option<String>,
+
+    /// Subscription whose backlog has its own series in the metrics. All others share one.
+    ///
+    /// May be repeated, or be a list with commas. Example: `mail`
+    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = SubscriptionId::stored)]
+    pub metrics_subscription: Vec<SubscriptionId>,
 
     /// Reaction to a crash of a stream's actor, such as `restarts=100,then=escalate:orders/`.
     ///

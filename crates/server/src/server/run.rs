@@ -54,7 +54,8 @@ pub async fn run(
     server.listeners.traces =
         otlp.traces(if config.tls.is_on() { "https" } else { "http" }, &config.routes.base_path);
     let metrics = exposition.map(|exposition| {
-        let scraped = exposition.of(server.health.clone());
+        let labelled = config.operation.metrics_subscription.clone();
+        let scraped = exposition.of(server.health.clone(), labelled);
         (exposition, scraped)
     });
     if let Some((_, scraped)) = &metrics {

@@ -115,6 +115,14 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Counter, Zero, "streamkeeper_trims_total", "Trims by retention or on request"),
     (Counter, Zero, "streamkeeper_trimmed_messages_total", "Messages that trims have removed"),
     (Counter, Zero, "streamkeeper_trimmed_bytes_total", "Bytes of messages that trims have removed"),
+    // Backlog
+    (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_streams", "Streams with data that is not acknowledged, including running and failing ones"),
+    (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_bytes", "Bytes that are not acknowledged"),
+    (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_running_streams", "Pending streams that a worker or a webhook has"),
+    (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_failing_streams", "Pending streams whose last attempt has failed"),
+    (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_oldest_seconds", "Longest time that a pending stream has waited without an acknowledgement. A restart may shorten it"),
+    (Gauge, Labels(&["subscription"]), "streamkeeper_subscription_workers", "Workers that hold a stream or ask for one. A claim or a webhook call counts while it lasts"),
+    (Gauge, Later, "streamkeeper_subscriptions_unmeasured", "Subscriptions that these gauges omit, because their storage fails or they have not answered within 3 s"),
     // Failures
     (Counter, Labels(&["reason"]), "streamkeeper_auth_failures_total", "Requests refused by authentication"),
     (Gauge, Labels(&["code"]), "streamkeeper_warnings", "1 while `/readyz` has this warning"),

@@ -11,9 +11,11 @@ use axum::routing::get;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
+use streamkeeper::protocol::subscription::SubscriptionId;
 use streamkeeper::server::ServerExt;
 use tokio::time::MissedTickBehavior;
 
+use super::backlog;
 use super::descriptions::describe;
 use super::disk::DiskSpace;
 use super::health::{Health, Reason};
@@ -70,8 +72,9 @@ impl Exposition {
     }
 
     /// Creates the source of the metrics that are only measured on request.
-    pub(crate) fn of(&self, health: Health) -> Arc<Scraped> {
-        Arc::new(Scraped { handle: self.handle.clone(), health, warned: Mutex::default() })
+    pub(crate) fn of(&self, health: Health, labelled: Vec<SubscriptionId>) -> Arc<Scraped> {
+        let handle = self.handle.clone();
+        Arc::new(Scraped { handle, health, labelled, warned: Mutex::default() })
     }
 
     /// Moves samples into the histograms. If there is a collector, also measures the server
@@ -98,6 +101,8 @@ fn buckets(name: &str) -> Vec<f64> {
 pub(crate) struct Scraped {
     handle: PrometheusHandle,
     health: Health,
+    /// The subscriptions that have their own series.
+    labelled: Vec<SubscriptionId>,
     /// The codes of all warnings so far, so that their gauges return to 0.
     warned: Mutex<BTreeSet<&'static str>>,
 }
@@ -159,6 +164,7 @@ impl Scraped {
             metrics::gauge!("streamkeeper_cluster_shards_without_owner")
                 .set(cluster.without_owner.len() as f64);
         }
+        backlog::measure(&keeper.subscriptions(), &self.labelled).await;
         // On a blocking thread, because both ask the file system, which may hang.
         let health = self.health.clone();
         let found = tokio::task::spawn_blocking(move || (health.disk_space(), health.warnings()));
