@@ -94,6 +94,15 @@ groups:
         annotations:
           summary: '{{ $labels.instance }}: work of {{ or $labels.subscription "a subscription" }} has waited {{ $value | humanizeDuration }}'
           description: "streamkeeper doctor names the subscription, and streamkeeper sub show its streams and errors."
+      - alert: StreamkeeperBacklogUnknown
+        # StreamkeeperWorkWaiting cannot see these subscriptions.
+        expr: streamkeeper_subscriptions_unmeasured > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} subscriptions do not report their backlog"
+          description: "streamkeeper doctor names them, or a problem of the storage."
       - alert: StreamkeeperCertificateOrdersFail
         # The delay between orders grows to a day. One failure is usually followed by a success.
         expr: increase(streamkeeper_acme_failures_total[2d]) > 1.5

@@ -22,6 +22,7 @@ tests:
       - { series: 'streamkeeper_acme_failures_total', values: 0x20 1x40 }
       - { series: 'streamkeeper_backlog_oldest_seconds', values: 0x23 0+60x14 0 0 }
       - { series: 'streamkeeper_backlog_streams', values: 100000x60 }
+      - { series: 'streamkeeper_subscriptions_unmeasured', values: 0x37 1 1 1 }
       - { series: 'streamkeeper_warnings{code="quotas_differ"}', values: 0x30 1x10 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -206,3 +207,10 @@ tests:
               description: &next "streamkeeper doctor names the subscription, and streamkeeper sub show its streams and errors."
           - exp_labels: { severity: warning, instance: a, subscription: mail }
             exp_annotations: { summary: "a: work of mail has waited 16m 0s", description: *next }
+  - interval: 1m
+    input_series:
+      - { series: 'streamkeeper_subscriptions_unmeasured', values: 1x60 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{ labels: '{alertname="StreamkeeperBacklogUnknown"}', value: 1 }]
