@@ -224,10 +224,10 @@ pub enum Action {
     ListAll,
     /// `GET` of the public keys for webhook signatures.
     ReadKeys,
-    /// `GET` of a subscription, or of the list of subscriptions. The list then has those whose
-    /// streams the caller may use as for `GET` of the subscription.
+    /// `GET` of a subscription, of its backlog, or of the list of subscriptions. The list then has
+    /// those whose streams the caller may use as for `GET` of the subscription.
     InspectSubscription,
-    /// `PUT` or `DELETE` of a subscription, or a change of its links.
+    /// `PUT` or `DELETE` of a subscription, a change of its links, or a `seek`.
     ManageSubscription,
     /// Linking a stream, or all streams with a prefix, to a subscription.
     Subscribe,

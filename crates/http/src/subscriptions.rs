@@ -1,5 +1,6 @@
 //! The control routes of subscriptions: everything below `__ds` (sections 6 and 7).
 
+mod backlog;
 mod failure;
 mod list;
 mod work;
@@ -13,8 +14,8 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderMap, Header
 use http::request::Parts;
 use http::{Method, StatusCode};
 use streamkeeper::protocol::subscription::{
-    AckRequest, Backlog, ClaimRequest, Description, LinkPage, MAX_LINKS_PAGE, NewSubscription,
-    ReleaseRequest, Signing, Status, SubscriptionConfig, SubscriptionId, stream_from_path,
+    AckRequest, ClaimRequest, Description, LinkPage, MAX_LINKS_PAGE, NewSubscription,
+    ReleaseRequest, Signing, SubscriptionConfig, SubscriptionId, stream_from_path,
     streams_from_json,
 };
 use streamkeeper::{StreamName, SubscriptionError, Subscriptions};
@@ -77,7 +78,9 @@ impl Call<'_> {
         let method = &self.request.method;
         if method == Method::DELETE {
             strict_headers::deletes_whole(&self.request.headers)?;
-            Query::parse(Operation::Delete, &self.request.uri)?;
+            if *action != ControlAction::Subscription {
+                Query::parse(Operation::Delete, &self.request.uri)?;
+            }
         }
         match (action, method) {
             (ControlAction::Keys, &Method::GET | &Method::HEAD) => Ok(self.keys()),
@@ -94,11 +97,9 @@ impl Call<'_> {
                 self.check_pattern(&description.config)?;
                 Ok(self.describe(StatusCode::OK, &description).await)
             }
-            (ControlAction::Subscription, &Method::DELETE) => {
-                self.check().await?;
-                self.subscriptions.delete(&self.id()?).await?;
-                Ok(response::empty(StatusCode::NO_CONTENT))
-            }
+            (ControlAction::Subscription, &Method::DELETE) => self.delete().await,
+            (ControlAction::Backlog, &Method::GET | &Method::HEAD) => self.backlog().await,
+            (ControlAction::Seek, &Method::POST) => self.seek(&body).await,
             (ControlAction::Streams, &Method::POST) => {
                 let streams = streams_from_json(&body)?;
                 self.check().await?;
@@ -198,16 +199,24 @@ impl Call<'_> {
         Ok(self.describe(status, &created.description).await)
     }
 
+    async fn delete(&self) -> Result<Response, Failure> {
+        let query = Query::of_subscription_deletion(&self.request.uri)?;
+        self.check().await?;
+        let id = self.id()?;
+        if query.keeps_pending {
+            self.subscriptions.delete_if_idle(&id).await?;
+        } else {
+            self.subscriptions.delete(&id).await?;
+        }
+        Ok(response::empty(StatusCode::NO_CONTENT))
+    }
+
     async fn describe(&self, status: StatusCode, description: &Description) -> Response {
         let signing = self.subscriptions.webhooks().map(|webhooks| Signing {
             kid: webhooks.kid(),
             jwks_url: self.route.jwks_url(self.request, &self.api.options),
         });
-        let backlog = match description.status {
-            Status::Active => Backlog::default(),
-            // The description is also available while storage fails, but the backlog is not.
-            Status::Failed => self.subscriptions.backlog(&description.id).await.unwrap_or_default(),
-        };
+        let backlog = self.known_backlog(&description.id).await;
         let mut response = json(status, description.to_json(signing.as_ref(), backlog));
         // Workers begin with this request, and recognize Streamkeeper by the header.
         let extensions = header::extensions(&self.api.options);

@@ -1,5 +1,6 @@
 //! Tests the service in other programs, and under load that a real server rarely has.
 
+mod backlog;
 mod embedding;
 mod erase;
 mod login;

@@ -18,6 +18,7 @@
 //! Instead of that one lease, workers can take a [`Hold`] on each stream: see [`Tracker::accept`].
 
 mod ack;
+mod backlog;
 mod config;
 mod creation;
 mod delivery;
@@ -30,21 +31,23 @@ mod lease;
 mod membership;
 mod pattern;
 mod request;
+mod seek;
 mod snapshot;
 mod state;
 mod tracker;
 mod wire;
 
 pub use ack::{AckRejection, InvalidAck};
+pub use backlog::{
+    Backlog, BacklogCursor, BacklogPage, BacklogQuery, InvalidBacklogCursor, PendingStream,
+};
 pub use config::{
     DEFAULT_LEASE_TTL, Delivery, InvalidConfig, MAX_DESCRIPTION_BYTES, SubscriptionConfig,
 };
 pub use config::{MAX_LEASE_TTL, MAX_URL_BYTES, MIN_LEASE_TTL};
 pub use creation::{NewSubscription, StartFrom};
 pub use delivery::{Attempt, DeliveryOutcome, backoff};
-pub use description::{
-    Acknowledged, Backlog, Claimed, Description, LinkInfo, LinkPage, Signing, Status,
-};
+pub use description::{Acknowledged, Claimed, Description, LinkInfo, LinkPage, Signing, Status};
 pub use description::{MAX_LINKS_PAGE, MAX_WAKE_STREAMS, StreamInfo};
 pub use event::{Release, SubscriptionEvent};
 pub use holds::{
@@ -61,6 +64,7 @@ pub use request::{
     MAX_WORKER_BYTES, ReleaseRequest,
 };
 pub use request::{stream_from_path, streams_from_json};
+pub use seek::{SeekRejection, SeekRequest};
 #[doc(hidden)]
 pub use snapshot::{Replay, SnapshotPart};
 pub use state::{Link, LinkType, Phase, SubscriptionState, Wake};

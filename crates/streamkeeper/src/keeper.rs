@@ -45,7 +45,7 @@ pub use self::serving::ServerExt;
 pub use self::shutdown_guard::ShutdownGuard;
 pub use self::subscriptions::{
     AckError, AddStreamsError, ClaimError, CreateSubscriptionError, CreatedSubscription,
-    SubscriptionError, Subscriptions, WorkError,
+    DeleteSubscriptionError, SeekError, SubscriptionError, Subscriptions, WorkError,
 };
 pub use self::write::claim::ProducerClaim;
 pub use self::write::decide::DecideError;

@@ -207,12 +207,13 @@ pub use error::{
 };
 pub use keeper::{
     AckError, ActorSubscription, AddStreamsError, AnswerError, AnswerEvents, Answers, Builder,
-    ClaimError, CreateSubscriptionError, CreatedSubscription, EraseError, ErasePrefix,
-    ErasePrefixReport, EraseReport, EraseRequest, ForkInfo, LISTENER_BACKOFF, LISTENER_PAGE_BYTES,
-    Listener, ListenerStatus, Listing, LiveAppend, LiveAppendError, LiveWriter, MAX_DETAILS,
-    NoStorage, PendingUpdate, Process, ProcessPage, ProducerInfo, QuarantinedStream, RawReader,
-    RetentionScheduler, ShutdownGuard, StreamActivity, StreamDetails, StreamProcess, Streamkeeper,
-    SubscriptionError, Subscriptions, Tree, Update, WorkError,
+    ClaimError, CreateSubscriptionError, CreatedSubscription, DeleteSubscriptionError, EraseError,
+    ErasePrefix, ErasePrefixReport, EraseReport, EraseRequest, ForkInfo, LISTENER_BACKOFF,
+    LISTENER_PAGE_BYTES, Listener, ListenerStatus, Listing, LiveAppend, LiveAppendError,
+    LiveWriter, MAX_DETAILS, NoStorage, PendingUpdate, Process, ProcessPage, ProducerInfo,
+    QuarantinedStream, RawReader, RetentionScheduler, SeekError, ShutdownGuard, StreamActivity,
+    StreamDetails, StreamProcess, Streamkeeper, SubscriptionError, Subscriptions, Tree, Update,
+    WorkError,
 };
 pub use keeper::{
     DecideError, LoadError, ProgressError, Projection, ProjectionError, ProjectionProgress, Values,

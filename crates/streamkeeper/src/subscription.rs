@@ -163,6 +163,11 @@ impl SubscriptionSystem {
         self.actor_table.last_failure(id)
     }
 
+    /// The subscriptions that have an actor here.
+    pub(crate) fn running(&self) -> Vec<SubscriptionId> {
+        self.actor_table.actors(|_| true).into_iter().map(|(id, _)| id).collect()
+    }
+
     /// The subscriptions that match a stream.
     pub(crate) fn matching(&self, stream: &StreamName) -> BTreeSet<SubscriptionId> {
         self.patterns.matching(stream)

@@ -1,5 +1,6 @@
 //! Subscriptions: their routes, webhooks and workers.
 
+mod backlog;
 mod holds;
 mod pull_wake;
 mod subscription_listing;

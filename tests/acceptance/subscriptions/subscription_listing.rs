@@ -36,7 +36,13 @@ async fn subscriptions_are_listed_in_order_page_by_page() {
     let all = body(&all);
     let sorted = ["mail x", "mail-1", "mail-2", "search", "été"];
     assert_eq!(ids(&all), sorted);
-    let first = json!({"id": "mail x", "type": "pull-wake", "pattern": "a/*", "status": "active"});
+    let backlog = json!({
+        "streams": 0, "bytes": 0, "running": 0, "failing": 0, "workers": 0, "oldest_ms": 0,
+        "full": false,
+    });
+    let first = json!({
+        "id": "mail x", "type": "pull-wake", "pattern": "a/*", "status": "active", "backlog": backlog,
+    });
     assert_eq!((&all["subscriptions"][0], all.get("next")), (&first, None));
 
     let mut found = Vec::new();

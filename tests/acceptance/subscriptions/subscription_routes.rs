@@ -98,6 +98,8 @@ async fn other_paths_and_methods_are_refused() {
         ("POST", "", "GET, HEAD, PUT, DELETE, OPTIONS"),
         ("GET", "/claim", "POST, OPTIONS"),
         ("GET", "/work", "POST, OPTIONS"),
+        ("GET", "/seek", "POST, OPTIONS"),
+        ("POST", "/backlog", "GET, HEAD, OPTIONS"),
         ("PUT", "/streams", "POST, OPTIONS"),
         ("GET", "/streams/a", "DELETE, OPTIONS"),
         ("PATCH", "/ack", "POST, OPTIONS"),

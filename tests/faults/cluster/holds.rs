@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use streamkeeper_testkit::stream::{MOUNT, answer, in_background};
+use streamkeeper_testkit::subscription::body;
 use streamkeeper_testkit::{DEADLINE, Holder, Request, Subscription, eventually};
 use tokio::task::block_in_place;
 use tokio::time::Instant;
@@ -40,6 +41,32 @@ async fn holds_attempts_and_notices_survive_the_death_of_the_subscriptions_node(
     worker.finish(&hold, &tail).await;
     let notice = other.next(json!({})).await;
     assert_eq!((&notice["offset"], &notice["removed"]), (&json!(&*tail), &json!(&*end)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_node_shows_skips_and_keeps_the_backlog_of_another_nodes_stream() {
+    let Some(cluster) = Cluster::start(LEASE) else { return };
+    let [first, _second, third] = cluster.three().await;
+    let (subscription, stream) = Map::of(&first).await.spread(&first, ["n3", "n1", "n2"]);
+    subscription.create_pull_wake(LONG_WORK).await;
+    let delete = Request::new("DELETE", format!("{}?keep=pending", subscription.path));
+    let show = Request::new("GET", format!("{}/backlog", subscription.path));
+    let pending = async || body(&subscription.send(&show).await.expect(200))["streams"][0].take();
+    let tail = subscription.append(&stream).await;
+    subscription.send(&delete).await.expect_problem(409, "pending_work");
+
+    let mut worker = Holder::new(&subscription, "w");
+    let failed = json!([{"fence": worker.next(json!({})).await["fence"], "error": "no"}]);
+    worker.work(json!({"results": failed, "retry_pause_ms": LONG_WORK})).await;
+    assert_eq!(pending().await["error"], "no");
+
+    third.server.kill().unwrap();
+    eventually("the takeover", async || subscription.send(&show).await.status == 200).await;
+    let failing = pending().await;
+    assert_eq!((&failing["failures"], failing.get("error")), (&json!(1), None));
+    let skip = json!({"stream": failing["path"], "from": failing["acked_offset"], "to": &*tail});
+    subscription.post("seek", "", skip).await.expect(204);
+    subscription.send(&delete).await.expect(204);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -180,7 +180,7 @@ impl<'a> Cell<'a> {
         let subscriptions = self.row.is_control().then_some("{B}/__ds/subscriptions?prefix={S}");
         for target in ["{B}/{N}/a", "{B}/{N}/new"].into_iter().chain(subscriptions) {
             let read = self.server.as_root(self.json("GET", target, "")).await;
-            let text = if read.status == 200 { &read.text } else { "" };
+            let text = if read.status == 200 { without_age(&read.text) } else { String::new() };
             snapshot += &format!("{} {} {text}\n", read.status, read.header("stream-closed"));
         }
         snapshot
@@ -253,4 +253,10 @@ pub(super) async fn open_all(cells: &[Cell<'_>]) -> Vec<Open> {
         streamkeeper_testkit::eventually("the first message of a live append", stored).await;
     }
     all.into_iter().flatten().collect()
+}
+
+/// Omits the age of a backlog, which grows without any request.
+fn without_age(text: &str) -> String {
+    let parts = text.split(r#""oldest_ms":"#);
+    parts.map(|part| part.trim_start_matches(|digit: char| digit.is_ascii_digit())).collect()
 }

@@ -206,6 +206,10 @@ pub(super) fn all() -> Vec<Row> {
 fn subscriptions() -> Vec<Row> {
     const WAKE: &str = r#"{"wake_id":"{WAKE}","generation":{GENERATION}}"#;
     const WORK: &str = r#"{"worker":"w","seq":1,"capacity":1,"page_size":1000}"#;
+    const RETRY: &str = concat!(
+        r#"{"stream":"{N}/a","from":"0000000000000000_0000000000000000","#,
+        r#""to":"0000000000000000_0000000000000000"}"#,
+    );
     const ACK: &str = r#"{"wake_id":"{WAKE}","generation":{GENERATION},"acks":[]}"#;
     let get = |target, needs| row("GET", target, needs, 200).label("read");
     let post = |target, needs, status, body| {
@@ -224,6 +228,9 @@ fn subscriptions() -> Vec<Row> {
         delete("{B}/__ds/subscriptions/{S}"),
         post("{B}/__ds/subscriptions/{S}/streams", SUBSCRIBE, 204, r#"{"streams":["{N}/b"]}"#),
         delete("{B}/__ds/subscriptions/{S}/streams/{N}/a"),
+        get("{B}/__ds/subscriptions/{S}/backlog", SUBSCRIBE).shows("waited_ms"),
+        row("HEAD", "{B}/__ds/subscriptions/{S}/backlog", SUBSCRIBE, 200).label("head"),
+        post("{B}/__ds/subscriptions/{S}/seek", SUBSCRIBE, 204, RETRY),
         post("{B}/__ds/subscriptions/{S}/claim", SUBSCRIBE, 200, r#"{"worker":"w"}"#),
         post("{B}/__ds/subscriptions/{S}/work", SUBSCRIBE, 200, WORK)
             .label("other")

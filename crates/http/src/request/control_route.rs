@@ -41,6 +41,10 @@ pub(crate) enum ControlAction {
     Release,
     /// The request of a worker that uses holds. An extension.
     Work,
+    /// The pending work. An extension.
+    Backlog,
+    /// An operator's retry or skip. An extension.
+    Seek,
 }
 
 impl ControlRoute {
@@ -70,8 +74,12 @@ impl ControlRoute {
             Some(ControlAction::Subscription | ControlAction::Subscriptions) if reads => {
                 Action::InspectSubscription
             }
+            Some(ControlAction::Backlog) => Action::InspectSubscription,
             Some(
-                ControlAction::Subscription | ControlAction::Streams | ControlAction::Stream(_),
+                ControlAction::Subscription
+                | ControlAction::Streams
+                | ControlAction::Stream(_)
+                | ControlAction::Seek,
             ) => Action::ManageSubscription,
             Some(ControlAction::Claim | ControlAction::Work) => Action::Claim,
             Some(ControlAction::Callback | ControlAction::Ack | ControlAction::Release) => {
@@ -101,7 +109,7 @@ impl ControlAction {
     /// The allowed methods.
     pub(crate) fn methods(&self) -> HeaderValue {
         HeaderValue::from_static(match self {
-            Self::Keys => "GET, HEAD, OPTIONS",
+            Self::Keys | Self::Backlog => "GET, HEAD, OPTIONS",
             Self::Subscriptions => "GET, OPTIONS",
             Self::Subscription => "GET, HEAD, PUT, DELETE, OPTIONS",
             Self::Stream(_) => "DELETE, OPTIONS",
@@ -110,7 +118,8 @@ impl ControlAction {
             | Self::Claim
             | Self::Ack
             | Self::Release
-            | Self::Work => "POST, OPTIONS",
+            | Self::Work
+            | Self::Seek => "POST, OPTIONS",
         })
     }
 }
@@ -144,6 +153,8 @@ fn action(path: &str) -> Option<(&str, ControlAction)> {
         Some("ack") => ControlAction::Ack,
         Some("release") => ControlAction::Release,
         Some("work") => ControlAction::Work,
+        Some("backlog") => ControlAction::Backlog,
+        Some("seek") => ControlAction::Seek,
         Some(rest) => match rest.strip_prefix("streams/") {
             Some(stream) if !stream.is_empty() => ControlAction::Stream(stream.to_owned()),
             _ => return None,

@@ -26,6 +26,8 @@ const DELETE: u16 = 1 << 6;
 const TRIM: u16 = 1 << 7;
 const ERASE: u16 = 1 << 8;
 const ERASE_PREFIX: u16 = 1 << 9;
+const BACKLOG: u16 = 1 << 10;
+const DELETE_SUBSCRIPTION: u16 = 1 << 11;
 
 /// Each parameter, the operations that take it, and those that refuse it because it restricts a
 /// request and they cannot apply it. Other operations ignore it, so that an append can use the URL
@@ -38,7 +40,7 @@ const PARAMETERS: &[(&str, u16, u16)] = &[
     ("page-size", PAGES | RAW, 0),
     ("epochs", PAGES, 0),
     ("message-offsets", PAGES | RAW, 0),
-    ("where", PAGES | HEAD | ERASE, RAW | LIST | FOLLOW | FORK | DELETE),
+    ("where", PAGES | HEAD | ERASE, RAW | LIST | FOLLOW | FORK | DELETE | BACKLOG),
     ("fold", PAGES | RAW, LIST | FOLLOW | FORK),
     ("missing", RAW, 0),
     ("closed", RAW, 0),
@@ -46,9 +48,10 @@ const PARAMETERS: &[(&str, u16, u16)] = &[
     ("prefix", LIST | FOLLOW | ERASE_PREFIX, 0),
     ("all", ERASE_PREFIX, 0),
     ("progress", ERASE | ERASE_PREFIX, 0),
-    ("after", LIST, 0),
-    ("limit", LIST, 0),
-    ("stream", FOLLOW, LIST),
+    ("after", LIST | BACKLOG, 0),
+    ("limit", LIST | BACKLOG, 0),
+    ("stream", FOLLOW | BACKLOG, LIST),
+    ("keep", DELETE_SUBSCRIPTION, 0),
 ];
 
 /// The difference between the stored messages and those that a reader gets.
@@ -92,6 +95,8 @@ pub(crate) struct Query {
     pub(crate) allows_all: bool,
     /// Whether an erasure reports its progress.
     pub(crate) shows_progress: bool,
+    /// Whether a subscription is deleted only if it has no pending work.
+    pub(crate) keeps_pending: bool,
     pub(crate) after: Option<String>,
     pub(crate) limit: Option<usize>,
     pub(crate) streams: Vec<String>,
@@ -102,7 +107,24 @@ pub(crate) struct Query {
 impl Query {
     /// Parses the query of a request.
     pub(crate) fn parse(operation: Operation, uri: &Uri) -> Result<Self, Problem> {
-        let (set, description) = describe(operation);
+        Self::parse_as(operation, describe(operation), uri)
+    }
+
+    /// Parses the query of a request for the backlog of a subscription.
+    pub(crate) fn of_backlog(uri: &Uri) -> Result<Self, Problem> {
+        Self::parse_as(Operation::Control, (BACKLOG, "a backlog"), uri)
+    }
+
+    /// Parses the query of a request that deletes a subscription.
+    pub(crate) fn of_subscription_deletion(uri: &Uri) -> Result<Self, Problem> {
+        Self::parse_as(Operation::Control, (DELETE | DELETE_SUBSCRIPTION, "DELETE"), uri)
+    }
+
+    fn parse_as(
+        operation: Operation,
+        (set, description): (u16, &str),
+        uri: &Uri,
+    ) -> Result<Self, Problem> {
         let mut query = Self::default();
         query.projection.offsets = set == PAGES;
         let mut seen = 0_u32;
@@ -111,7 +133,7 @@ impl Query {
             let found = PARAMETERS.iter().enumerate().find(|(_, (known, ..))| *known == name);
             let (index, &(_, taken, refused)) = found.unwrap_or((0, &("", 0, 0)));
             if taken & set != 0 {
-                if seen & 1 << index != 0 && name != "stream" {
+                if seen & 1 << index != 0 && !(name == "stream" && set == FOLLOW) {
                     let detail = format!("the parameter `{name}` is given more than once");
                     return Err(Problem::invalid("repeated_parameter", detail));
                 }
@@ -125,7 +147,7 @@ impl Query {
                 let detail = format!("`{name}` does not apply to {description}; nothing was done");
                 return Err(Problem::invalid(code(&name), detail));
             } else if set & (ERASE | TRIM) != 0 && !name.starts_with("ds-")
-                || set == DELETE && restricts(&name)
+                || set & DELETE != 0 && restricts(&name)
             {
                 // If a misspelt `where` were ignored, all messages of a range would be destroyed.
                 return Err(unknown_parameter(&name, description));
@@ -210,6 +232,8 @@ impl Query {
             ("all", "true" | "false") => self.allows_all = value == "true",
             ("progress", "true" | "false") => self.shows_progress = value == "true",
             ("all" | "progress", _) => Err(invalid("is true or false"))?,
+            ("keep", "pending") => self.keeps_pending = true,
+            ("keep", _) => Err(invalid("has only one value: keep=pending; nothing was done"))?,
             ("after", _) => self.after = (!value.is_empty()).then(|| value.into()),
             ("limit", _) => self.limit = Some(within(1, MAX_LIMIT, "is a number from 1 to 1000")?),
             ("stream", _) => self.streams.push(value.into()),

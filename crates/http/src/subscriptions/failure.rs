@@ -11,11 +11,11 @@ use http::header::{ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderName, StatusCode};
 use serde::Serialize;
 use streamkeeper::protocol::subscription::{
-    ClaimRejection, InvalidConfig, InvalidId, InvalidRequest, WorkRejection,
+    ClaimRejection, InvalidConfig, InvalidId, InvalidRequest, SeekRejection, WorkRejection,
 };
 use streamkeeper::{
-    AckError, AddStreamsError, ClaimError, CreateSubscriptionError, Streamkeeper,
-    SubscriptionError, Unavailable, WorkError,
+    AckError, AddStreamsError, ClaimError, CreateSubscriptionError, DeleteSubscriptionError,
+    SeekError, Streamkeeper, SubscriptionError, Unavailable, WorkError,
 };
 use streamkeeper_protocol::InvalidName;
 
@@ -78,7 +78,7 @@ impl Failure {
         self
     }
 
-    fn invalid(detail: impl ToString) -> Self {
+    pub(super) fn invalid(detail: impl ToString) -> Self {
         Self::refused(StatusCode::BAD_REQUEST, "invalid_request", detail)
     }
 
@@ -280,6 +280,38 @@ impl From<WorkError> for Failure {
             }
             WorkError::Invalid(_) | WorkError::Rejected(_) => Self::invalid(detail),
             WorkError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
+        }
+    }
+}
+
+#[warn(clippy::wildcard_enum_match_arm)]
+impl From<SeekError> for Failure {
+    fn from(error: SeekError) -> Self {
+        let detail = error.to_string();
+        match error {
+            SeekError::NotFound => Self::not_found(),
+            SeekError::Rejected(SeekRejection::CursorMoved) => {
+                Self::refused(StatusCode::CONFLICT, "cursor_moved", detail)
+            }
+            SeekError::Rejected(SeekRejection::NoPendingWork) => {
+                Self::refused(StatusCode::CONFLICT, "no_pending_work", detail)
+            }
+            SeekError::Rejected(_) => Self::refused(StatusCode::CONFLICT, "invalid_offset", detail),
+            SeekError::Unavailable(why) => why.into(),
+            _ => Problem::unmapped(error).into(),
+        }
+    }
+}
+
+#[warn(clippy::wildcard_enum_match_arm)]
+impl From<DeleteSubscriptionError> for Failure {
+    fn from(error: DeleteSubscriptionError) -> Self {
+        match error {
+            DeleteSubscriptionError::Pending(_) => {
+                Self::refused(StatusCode::CONFLICT, "pending_work", error)
+            }
+            DeleteSubscriptionError::Unavailable(why) => why.into(),
             _ => Problem::unmapped(error).into(),
         }
     }

@@ -4,7 +4,9 @@ use axum::response::Response;
 use http::StatusCode;
 use serde::Serialize;
 use streamkeeper::SubscriptionError;
-use streamkeeper::protocol::subscription::{Description, LinkPage, Status, SubscriptionId};
+use streamkeeper::protocol::subscription::{
+    Backlog, Description, LinkPage, Status, SubscriptionId,
+};
 
 use super::Call;
 use super::failure::Failure;
@@ -26,6 +28,8 @@ struct Listed {
 /// The members have the names and the order that they have in the description of a subscription.
 #[derive(Serialize)]
 struct Entry {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backlog: Option<Backlog>,
     id: SubscriptionId,
     #[serde(skip_serializing_if = "Option::is_none")]
     pattern: Option<String>,
@@ -33,9 +37,10 @@ struct Entry {
     r#type: &'static str,
 }
 
-impl From<Description> for Entry {
-    fn from(found: Description) -> Self {
+impl Entry {
+    fn new(found: Description, backlog: Option<Backlog>) -> Self {
         Self {
+            backlog,
             id: found.id,
             pattern: found.config.pattern.as_ref().map(|pattern| pattern.as_str().to_owned()),
             status: match found.status {
@@ -102,6 +107,9 @@ impl Call<'_> {
             Err(SubscriptionError::NotFound) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        Ok(self.authorization.sees(&found, self.request).await?.then(|| found.into()))
+        if !self.authorization.sees(&found, self.request).await? {
+            return Ok(None);
+        }
+        Ok(Some(Entry::new(found, self.known_backlog(id).await)))
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use axum::response::Response;
 use http::StatusCode;
-use streamkeeper::protocol::subscription::{SubscriptionId, WorkRequest, WorkResponse};
+use streamkeeper::StreamName;
+use streamkeeper::protocol::subscription::{SubscriptionId, WorkRequest};
 use streamkeeper::server::SubscriptionScope;
 
 use super::Call;
@@ -51,13 +52,13 @@ impl Call<'_> {
         if lease.has_ended() {
             return Ok(response::no_content());
         }
-        self.check_granted(&response).await?;
+        self.check_streams(response.granted.iter().map(|hold| &hold.stream).collect()).await?;
         Ok(json(StatusCode::OK, response.to_json()))
     }
 
     /// Authorizes the caller for all streams that the subscription can link. The linked streams are
     /// too many to check in each request.
-    async fn check_scope(
+    pub(super) async fn check_scope(
         &self,
         id: &SubscriptionId,
     ) -> Result<Option<Arc<SubscriptionScope>>, Failure> {
@@ -73,8 +74,7 @@ impl Call<'_> {
     }
 
     /// An authorizer may allow a prefix, and still deny a stream below it.
-    async fn check_granted(&self, response: &WorkResponse) -> Result<(), Failure> {
-        let streams = response.granted.iter().map(|hold| &hold.stream).collect();
+    pub(super) async fn check_streams(&self, streams: Vec<&StreamName>) -> Result<(), Failure> {
         Failure::hide(self.authorization.check_existing(None, streams, self.request).await)
     }
 }

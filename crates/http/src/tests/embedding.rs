@@ -157,6 +157,8 @@ async fn the_authorizer_is_asked_about_every_route_once() {
         ("GET", "/s/__ds/subscriptions/i", Action::InspectSubscription, "subscription i"),
         ("DELETE", "/s/__ds/subscriptions/i", Action::ManageSubscription, "subscription i"),
         ("POST", "/s/__ds/subscriptions/i/streams", Action::ManageSubscription, "subscription i"),
+        ("GET", "/s/__ds/subscriptions/i/backlog", Action::InspectSubscription, "subscription i"),
+        ("POST", "/s/__ds/subscriptions/i/seek", Action::ManageSubscription, "subscription i"),
         ("POST", "/s/__ds/subscriptions/i/claim", Action::Claim, "subscription i"),
         ("POST", "/s/__ds/subscriptions/i/ack", Action::Acknowledge, "subscription i"),
         ("POST", "/s/__ds/subscriptions/i/callback", Action::Acknowledge, "subscription i"),

@@ -58,7 +58,7 @@ impl Tracker {
         }
         for ack in &request.acks {
             if !self.is_foreign(&ack.stream) || self.names_current_incarnation(ack) {
-                self.advance(&ack.stream, ack.offset.position());
+                self.advance(&ack.stream, ack.offset.position(), now);
             }
         }
         if request.done {
@@ -99,12 +99,24 @@ impl Tracker {
     }
 
     /// Advances a cursor. Never moves it backwards.
-    pub(super) fn advance(&mut self, stream: &StreamName, position: u64) {
+    pub(super) fn advance(&mut self, stream: &StreamName, position: u64, now: Timestamp) {
         let link = self.state.links.get(stream);
         if link.is_some_and(|link| link.acked < position) {
-            self.emit(SubscriptionEvent::Acked { stream: stream.clone(), position });
+            self.emit(self.acked(stream, position, Some(now)));
             self.compare(stream);
         }
+    }
+
+    /// The event that sets a cursor. It keeps its time only if pending data remains.
+    pub(super) fn acked(
+        &self,
+        stream: &StreamName,
+        position: u64,
+        at: Option<Timestamp>,
+    ) -> SubscriptionEvent {
+        let leaves_data = self.linked_tail(stream).is_some_and(|tail| position < tail.position);
+        let at = at.filter(|_| leaves_data);
+        SubscriptionEvent::Acked { stream: stream.clone(), position, at }
     }
 
     /// Whether the worker may have been woken for an incarnation of the stream that no longer

@@ -103,7 +103,7 @@ impl Tracker {
                     let life = self.state.links.get(&reported.path).and_then(|link| link.life);
                     let tail = self.offset(&reported.path, reported.tail);
                     if life.is_some() && life == reported.life && reported.tail_offset.names(tail) {
-                        self.advance(&reported.path, reported.tail);
+                        self.advance(&reported.path, reported.tail, now);
                     }
                 }
                 self.emit(SubscriptionEvent::Released { reason: Release::Done });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::config::millis;
-use super::{LinkType, Phase, SubscriptionConfig, SubscriptionId, Tracker};
+use super::{Backlog, LinkType, Phase, SubscriptionConfig, SubscriptionId, Tracker};
 use crate::stream::StreamId;
 use crate::{Offset, StreamName, Timestamp};
 
@@ -25,19 +25,6 @@ pub struct Description {
     pub created_at: Timestamp,
     /// The status of deliveries.
     pub status: Status,
-}
-
-/// The work that a subscription has not processed yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub struct Backlog {
-    /// The number of streams with such work.
-    pub streams: usize,
-    /// The bytes behind the cursors of these streams.
-    pub bytes: u64,
-    /// Whether further streams wait to be linked, because
-    /// [`MAX_LINKED_STREAMS`](super::MAX_LINKED_STREAMS) had pending work.
-    pub is_full: bool,
 }
 
 /// Selects a page of the linked streams.
@@ -162,17 +149,6 @@ impl Tracker {
         }
     }
 
-    /// Returns the amount of pending work.
-    pub fn backlog(&self) -> Backlog {
-        let behind = |stream: &StreamName| {
-            let link = self.state.links.get(stream)?;
-            let tail = self.tails.get(stream)?;
-            Some(tail.position.saturating_sub(link.acked))
-        };
-        let bytes = self.ahead.iter().filter_map(behind).sum();
-        Backlog { streams: self.ahead.len(), bytes, is_full: self.waiting.count() > 0 }
-    }
-
     /// Returns the linked streams with pending work. If one wake cannot contain all of them,
     /// successive wakes rotate through them.
     pub(super) fn work(&mut self) -> Vec<StreamInfo> {
@@ -183,6 +159,7 @@ impl Tracker {
         let streams = behind.chain(before).take(MAX_WAKE_STREAMS);
         let streams: Vec<StreamInfo> = streams.filter_map(|path| self.info(path)).collect();
         self.last_reported = streams.last().map(|last| last.path.clone());
+        self.wake_tails = streams.iter().map(|info| (info.path.clone(), info.tail)).collect();
         streams
     }
 
@@ -212,9 +189,9 @@ impl LinkType {
 }
 
 impl Description {
-    /// The response body of section 6.3. `signing` is added to webhook subscriptions, and the
-    /// member `full` to those that are full.
-    pub fn to_json(&self, signing: Option<&Signing>, backlog: Backlog) -> Vec<u8> {
+    /// The response body of section 6.3. `signing` is added to webhook subscriptions. A known
+    /// backlog is added too, and the member `full` if it is full.
+    pub fn to_json(&self, signing: Option<&Signing>, backlog: Option<Backlog>) -> Vec<u8> {
         let mut body = self.config.to_value();
         body["id"] = json!(self.id.as_str());
         body["subscription_id"] = json!(self.id.as_str());
@@ -227,8 +204,11 @@ impl Description {
             Status::Active => "active",
             Status::Failed => "failed",
         });
-        if backlog.is_full {
-            body["full"] = json!(true);
+        if let Some(backlog) = backlog {
+            body["backlog"] = json!(backlog);
+            if backlog.is_full {
+                body["full"] = json!(true);
+            }
         }
         if let (Some(signing), true) = (signing, self.config.is_webhook()) {
             body["webhook"]["signing"] = json!({

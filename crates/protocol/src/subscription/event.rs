@@ -92,12 +92,15 @@ pub enum SubscriptionEvent {
         /// The new end of the lease.
         expires_at: Timestamp,
     },
-    /// A cursor has advanced, which also ends the hold and the failures of its batch.
+    /// A cursor has advanced, or stays for a retry. Both end the hold and the failures of its batch.
     Acked {
         /// The stream.
         stream: StreamName,
         /// The new position of the cursor.
         position: u64,
+        /// The time, if pending data remains. Releases without a backlog ignore this member.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        at: Option<Timestamp>,
     },
     /// The wake has ended, and its token is no longer valid.
     Released {
@@ -150,7 +153,7 @@ pub enum SubscriptionEvent {
 pub enum Release {
     /// The worker has finished.
     Done,
-    /// The worker has released the work.
+    /// The worker has released the work, or a seek has ended the wake.
     Given,
     /// The lease has expired.
     Expired,

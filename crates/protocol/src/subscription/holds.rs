@@ -108,6 +108,11 @@ impl Tracker {
         self.sharing.muted = self.state.holds.keys().cloned().collect();
     }
 
+    /// The number of workers that hold a stream or ask for one.
+    pub(super) fn living_workers(&self) -> usize {
+        self.sharing.workers.iter().filter(|(_, worker)| worker.is_living()).count()
+    }
+
     /// Ends the holds and pauses whose time has come, and grants the streams that are ready.
     pub(super) fn settle_holds(&mut self, now: Timestamp) {
         self.retry_early_results(now);

@@ -153,7 +153,7 @@ impl Tracker {
             && (is_lost || link.acked > tail.position)
         {
             self.emit(SubscriptionEvent::Began { stream: stream.clone(), life: tail.life });
-            self.emit(SubscriptionEvent::Acked { stream: stream.clone(), position });
+            self.emit(self.acked(stream, position, None));
         }
     }
 
@@ -191,8 +191,7 @@ impl Tracker {
     fn removal(&self, stream: &StreamName) -> Option<Removal> {
         let link = self.state.links.get(stream)?;
         let life = link.life?;
-        let former = self.former_tails.get(stream).filter(|tail| tail.life == life);
-        let Some(tail) = self.linked_tail(stream).or(former) else {
+        let Some(tail) = self.last_tail(stream) else {
             return Some(Removal { offset: self.offset(stream, link.acked), end: None });
         };
         let epochs = tail.epochs.clone().unwrap_or_else(|| Epochs::of(life));

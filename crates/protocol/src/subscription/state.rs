@@ -63,6 +63,10 @@ pub struct Link {
     pub life: Option<StreamId>,
     /// The position up to which the stream is processed.
     pub acked: u64,
+    /// The time of the last acknowledgement, if it has left pending data. That data waits since
+    /// then, also after a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acked_at: Option<Timestamp>,
     /// The generation of a wake that may have named an earlier incarnation. Its acks change the
     /// cursor only if their offset identifies this one.
     pub untold: Option<u64>,
@@ -198,6 +202,7 @@ impl SubscriptionState {
                 self.drop_cursor(stream, None);
                 if let Some(link) = self.links.get_mut(stream) {
                     (link.life, link.acked, link.untold) = (Some(*incarnation), 0, untold);
+                    link.acked_at = None;
                 }
             }
             SubscriptionEvent::Ended { stream, removed } => {
@@ -215,9 +220,10 @@ impl SubscriptionState {
             | SubscriptionEvent::Extended { .. } => {
                 self.apply_lease(event);
             }
-            SubscriptionEvent::Acked { stream, position } => {
+            SubscriptionEvent::Acked { stream, position, at } => {
                 if let Some(link) = self.links.get_mut(stream) {
                     link.acked = link.acked.max(*position);
+                    link.acked_at = *at;
                 }
                 self.finish_batch(stream);
             }
@@ -246,7 +252,8 @@ impl SubscriptionState {
         acked: u64,
     ) {
         let untold = self.untold(stream);
-        let fresh = Link { explicit: false, glob: false, life: incarnation, acked, untold };
+        let fresh =
+            Link { explicit: false, glob: false, life: incarnation, acked, acked_at: None, untold };
         let link = self.links.entry(stream.clone()).or_insert(fresh);
         match as_ {
             LinkType::Explicit => link.explicit = true,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use serde::{Deserialize, Serialize};
 
+use super::backlog::Waits;
 use super::holds::{Sharing, WITH_HOLDS};
 use super::membership::Waiting;
 use super::{
@@ -28,6 +29,10 @@ pub struct Tracker {
     pub(super) former_tails: HashMap<StreamName, Tail>,
     /// The linked streams with pending work: their tail is past the cursor.
     pub(super) ahead: BTreeSet<StreamName>,
+    /// The backlog. Unlike `ahead`, it remains while the tails are looked up again.
+    pub(super) waits: Waits,
+    /// The streams that the last claim or webhook call has received, with their tails.
+    pub(super) wake_tails: HashMap<StreamName, u64>,
     /// The last stream in the previous wake. If one wake cannot contain all streams, the next one
     /// starts after it.
     pub(super) last_reported: Option<StreamName>,
@@ -115,6 +120,8 @@ impl Tracker {
             tails: HashMap::new(),
             former_tails: HashMap::new(),
             ahead: BTreeSet::new(),
+            waits: Waits::default(),
+            wake_tails: HashMap::new(),
             last_reported: None,
             unlinked: 0,
             waiting: Waiting::default(),
@@ -133,6 +140,14 @@ impl Tracker {
     pub(super) fn linked_tail(&self, stream: &StreamName) -> Option<&Tail> {
         let life = self.state.links.get(stream)?.life?;
         self.tails.get(stream).filter(|tail| tail.life == life)
+    }
+
+    /// Like [`linked_tail`](Self::linked_tail), but also one that must be observed again.
+    pub(super) fn last_tail(&self, stream: &StreamName) -> Option<&Tail> {
+        let life = self.state.links.get(stream)?.life?;
+        let is_linked = |tail: &&Tail| tail.life == life;
+        let former = || self.former_tails.get(stream).filter(is_linked);
+        self.tails.get(stream).filter(is_linked).or_else(former)
     }
 
     /// The offset that reads return for a position in a linked stream.
@@ -275,7 +290,7 @@ impl Tracker {
         now.plus(self.state.config.lease_ttl)
     }
 
-    /// Updates `ahead` and the queue for a stream whose cursor or tail has changed.
+    /// Updates `ahead`, the backlog and the queue for a stream whose cursor or tail has changed.
     pub(super) fn compare(&mut self, stream: &StreamName) {
         let link = self.state.links.get(stream).zip(self.linked_tail(stream));
         let ahead = link.is_some_and(|(link, tail)| tail.position > link.acked);
@@ -284,6 +299,7 @@ impl Tracker {
         } else {
             self.ahead.remove(stream);
         }
+        self.update_wait(stream);
         self.requeue(stream);
     }
 

@@ -64,6 +64,13 @@ const ROWS: &[Row] = &[
         &[],
         r#"{"worker":"w","seq":1,"capacity":1}"#,
     ),
+    row("GET", "/__ds/subscriptions/T/backlog", "subscribe,read:T/ append:T/wake", 200),
+    row("POST", "/__ds/subscriptions/T/seek", "subscribe,read:T/ append:T/wake", 204).with(
+        "",
+        &[],
+        r#"{"stream":"T/b","from":"0000000000000000_0000000000000000",
+            "to":"0000000000000000_0000000000000000"}"#,
+    ),
 ];
 
 const fn row(method: &'static str, path: &'static str, grants: &'static str, allowed: u16) -> Row {

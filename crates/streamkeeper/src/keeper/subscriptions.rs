@@ -1,5 +1,6 @@
 //! Subscriptions: durable cursors that wake workers (PROTOCOL.md sections 6 and 7).
 
+mod backlog;
 mod errors;
 mod subscribed_streams;
 mod work;
@@ -11,13 +12,14 @@ use std::time::Duration;
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{
-    AckRequest, Acknowledged, Backlog, ClaimRequest, Claimed, Delivery, Description, LinkPage,
+    AckRequest, Acknowledged, ClaimRequest, Claimed, Delivery, Description, LinkPage,
     NewSubscription, ReleaseRequest, SubscriptionId,
 };
 use tokio::time::Instant;
 
 pub use self::errors::{
-    AckError, AddStreamsError, ClaimError, CreateSubscriptionError, SubscriptionError, WorkError,
+    AckError, AddStreamsError, ClaimError, CreateSubscriptionError, DeleteSubscriptionError,
+    SeekError, SubscriptionError, WorkError,
 };
 use super::Streamkeeper;
 use crate::runtime::timers;
@@ -171,11 +173,6 @@ impl Subscriptions {
         Ok(self.ask(id, false, describe).await?)
     }
 
-    /// Returns the work that a subscription has not processed yet.
-    pub async fn backlog(&self, id: &SubscriptionId) -> Result<Backlog, SubscriptionError> {
-        Ok(self.ask(id, false, |reply| Request::Backlog { reply }).await?)
-    }
-
     /// Returns the last failed webhook call of a subscription, even if later calls succeeded.
     /// `None` if none has failed since the system started.
     pub fn last_webhook_failure(&self, id: &SubscriptionId) -> Option<WebhookFailure> {
@@ -183,6 +180,7 @@ impl Subscriptions {
     }
 
     /// Deletes a subscription (section 6.3) and fences its workers; `false` if it did not exist.
+    /// Its pending work is never delivered: see [`delete_if_idle`](Self::delete_if_idle).
     pub async fn delete(&self, id: &SubscriptionId) -> Result<bool, SubscriptionError> {
         match self.ask(id, false, |reply| Request::Delete { reply }).await {
             Ok(()) => Ok(true),

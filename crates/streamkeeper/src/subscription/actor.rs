@@ -399,7 +399,8 @@ impl State {
             return true;
         }
         let can_catch_up = self.tracker.as_ref().is_some_and(Tracker::can_catch_up);
-        (std::mem::take(&mut self.tails_outdated) || can_catch_up) && self.refresh_tails()
+        let is_due = std::mem::take(&mut self.tails_outdated) || can_catch_up;
+        is_due && self.refresh_tails(AwaitingTails::Load)
     }
 
     /// Sets the timer and subscribes to stream updates when no work is left.

@@ -8,8 +8,9 @@ use std::time::Duration;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    AckRejection, AckRequest, Attempt, Backlog, ClaimRejection, DeliveryOutcome, Description,
-    Grant, LinkPage, NewSubscription, ReleaseRequest,
+    AckRejection, AckRequest, Attempt, Backlog, BacklogPage, BacklogQuery, ClaimRejection,
+    DeliveryOutcome, Description, Grant, LinkPage, NewSubscription, ReleaseRequest, SeekRejection,
+    SeekRequest,
 };
 use streamkeeper_storage::StorageError;
 
@@ -74,7 +75,16 @@ pub(crate) enum Request {
         reply: Reply<Description>,
     },
     Backlog {
-        reply: Reply<Backlog>,
+        query: BacklogQuery,
+        reply: Reply<BacklogPage>,
+    },
+    Seek {
+        request: SeekRequest,
+        reply: Reply<(), SeekRejection>,
+    },
+    /// Deletes the subscription, unless it has a backlog.
+    DeleteIfIdle {
+        reply: Reply<(), Backlog>,
     },
     Delete {
         reply: Reply<()>,
@@ -167,6 +177,8 @@ macro_rules! with_reply {
             Request::Create { reply: $reply, .. } => $body,
             Request::Describe { reply: $reply, .. } => $body,
             Request::Backlog { reply: $reply, .. } => $body,
+            Request::Seek { reply: $reply, .. } => $body,
+            Request::DeleteIfIdle { reply: $reply, .. } => $body,
             Request::Delete { reply: $reply, .. } => $body,
             Request::AddStreams { reply: $reply, .. } => $body,
             Request::RemoveStream { reply: $reply, .. } => $body,

@@ -7,8 +7,8 @@ use ractor::ActorProcessingErr;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, NewSubscription, StartFrom,
-    Tracker,
+    Backlog, Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, NewSubscription,
+    StartFrom, Tracker,
 };
 
 use super::actor::{Commit, State};
@@ -41,6 +41,8 @@ pub(super) enum AwaitingTails {
     },
     /// Adds streams to the subscription.
     Add { streams: BTreeSet<StreamName>, reply: Reply<(), TooManyStreams> },
+    /// Deletes the subscription, unless it has a backlog.
+    DeleteIfIdle { reply: Reply<(), Backlog> },
 }
 
 impl PendingReply {
@@ -76,6 +78,7 @@ impl AwaitingTails {
             Self::Load => {}
             Self::Create { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
             Self::Add { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
+            Self::DeleteIfIdle { reply } => reply.send(Err(Refusal::Unavailable(why))),
         }
     }
 }
@@ -113,7 +116,18 @@ impl State {
                 PendingReply::new(reply, if same { Ok(created) } else { conflict })
             }
             Request::Describe { page, reply } => PendingReply::Description(page, reply),
-            Request::Backlog { reply } => PendingReply::new(reply, Ok(tracker.backlog())),
+            Request::Backlog { query, reply } => {
+                PendingReply::new(reply, Ok(tracker.backlog_page(&query, now)))
+            }
+            Request::Seek { request, reply } => {
+                PendingReply::new(reply, tracker.seek(&request, now).map_err(Refusal::Rejected))
+            }
+            // A stream may confirm an append before the subscription hears of it.
+            Request::DeleteIfIdle { reply } if tracker.backlog(now).is_empty() => {
+                self.refresh_tails(AwaitingTails::DeleteIfIdle { reply });
+                return Ok(());
+            }
+            Request::DeleteIfIdle { reply } => return self.delete_if_idle(reply),
             Request::Delete { reply } => return self.delete(reply),
             Request::AddStreams { streams, reply } => {
                 self.add_streams(streams, reply);
@@ -187,7 +201,19 @@ impl State {
         self.look_up_tails(None, streams, then);
     }
 
-    pub(super) fn delete(&mut self, reply: Reply<()>) -> Result<(), ActorProcessingErr> {
+    fn delete_if_idle(&mut self, reply: Reply<(), Backlog>) -> Result<(), ActorProcessingErr> {
+        let now = self.system.runtime.clock.now();
+        let backlog = self.tracker.as_ref().map_or_default(|tracker| tracker.backlog(now));
+        if backlog.is_empty() {
+            return self.delete(reply);
+        }
+        self.decide(PendingReply::new(reply, Err(Refusal::Rejected(backlog))))
+    }
+
+    pub(super) fn delete<R: Send + 'static>(
+        &mut self,
+        reply: Reply<(), R>,
+    ) -> Result<(), ActorProcessingErr> {
         let entry = self.log.delete();
         self.commit(entry, Commit::Deletion(PendingReply::new(reply, Ok(()))))
     }
@@ -207,6 +233,10 @@ impl State {
             AwaitingTails::Load => {
                 self.apply_lookup(tails, &ended);
                 PendingReply::None
+            }
+            AwaitingTails::DeleteIfIdle { reply } => {
+                self.apply_lookup(tails, &ended);
+                return self.delete_if_idle(reply);
             }
             AwaitingTails::Create { creation, reply, .. }
                 if let Some(conflict) = conflict(creation.from, &tails) =>

@@ -48,16 +48,15 @@ impl State {
     }
 
     /// Looks up the tails of all streams again, because updates from other systems may be lost, or
-    /// streams wait to be linked. All decisions are durable at this point.
-    /// Returns `false` if the subscription does not exist.
-    pub(super) fn refresh_tails(&mut self) -> bool {
+    /// streams wait to be linked. Returns `false` if the subscription does not exist.
+    pub(super) fn refresh_tails(&mut self, then: AwaitingTails) -> bool {
         let Some(tracker) = &mut self.tracker else { return false };
         let state = tracker.state();
         let linked = state.links.keys().cloned().collect();
         let config = state.config.clone();
         // Updates that arrive from now on are newer than the lookup.
         tracker.forget_tails();
-        self.look_up_tails(Some(config), linked, AwaitingTails::Load);
+        self.look_up_tails(Some(config), linked, then);
         true
     }
 

@@ -48,6 +48,7 @@ pub enum WebhookOutcome {
     /// The receiver answered with another success status: it will call back.
     Accepted,
     /// The receiver was not reached or returned an error. The text gives the reason, for the log.
+    /// The backlog shows it to the subscription's users only if it begins with `the receiver`.
     Failed(String),
 }
 
@@ -59,6 +60,17 @@ pub struct WebhookFailure {
     pub at: Timestamp,
     /// The reason: the receiver was not reached, or returned an error.
     pub cause: String,
+}
+
+impl WebhookFailure {
+    /// The cause as the subscription's users may see it. Why a receiver was not reached can reveal
+    /// names and addresses of the server's network.
+    pub(crate) fn into_public_cause(self) -> String {
+        if self.cause.starts_with("the receiver") {
+            return self.cause;
+        }
+        "the receiver has not responded; the server's log has the reason".to_owned()
+    }
 }
 
 /// The scope of a token.

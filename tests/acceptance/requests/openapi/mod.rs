@@ -186,6 +186,7 @@ impl Tour {
         self.ask(&format!("POST {at}/ack"), &token, &ack.to_string(), 200).await;
         self.ask(&format!("POST {at}/release"), &token, &wake.to_string(), 204).await;
         self.holds(at).await;
+        self.backlog(at).await;
         self.ask(&format!("DELETE {at}/streams/z"), &[], "", 204).await;
         self.ask(&format!("DELETE {at}"), &[], "", 204).await;
         self.ask(&format!("GET {at}"), &[], "", 404).await;
@@ -217,6 +218,14 @@ impl Tour {
             _ = self.ask(&work, &[], &waiting, 204) => {}
             () = replace => {}
         }
+    }
+
+    async fn backlog(&mut self, at: &str) {
+        let page = format!("GET {at}/backlog?stream=job&after=0.a&limit=1");
+        let from = body(&self.ask(&page, &[], "", 200).await)["streams"][0]["acked_offset"].take();
+        let retry = json!({ "stream": "job", "from": from, "to": from });
+        self.ask(&format!("POST {at}/seek"), &[], &retry.to_string(), 204).await;
+        self.ask(&format!("DELETE {at}?keep=pending"), &[], "", 409).await;
     }
 
     async fn callback(&mut self) {

@@ -42,6 +42,14 @@ impl Tracker {
         }
     }
 
+    /// Ends the hold or the pause of a stream. The caller must put it into the queue again.
+    pub(in crate::subscription) fn revoke_turn(&mut self, stream: &StreamName) {
+        if self.state.holds.contains_key(stream) {
+            self.give_back(stream);
+        }
+        self.sharing.queue.leave(stream);
+    }
+
     pub(super) fn failures_of(&self, stream: &StreamName) -> u32 {
         self.state.failing.get(stream).map_or(0, |failures| failures.count)
     }
@@ -75,10 +83,7 @@ impl Tracker {
         match checked {
             Ok(()) => {
                 self.sharing.queue.enter_at(stream, Lane::Held, now);
-                self.end_hold(
-                    stream,
-                    SubscriptionEvent::Acked { stream: stream.clone(), position },
-                );
+                self.end_hold(stream, self.acked(stream, position, Some(now)));
             }
             Err(why) => self.report_failure(stream, format!("invalid result: {why}"), now),
         }

@@ -43,6 +43,8 @@ pub(super) struct Worker {
     /// The fence of the suspect among them.
     suspect: Option<u64>,
     request: Option<OpenRequest>,
+    /// Whether its last request had a capacity, and was not abandoned.
+    wants_work: bool,
     /// Whether the worker may not know that a hold has ended.
     has_news: bool,
 }
@@ -94,6 +96,7 @@ impl Workers {
             worker.is_exclusive = request.exclusive;
         }
         worker.seq = request.seq;
+        worker.wants_work = request.capacity > 0;
         worker.first_pause = request.retry_pause.unwrap_or(DEFAULT_PAUSE);
         worker.expires_at = Some(now.plus(worker.lease));
         worker.last_fence = worker.last_fence.max(request.after);
@@ -111,6 +114,7 @@ impl Workers {
     pub(super) fn close(&mut self, id: &str) {
         if let Some(worker) = self.all.get_mut(id) {
             worker.request = None;
+            worker.wants_work = false;
         }
     }
 
@@ -169,12 +173,18 @@ impl Worker {
             holds: BTreeMap::new(),
             suspect: None,
             request: None,
+            wants_work: false,
             has_news: true,
         }
     }
 
     pub(super) fn holds(&self) -> &BTreeMap<u64, StreamName> {
         &self.holds
+    }
+
+    /// Whether the worker counts in the backlog. The lease of a stopped one still runs for a while.
+    pub(super) fn is_living(&self) -> bool {
+        self.wants_work || !self.holds.is_empty()
     }
 
     /// The worker's rank for the next grant, lowest first; `None` if it asks for no more.

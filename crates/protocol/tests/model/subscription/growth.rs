@@ -32,13 +32,13 @@ fn only_pending_streams_fill_a_subscription_and_it_catches_up() {
         see(&mut tracker, number);
     }
     assert_eq!(tracker.take_unlinked(), 1);
-    assert!(tracker.backlog().is_full && !tracker.can_catch_up());
+    let now = Timestamp::from_millis(0);
+    assert!(tracker.backlog(now).is_full && !tracker.can_catch_up());
     let description = tracker.describe(&id, &LinkPage::default());
     assert_eq!(description.status, Status::Failed);
-    let body = description.to_json(None, tracker.backlog());
+    let body = description.to_json(None, Some(tracker.backlog(now)));
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&body).unwrap()["full"], true);
 
-    let now = Timestamp::from_millis(0);
     tracker.settle(now, RandomBits(1));
     let attempt = tracker.attempt(now).unwrap();
     tracker.delivered(&attempt, DeliveryOutcome::Done, now, RandomBits(2));
@@ -46,7 +46,7 @@ fn only_pending_streams_fill_a_subscription_and_it_catches_up() {
     see(&mut tracker, 0);
     see(&mut tracker, MAX_LINKED_STREAMS);
     assert_eq!(tracker.state().links.len(), MAX_LINKED_STREAMS + 1);
-    assert_eq!(tracker.backlog().streams, MAX_LINKED_STREAMS + 1 - MAX_WAKE_STREAMS);
+    assert_eq!(tracker.backlog(now).streams, MAX_LINKED_STREAMS + 1 - MAX_WAKE_STREAMS);
 }
 
 #[test]

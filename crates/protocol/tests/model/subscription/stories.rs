@@ -177,10 +177,7 @@ fn responses_have_the_shapes_of_the_text() {
     let mut model = SubscriptionModel::new(WEBHOOK, &[("events/a", 10)]);
     let id = SubscriptionId::new("sub-1").unwrap();
     let signing = Signing { kid: "ds_1".into(), jwks_url: "https://x/jwks.json".into() };
-    let body = model
-        .tracker
-        .describe(&id, &LinkPage::default())
-        .to_json(Some(&signing), model.tracker.backlog());
+    let body = model.tracker.describe(&id, &LinkPage::default()).to_json(Some(&signing), None);
     let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
     let expected = serde_json::json!({
         "id": "sub-1", "subscription_id": "sub-1", "type": "webhook", "pattern": "events/*",

@@ -2,8 +2,8 @@
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{
-    AckRejection, ClaimRejection, InvalidAck, InvalidRequest, MAX_LINKED_STREAMS,
-    MAX_NAMED_STREAMS, WorkRejection,
+    AckRejection, Backlog, ClaimRejection, InvalidAck, InvalidRequest, MAX_LINKED_STREAMS,
+    MAX_NAMED_STREAMS, SeekRejection, WorkRejection,
 };
 
 #[cfg(doc)]
@@ -102,6 +102,37 @@ pub enum WorkError {
     Unavailable(#[from] Unavailable),
 }
 
+/// Error of [`Subscriptions::seek`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SeekError {
+    /// The subscription does not exist.
+    #[error("the subscription does not exist")]
+    NotFound,
+    /// The subscription rejects the request.
+    #[error(transparent)]
+    Rejected(#[from] SeekRejection),
+    /// The subscription is unavailable. Repeating the same request never skips further data.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+}
+
+/// Error of [`Subscriptions::delete_if_idle`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeleteSubscriptionError {
+    /// The subscription has this pending work, and remains.
+    #[error(
+        "the subscription was not deleted, because it has pending work (streams: {}, bytes: {})",
+        .0.streams,
+        .0.bytes
+    )]
+    Pending(Backlog),
+    /// The subscription is unavailable.
+    #[error(transparent)]
+    Unavailable(#[from] Unavailable),
+}
+
 /// Error of an ack, a callback or a release. No cursor has moved.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -141,6 +172,8 @@ tells_of_retries! {
     AddStreamsError: true,
     ClaimError: true,
     WorkError: true,
+    SeekError: true,
+    DeleteSubscriptionError: true,
     AckError: true,
 }
 
@@ -176,6 +209,16 @@ impl From<Refusal<ClaimRejection>> for ClaimError {
 
 impl From<Refusal<WorkRejection>> for WorkError {
     fn from(refusal: Refusal<WorkRejection>) -> Self {
+        match refusal {
+            Refusal::NotFound => Self::NotFound,
+            Refusal::Unavailable(why) => Self::Unavailable(why),
+            Refusal::Rejected(rejection) => Self::Rejected(rejection),
+        }
+    }
+}
+
+impl From<Refusal<SeekRejection>> for SeekError {
+    fn from(refusal: Refusal<SeekRejection>) -> Self {
         match refusal {
             Refusal::NotFound => Self::NotFound,
             Refusal::Unavailable(why) => Self::Unavailable(why),

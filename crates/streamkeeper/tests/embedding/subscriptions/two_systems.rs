@@ -2,7 +2,7 @@
 //! of the other, and are handed over.
 
 use std::assert_matches;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
@@ -11,8 +11,8 @@ use streamkeeper::protocol::subscription::{ClaimRequest, Tail};
 use streamkeeper::server::{ServerExt, SubscribedStreams, TailFeed, WakeEvent, WantedStreams};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
 use streamkeeper::{
-    AppendRequest, ClaimError, CreateRequest, MemoryStorage, ReadFrom, StreamName, Streamkeeper,
-    SubscriptionError, Unavailable,
+    AppendRequest, ClaimError, CreateRequest, DeleteSubscriptionError, MemoryStorage, ReadFrom,
+    StreamName, Streamkeeper, SubscriptionError, Unavailable,
 };
 use streamkeeper_testkit::spawn;
 use streamkeeper_testkit::until;
@@ -26,6 +26,8 @@ struct Split {
     /// The systems that load subscriptions and that write them.
     loaded: AtomicUsize,
     written: AtomicUsize,
+    /// Whether the feeds drop their news.
+    loses_news: AtomicBool,
 }
 
 impl Split {
@@ -97,10 +99,14 @@ impl Both {
         self.feed.get_or_init(|| {
             let feed = Arc::new(systems[1 - self.system].subscriptions().feed(7));
             let source = feed.clone();
+            let split = self.split.clone();
             let subscriptions = systems[self.system].subscriptions();
             spawn(async move {
                 loop {
                     let (news, trace) = source.next(1).await;
+                    if split.loses_news.load(Ordering::SeqCst) {
+                        continue;
+                    }
                     for (stream, seen) in news {
                         subscriptions.tell(&stream, seen, trace.as_ref());
                     }
@@ -191,6 +197,18 @@ async fn wakes(keeper: &Streamkeeper, count: usize) {
         (page.messages.len() >= count).then_some(())
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_finds_pending_work_whose_news_is_lost() {
+    let (split, [here, there]) = two().await;
+    split.loses_news.store(true, Ordering::SeqCst);
+    append(&there, "e/1").await;
+    let s = subscription("s");
+    assert!(here.subscriptions().backlog(&s).await.expect("a backlog").is_empty());
+    let refused = here.subscriptions().delete_if_idle(&s).await;
+    assert_matches!(refused, Err(DeleteSubscriptionError::Pending(backlog)) if backlog.streams == 1);
+    wakes(&there, 1).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@ use streamkeeper_protocol::subscription::{
 use streamkeeper_protocol::{Offset, StreamName};
 
 use super::server::{LEASE, Server, request};
+use crate::subscription::model::name;
 
 const WORKERS: usize = 3;
 const CAPACITY: usize = 2;
@@ -42,6 +43,8 @@ enum Step {
         next_is_exclusive: bool,
     },
     Claim,
+    /// An operator skips so many messages of a stream.
+    Seek(&'static str, u64),
     LookUp,
     Restart,
     Restore(Index),
@@ -67,6 +70,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (worker(), rarely())
             .prop_map(|(worker, next_is_exclusive)| Step::Kill { worker, next_is_exclusive }),
         1 => Just(Step::Claim),
+        3 => (stream(), 0..2u64).prop_map(|(stream, messages)| Step::Seek(stream, messages)),
         2 => Just(Step::LookUp),
         2 => Just(Step::Restart),
         1 => any::<Index>().prop_map(Step::Restore),
@@ -133,6 +137,8 @@ struct Fleet {
     covered: BTreeMap<StreamId, u64>,
     /// The incarnations whose notice a restore may have lost.
     uncertain: BTreeSet<StreamId>,
+    /// The workers and fences of the holds that an operator has ended.
+    revoked: BTreeSet<(String, u64)>,
 }
 
 impl Fleet {
@@ -148,6 +154,7 @@ impl Fleet {
             written: BTreeMap::new(),
             covered: BTreeMap::new(),
             uncertain: BTreeSet::new(),
+            revoked: BTreeSet::new(),
         }
     }
 
@@ -191,6 +198,7 @@ impl Fleet {
                 drop(server.tracker.claim("old", server.at(), RandomBits(1)));
                 server.settle();
             }
+            Step::Seek(stream, messages) => self.seek(stream, messages),
             Step::LookUp => server.look_up(),
             Step::Restart => server.restart(),
             Step::Restore(index) => {
@@ -212,6 +220,19 @@ impl Fleet {
             self.accepted.insert(worker, seq);
         }
         self.server.settle();
+    }
+
+    fn seek(&mut self, stream: &str, messages: u64) {
+        let state = self.server.tracker.state();
+        let Some(link) = state.links.get(&name(stream)) else { return };
+        let Some(life) = link.life else { return };
+        let from = Epochs::of(life).offset(link.acked);
+        let to = Epochs::of(life).offset(link.acked + messages);
+        let hold = state.holds.get(&name(stream)).map(|hold| (hold.worker.clone(), hold.fence));
+        if self.server.seek(stream, from, to).is_ok() {
+            self.cover(life, from.position(), to);
+            self.revoked.extend(hold);
+        }
     }
 
     /// Ends a step, whose batch has up to two messages.
@@ -247,13 +268,16 @@ impl Fleet {
         let server = &self.server;
         self.written.extend(server.streams.values().map(|tail| (tail.life, tail.position)));
         self.workers.iter_mut().for_each(|worker| worker.abort_if_late(server.now));
+        server.check_backlog();
         let state = server.tracker.state();
         for worker in &self.workers {
             for (fence, (hold, restores)) in &worker.running {
                 let stored = state.holds.get(&hold.stream);
                 let is_held = stored.is_some_and(|it| it.worker == worker.id && it.fence == *fence);
+                let is_revoked = self.revoked.contains(&(worker.id.clone(), *fence));
+                let is_void = is_revoked || *restores < self.restores;
                 // A stream has one stored hold, so it has at most one valid step.
-                assert!(is_held || *restores < self.restores, "{} runs without a hold", worker.id);
+                assert!(is_held || is_void, "{} runs without a hold", worker.id);
             }
         }
         let mut held = BTreeMap::<&str, Vec<&StreamName>>::new();

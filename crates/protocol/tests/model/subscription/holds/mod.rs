@@ -1,5 +1,6 @@
 //! Holds: single rules, and a fleet of workers behind an unreliable network.
 
+mod backlog;
 mod fleet;
 mod rules;
 mod server;

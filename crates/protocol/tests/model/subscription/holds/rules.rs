@@ -266,7 +266,7 @@ fn a_stream_that_ends_before_there_is_room_for_it_is_reported() {
     server.tracker.take_events();
     server.append("e/late", 1);
     server.delete("e/late");
-    assert!(!server.tracker.backlog().is_full);
+    assert!(!server.tracker.backlog(server.at()).is_full);
     let notice = server.take("w", 1).remove(0);
     assert_eq!((notice.stream.as_str(), notice.removed), ("e/late", Some(notice.offset)));
 }

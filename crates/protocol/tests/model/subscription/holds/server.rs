@@ -19,6 +19,8 @@ pub(super) const LEASE: i64 = 6_000;
 pub(super) struct Server {
     pub(super) tracker: Tracker,
     pub(super) streams: BTreeMap<StreamName, Tail>,
+    /// The tails of which the subscription has heard.
+    pub(super) heard: BTreeMap<StreamName, Tail>,
     pub(super) now: i64,
     /// The records of the subscription's log.
     pub(super) log: Vec<Bytes>,
@@ -34,10 +36,14 @@ impl Server {
     pub(super) fn new() -> Self {
         let config =
             br#"{"type":"pull-wake","pattern":"e/*","wake_stream":"w","lease_ttl_ms":6000}"#;
-        let config = SubscriptionConfig::from_json(config).unwrap();
+        Self::with_config(SubscriptionConfig::from_json(config).unwrap())
+    }
+
+    pub(super) fn with_config(config: SubscriptionConfig) -> Self {
         let mut server = Self {
             tracker: Tracker::create(config, None, [], Timestamp::from_millis(0)),
             streams: BTreeMap::new(),
+            heard: BTreeMap::new(),
             now: 1,
             log: Vec::new(),
             events: Vec::new(),
@@ -67,6 +73,7 @@ impl Server {
 
     pub(super) fn append(&mut self, stream: &str, messages: u64) {
         self.append_silently(stream, messages);
+        self.heard.insert(name(stream), self.streams[&name(stream)].clone());
         self.tracker.see(&name(stream), Seen::At(self.streams[&name(stream)].clone()));
         self.settle();
     }
@@ -131,6 +138,7 @@ impl Server {
 
     pub(super) fn look_up(&mut self) {
         self.tracker.forget_tails();
+        self.heard = self.streams.clone();
         let linked = self.tracker.state().links.keys();
         let names: Vec<_> = linked.chain(self.streams.keys()).cloned().collect();
         for stream in names {
