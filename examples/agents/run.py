@@ -40,7 +40,7 @@ class Page(SimpleHTTPRequestHandler):
 
 
 def python_with_package() -> str:
-    """This Python if it has our package, or else that of `.venv`, where the first run installs it."""
+    """This Python if it has our package, or else that of `.venv`, which it creates."""
     own = str(HERE / ".venv/bin/python")
     for python in filter(os.path.exists, [sys.executable, own]):
         check = [python, "-c", "import streamkeeper.streams"]

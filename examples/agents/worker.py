@@ -18,8 +18,8 @@ def answer(inbox: str, batch: WorkBatch) -> None:
     # The worker flushes this writer before it acknowledges the question.
     output = batch.open_writer(url)
     # `count` is the number of messages that earlier attempts at this question have stored.
-    if output.count > 0:
-        if last_message(url)["type"] == "end":
+    if output.count:
+        if last_type(url) == "end":
             return  # Only the acknowledgement was lost.
         output.append({"type": "restart", "question": question["id"]})
     for text in generate(question["text"]):
@@ -27,8 +27,9 @@ def answer(inbox: str, batch: WorkBatch) -> None:
     output.append({"type": "end", "question": question["id"]})
 
 
-def last_message(url: str) -> dict[str, str]:
-    return next(message for batch in follow(url, offset="now-1") for message in batch.messages)
+def last_type(url: str) -> str:
+    batch = next(batch for batch in follow(url, offset="now-1") if batch.messages)
+    return str(batch.messages[-1]["type"])
 
 
 def log(text: str) -> None:

@@ -1,4 +1,4 @@
-"""examples/jobs, and the worker of the guide. tests/integrations/browser runs the page."""
+"""The workers of the examples and of the guide. tests/integrations/browser runs the pages."""
 
 import os
 import re
@@ -75,3 +75,32 @@ def test_the_worker_of_the_guide_prints_new_messages(server, tmp_path):
         httpx.put(f"{server.url}/subscriptions/orders/1", json=[7]).raise_for_status()
         assert worker.stdout.readline() == "subscriptions/orders/1 7\n"
         stop(worker)
+
+
+FAILS_BEFORE_ITS_FIRST_ACKNOWLEDGEMENT = """
+import model, streamkeeper.streams as streams
+
+def work(url, handler, real=streams.work, **options):
+    def handle(inbox, batch):
+        handler(inbox, batch)
+        if batch.attempt == 1:
+            batch.open_writer(url.replace("__ds/subscriptions/agents", "agents/a/output")).flush()
+            raise RuntimeError("no acknowledgement")
+    real(url, handle, retry_pause=0.01, **options)
+
+model.generate = list
+streams.work = work
+import worker
+"""
+
+
+def test_an_agent_does_not_repeat_an_answer_that_is_stored_but_not_acknowledged(server):
+    questions = [{"id": 1, "text": "a"}, {"id": 2, "text": "b"}]
+    httpx.put(f"{server.url}/agents/a/inbox", json=questions).raise_for_status()
+    code = FAILS_BEFORE_ITS_FIRST_ACKNOWLEDGEMENT
+    output = f"{server.url}/agents/a/output"
+    with running(server, ROOT / "examples/agents", "-c", code) as worker:
+        assert any("attempt 2 at 'b'" in line for line in worker.stdout)
+        stop(worker)
+    stored = [(message["question"], message["type"]) for message in httpx.get(output).json()]
+    assert stored == [(1, "text"), (1, "end"), (2, "text"), (2, "end")]

@@ -51,7 +51,7 @@ test("each answer ends once in spite of kills, and a failing question blocks onl
   process.kill(newestPid(/server has the pid (\d+)/g), "SIGKILL")
 
   await until(page, "the second attempt", states("ada"), "Started again after an interruption. Finished")
-  await conversation("cleo").getByText("Finished", { exact: false }).filter({ hasNotText: "Not" }).waitFor()
+  await conversation("cleo").getByText(/Finished$/).waitFor()
   for (const name of ["ada", "cleo"]) {
     const [shown] = await texts(name, "span")
     assert.match(shown, WHOLE_ANSWER)
