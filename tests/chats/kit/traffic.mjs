@@ -31,6 +31,8 @@ class Traffic {
   keys = []
   /** The kinds of the first worker's requests that no fault has met. */
   passed = new Set()
+  /** The requests of both workers. */
+  requests = []
   lastAt = 0
   isHit = false
 
@@ -40,6 +42,7 @@ class Traffic {
 
   pass(request, worker, kind) {
     this.lastAt = performance.now()
+    this.requests.push(request)
     const verdict = this.isHit ? this.fault?.then?.(request, worker) : this.#count(worker, kind)
     if (!verdict && worker === 0) this.passed.add(kind)
     return verdict

@@ -104,10 +104,13 @@ export function addressOf(
     /** The last answer of `keep`. */
     kept: root,
     log: historyOf(root),
-    list: listOf(settings, parts.slice(0, -1)),
+    list: { ...listOf(settings, parts.slice(0, -1)), retryMs },
     run: (run: string) => runStreamOf(root, run),
   }
 }
+
+/** The same chat, whose requests wait for the server as long as a writer does. */
+export const retrying = (chat: Address): Address => addressOf(chat, chat.name, chat.answers.retryMs)
 
 /** The same chat, whose errors name a run. */
 export const duringRun = (chat: Address, turn: { run: string; reply: string }): Address => ({

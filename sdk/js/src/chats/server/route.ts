@@ -2,16 +2,24 @@
 
 import { track } from "../../answers/running.ts"
 import { checkedTools } from "../../answers/untrusted.ts"
+import { hasCode } from "../../core/failure.ts"
 import { toJson } from "../../core/text.ts"
 import { ChatError } from "../error.ts"
 import { copyOf, isObject } from "../json.ts"
 import { parsePosition, parseRequest, type TurnRequest } from "../requests.ts"
 import type { ChatMessage } from "../types.ts"
 import { Feed } from "./feed.ts"
-import { readHistory } from "./history.ts"
+import { readHistory, type History } from "./history.ts"
 import { json, problem, readJson } from "./http.ts"
 import { writeRow } from "./list.ts"
-import { addressOf, idsOf, invalidOption, type Address, type Settings } from "./options.ts"
+import {
+  addressOf,
+  idsOf,
+  invalidOption,
+  retrying,
+  type Address,
+  type Settings,
+} from "./options.ts"
 import { Claim, stop, storeAnswers, type Admit } from "./turns.ts"
 import type { ChatAnswer, ChatHandlers, ChatName, ChatRequest } from "./types.ts"
 import { abandon, write } from "./write.ts"
@@ -106,7 +114,9 @@ const admission =
 async function takeTurn(chat: Address, request: TurnRequest, handlers: Handlers) {
   const { admit, answer, enqueue, browserTools } = handlers
   const { body } = request
-  const wait = enqueue ? chat.queueMs : Math.ceil(chat.answers.deadAfterMs)
+  const { deadAfterMs, retryMs } = chat.answers
+  // An outage may delay the first append of a living writer.
+  const wait = enqueue ? chat.queueMs : Math.ceil(deadAfterMs + retryMs)
   const claim = new Claim(
     chat,
     request,
@@ -126,9 +136,20 @@ async function takeTurn(chat: Address, request: TurnRequest, handlers: Handlers)
   const job = { name: [...chat.name], run, body, ...(browserTools.length > 0 && { browserTools }) }
   const queued = incarnation && enqueue && Promise.resolve(job).then(enqueue).catch(fail)
   // A repeated request also writes the row, because the first worker may have died before it did.
-  const at = history.last.at ?? Date.now()
-  const listed =
-    request.kind !== "continue" && writeRow(chat, history.messages, at).catch(chat.answers.onError)
+  const listed = request.kind !== "continue" && listChat(chat, history)
   await Promise.all([queued, listed])
   return { run, reply }
+}
+
+/** Never rejects. After `startTimeout`, it resolves and continues in the background. */
+async function listChat(chat: Address, { messages, last }: History) {
+  const { onError, waitUntil } = chat.answers
+  const at = last.at ?? Date.now()
+  try {
+    await writeRow(chat, messages, at)
+  } catch (error) {
+    if (!hasCode(error, "unavailable")) return onError(error)
+    const written = tracked(writeRow(retrying(chat), messages, at).catch(onError))
+    waitUntil?.(written)
+  }
 }

@@ -14,7 +14,7 @@ import type { ChatMessage as Message } from "../types.ts"
 import { commit, type History } from "./history.ts"
 import { allOf, append, createLog, readLast, untilDecided, type LogEnd } from "./log.ts"
 import { announce } from "./new-chats.ts"
-import type { Address } from "./options.ts"
+import { retrying, type Address } from "./options.ts"
 import { closeRun, createRun, deleteRun, openRun, readRun } from "./runs.ts"
 import { appendEnd, readSettled, reportEnd } from "./settle.ts"
 
@@ -30,7 +30,12 @@ export type Admit = (
 /** A stored turn. `incarnation` is its run, if this request has claimed it and must write it. */
 type Outcome = { run: string; reply: string; history: History; incarnation?: Incarnation }
 
-/** One request for a turn. It creates the run first, and deletes it unless the turn is stored. */
+/**
+ * One request for a turn. It creates the run first, and deletes it unless the turn is stored.
+ *
+ * A repeated request only joins a stored turn, and provides no writer. So from its append until it
+ * knows the result, a claim waits for the server as long as a writer does.
+ */
 export class Claim {
   #chat
   #request
@@ -93,7 +98,8 @@ export class Claim {
     const creation = this.#createsEarly ? this.#createRun() : undefined
     this.#createsEarly = false
     // A failed creation matters only if the turn is to be stored.
-    const [read] = await Promise.allSettled([readSettled(chat), creation])
+    const reading = readSettled(this.#mayBeStored ? retrying(chat) : chat)
+    const [read] = await Promise.allSettled([reading, creation])
     if (read.status === "rejected") throw read.reason
     const { history, unsaved } = read.value
     if (history?.last.run === this.#fresh.run) return this.#won(history)
@@ -144,9 +150,11 @@ export class Claim {
   async #append(history: History | undefined, turn: Turn) {
     // A repetition after a lost response finds the log changed. The next attempt finds out by whom.
     this.#mayBeStored = true
+    const { log } = retrying(this.#chat)
     try {
-      if (!history) return await createLog(this.#chat.log, turn)
-      return await append(history, withOverlap(turn, { from: 0, messages: history.messages }))
+      if (!history) return await createLog(log, turn)
+      const tail = { incarnation: history.incarnation.through(log), offset: history.offset }
+      return await append(tail, withOverlap(turn, { from: 0, messages: history.messages }))
     } catch (error) {
       this.#mayBeStored = error instanceof Failure && mayBeApplied(error)
       throw error

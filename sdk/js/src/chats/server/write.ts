@@ -10,7 +10,7 @@ import { isTurn, markUnexplained, promptOf, type Turn } from "../records.ts"
 import { readHistory, type History } from "./history.ts"
 import { FULL } from "./http.ts"
 import { readLog } from "./log.ts"
-import { addressOf, duringRun, idsOf, type Address } from "./options.ts"
+import { duringRun, idsOf, retrying, type Address } from "./options.ts"
 import { deleteRun, endRun, readRun } from "./runs.ts"
 import { appendEnd, reportDeleted, reportEnd } from "./settle.ts"
 import { sourceOf, withMetadataOf } from "./source.ts"
@@ -37,7 +37,7 @@ export async function write(
 ) {
   const turn = history.last as Turn
   const { retryMs } = address.answers
-  const chat = duringRun(addressOf(address, address.name, retryMs), turn)
+  const chat = duringRun(retrying(address), turn)
   let isFull = false
   const onError = (error: unknown) => {
     isFull ||= saysFull(error)
@@ -115,7 +115,8 @@ export async function abandon(address: Address, history: History, error: unknown
 }
 
 /** Writes a queued run. */
-export async function writeJob(chat: Address, { run, body = {} }: ChatJob, answer: Answer) {
+export async function writeJob(address: Address, { run, body = {} }: ChatJob, answer: Answer) {
+  const chat = retrying(address)
   const [history, incarnation] = await Promise.all([readHistory(chat), find(chat.run(run))])
   if (!incarnation || !history || !isTurn(history.last) || history.last.run !== run) return null
   return write(chat, history, incarnation, body, answer)

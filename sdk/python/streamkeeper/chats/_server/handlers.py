@@ -75,7 +75,9 @@ class Handlers:
 
     async def take_turn(self, chat: Address, asked: Request, queue_timeout: float) -> Members:
         """Starts or joins a run, and returns its `run` and `reply`."""
-        wait = queue_timeout if self.enqueue else chat.options.dead_after
+        options = chat.options
+        # An outage may delay the first append of a living writer.
+        wait = queue_timeout if self.enqueue else options.dead_after + options.retry_timeout
         admit = self.admission(chat, asked) if self.admit else None
         claim = Claim(chat, asked, wait, not self.enqueue, self.browser_tools, admit)
         ids, history, run = await claim.take()
@@ -112,7 +114,13 @@ async def _write(
 
 
 async def _list_chat(chat: Address, history: History) -> None:
+    """After `start_timeout`, it returns and continues in the background."""
+    messages = history.state.messages
+    at = history.last.get("at") or now()
     try:
-        await write_row(chat, history.state.messages, history.last.get("at") or now())
+        await write_row(chat, messages, at)
     except AnswerError as error:
-        chat.options.report(error)
+        if error.code == "unavailable":
+            tracked(write_row(chat.retrying(), messages, at), chat.options.report)
+        else:
+            chat.options.report(error)

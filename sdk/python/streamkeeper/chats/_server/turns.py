@@ -9,6 +9,7 @@ import asyncio
 import math
 import secrets
 from collections.abc import Awaitable, Callable, Collection
+from dataclasses import replace
 from typing import NamedTuple
 
 from ..._answers.errors import AnswerError
@@ -48,6 +49,9 @@ class Outcome(NamedTuple):
 
 class Claim:
     """One request for a turn. It creates the run first, and deletes it unless the turn is stored.
+
+    A repeated request only joins a stored turn, and provides no writer. So from its append until it
+    knows the result, a claim waits for the server as long as a writer does.
 
     `wait` is the seconds for a writer to begin. With `writes`, that is this worker, and not a job.
     """
@@ -136,7 +140,8 @@ class Claim:
         the turn is to be stored.
         """
         if not self._creates_early:
-            return await read_settled(self._chat), None
+            chat = self._chat.retrying() if self._may_be_stored else self._chat
+            return await read_settled(chat), None
         self._creates_early = False
         creation = spawn(self._create_run(), None)
         current, _ = await asyncio.gather(
@@ -174,10 +179,12 @@ class Claim:
         # A repetition after a lost response finds the log changed. The next attempt finds out by
         # whom.
         self._may_be_stored = True
+        log = self._chat.log.retrying()
         try:
             if not history:
-                return await create_log(self._chat.log, turn)
-            return await append(history.tail, with_overlap(turn, known_messages(history)))
+                return await create_log(log, turn)
+            tail = replace(history.tail, stream=log)
+            return await append(tail, with_overlap(turn, known_messages(history)))
         except AnswerError as error:
             self._may_be_stored = error.code == "unavailable" and error.status != 429
             raise

@@ -49,6 +49,7 @@ async def write(
     """
     turn = history.last
     chat = chat.during(turn)
+    run = replace(run, stream=run.stream.retrying())
     model: asyncio.Task[None] | None = None
     recorder = Recorder(run.stream, lambda: model and model.cancel())
     await recorder.begin(run, is_opened=is_opened)
@@ -76,6 +77,7 @@ async def write(
 async def write_job(chat: Address, job: Job, answer: Answer) -> Ending | None:
     """Writes a queued run."""
     id = job["run"]
+    chat = chat.retrying()
     history, incarnation, run = await asyncio.gather(
         read_history(chat), find(chat.run(id)), read_run(chat, id)
     )
