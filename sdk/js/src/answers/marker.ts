@@ -70,7 +70,9 @@ export async function stopMarked(stream: Stream, settings: Parameters<typeof ope
   const stored = await open(stream, settings)
   const id = marker?.incarnation.id
   if (stored || !id) return stored
-  // The question is taking the name, and may append before it notices the stop.
-  while ((await findMarker(stream))?.id === id) await sleep(WAIT_MS)
+  // The question is taking the name, and may append before it notices the stop. If its worker has
+  // died, its marker remains until it expires.
+  const deadline = performance.now() + SILENCE_MS
+  while (performance.now() < deadline && (await findMarker(stream))?.id === id) await sleep(WAIT_MS)
   return open(stream, settings)
 }

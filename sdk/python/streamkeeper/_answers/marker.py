@@ -70,8 +70,10 @@ async def stop_marked(stream: Stream) -> tuple[bool, Stored | None]:
     stored = await Stored.open(stream)
     if stored or not marker or not marker.incarnation.id:
         return was_waiting, stored
-    # The question is taking the name, and may append before it notices the stop.
-    while found := await find_marker(stream):
+    # The question is taking the name, and may append before it notices the stop. If its worker has
+    # died, its marker remains until it expires.
+    deadline = time.monotonic() + _SILENCE_SECONDS
+    while time.monotonic() < deadline and (found := await find_marker(stream)):
         if found.id != marker.incarnation.id:
             break
         await asyncio.sleep(_WAIT_SECONDS)
