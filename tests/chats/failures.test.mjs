@@ -3,9 +3,10 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { eventually } from "../../sdk/js/test/kit/index.mjs"
+import { answered, keep, words } from "./kit/kept.mjs"
 import { isPost } from "./kit/relay.mjs"
 import { app } from "./kit/shared.mjs"
-import { openTab } from "./kit/tabs.mjs"
+import { nodeTab, openTab } from "./kit/tabs.mjs"
 import { ask, becomes, has, lines, sees } from "./kit/app.mjs"
 
 const written = (chat, line) => becomes(async () => lines(await chat.load()).at(-1), line)
@@ -28,6 +29,22 @@ test("a killed writer leaves its text: interrupted midway, and done if the run w
   await has(tab, "ending", "interrupted")
   await midway.turn("q2", "next")
   await midway.shows([tab], ["one #wait two", "one", "next", "next"])
+})
+
+test("a stop does not wait for the marker of a worker that died while it took a name", async (t) => {
+  const chat = app.chat()
+  await answered(chat)
+  const isDeletion = ({ method, url }) => method === "DELETE" && url.endsWith(chat.path)
+  const deletion = app.back.once(chat.path, isDeletion, async (request) => {
+    await app.workers[0].kill()
+    ;(await request.forward()).resume()
+  })
+  t.after(() => app.workers[0].start())
+  const client = keep(chat, 0, { body: words("new") })
+  await Promise.all([deletion, client.done])
+  await becomes(async () => (await fetch(chat.stream, { method: "HEAD" })).status, 404)
+  await chat.call("answers.stop")
+  assert.deepEqual(await chat.streams(), [".next"])
 })
 
 test("a worker that shuts down ends its runs in the log", async () => {
@@ -54,6 +71,21 @@ test("a refused question stays on its page, and can be sent again", async (t) =>
   await has(tab, "ending", "done")
   tab.regenerate()
   await chat.shows([tab], ["one #wait", "one", "mine", "mine"])
+})
+
+test("a tab withdraws its error if a question that it has given up is stored", async (t) => {
+  const chat = app.chat()
+  const tab = nodeTab(chat.url(), { retryTimeout: 0 })
+  t.after(tab.close)
+  await has(tab, "connection", "live")
+  const held = app.back.hold(chat.path, ({ body }) => body.includes('"place"'))
+  tab.ask("one")
+  await held.arrival
+  app.front.openFor(chat.path).find(isPost('"ask"')).cut()
+  await has(tab, "error", "unavailable")
+  held.release()
+  await chat.shows([tab], ["one", "one"])
+  await has(tab, "error", undefined)
 })
 
 test("a refusal of the provider keeps the earlier answer, and a retry repeats no tool", async (t) => {

@@ -32,6 +32,8 @@ export interface Followed {
   stop: () => Promise<boolean>
   /** The ending of the newest run, if it has ended. */
   ending: ChatEnding | undefined
+  /** The id of the newest run's answer. If that run has had no output, no message has this id. */
+  reply: string | undefined
   /** The state of this tab's connection to the chat. */
   connection: ChatConnection
   /** With the option `newest`: whether `loadEarlier` finds more messages. */
@@ -91,6 +93,7 @@ export function useFollow<Chat extends UseChatResult>(
 
   const stored = useMember(transport, "status")
   const ending = useMember(transport, "ending")
+  const reply = useMember(transport, "reply")
   const connection = useMember(transport, "connection")
   const storedError = useMember(transport, "error")
   const hasEarlier = useMember(transport, "hasEarlier") ?? false
@@ -124,6 +127,7 @@ export function useFollow<Chat extends UseChatResult>(
     error,
     clearError,
     stop,
+    reply,
     connection,
     hasEarlier,
     loadEarlier: transport.loadEarlier,

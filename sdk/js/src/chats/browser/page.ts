@@ -1,6 +1,7 @@
 // The list of one `Chat` of the AI SDK, and the stored state on which it is based. It outlives a
 // transport, because React makes a new transport whenever an option changes.
 
+import { ChatError } from "../error.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
 import { isEqual } from "../json.ts"
 import { collectFitting } from "../pending.ts"
@@ -64,6 +65,12 @@ export class Page {
 
   get hasUnsent() {
     return this.#unsent.length > 0
+  }
+
+  /** Whether a question has found no response, so that it may still be stored. */
+  get isInDoubt() {
+    const { refusal } = this
+    return this.hasUnsent && refusal instanceof ChatError && refusal.code === "unavailable"
   }
 
   /** The page's list, with each result at the call that it answers. */

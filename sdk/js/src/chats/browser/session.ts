@@ -232,6 +232,7 @@ export class Session {
           const hasChanged = frame.events || frame.records?.length || frame.unsaved
           this.#publish({
             connection: "live",
+            reply: this.view.last.reply,
             ...this.#outcome(),
             ...(this.#window && { hasEarlier: this.view.start > 0 }),
             ...(hasChanged && { messages: this.view.messages() }),

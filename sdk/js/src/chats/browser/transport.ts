@@ -230,8 +230,14 @@ export class Transport {
     const isNewRun = runOf(view.last) !== page.shown.seen
     if (hasFailed && isNewRun) chat.clearError()
     this.#written = state.messages
+    const isInDoubt = page.isInDoubt
     const news = page.update(chat, view)
-    const refusal = news.refusal ?? state.refusal
+    // The worker has waited longer for the server than this tab, and has stored the question.
+    if (isInDoubt && !page.hasUnsent) {
+      chat.clearError()
+      this.clearRefusal()
+    }
+    const refusal = news.refusal ?? this.#session.state.refusal
     if (refusal && !chat.error) chat.setStatus?.({ status: "error", error: refusal })
     if (chat.setStatus) this.#session.setRefusal(undefined)
     else if (news.refusal) this.#session.setRefusal(news.refusal)

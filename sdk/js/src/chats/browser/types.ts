@@ -33,6 +33,8 @@ export interface ChatState<Message> {
   readonly connection: ChatConnection
   /** The ending of the newest run, if it has ended. */
   readonly ending: ChatEnding | undefined
+  /** The id of the newest run's answer. If that run has had no output, no message has this id. */
+  readonly reply?: string
   /** The cause of a failed or interrupted answer, or of a refused connection. */
   readonly error: Error | undefined
   /** With the option `newest`: whether `loadEarlier` finds more messages. */
