@@ -3,7 +3,7 @@ import { lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticall
 import { useEffect, useMemo, useRef, useState } from "react"
 import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { api, chatUrl } from "./api.js"
-import { Message, TextForm } from "./message.jsx"
+import { Message, TextForm, ignoreSecondClick, questionOf } from "./message.jsx"
 
 const SUGGESTIONS = [
   "What happens if I reload?",
@@ -19,6 +19,9 @@ const CONNECTIONS = {
   refused: "No access",
 }
 
+/** The unsent text of each chat that this tab has shown. */
+const drafts = new Map()
+
 export function Chat({ id, title, onChange, onMenu }) {
   // These two lines are all that differs from a plain `useChat`.
   const transport = useMemo(() => chatTransport(chatUrl(id)), [id])
@@ -27,6 +30,12 @@ export function Chat({ id, title, onChange, onMenu }) {
   const { messages, status, connection, ending } = chat
   const isBusy = status === "submitted" || status === "streaming"
   useEffect(() => void onChange(), [onChange, status, connection, messages.length])
+  // After an outage, a new chat may be listed only after its answer has ended.
+  const isUnlisted = title === undefined && ending !== undefined
+  useEffect(() => {
+    const timer = isUnlisted && setTimeout(onChange, 2000)
+    return () => clearTimeout(timer)
+  }, [onChange, isUnlisted, connection])
 
   const [removalError, setRemovalError] = useState()
   function remove(message) {
@@ -43,12 +52,21 @@ export function Chat({ id, title, onChange, onMenu }) {
     scroller.current.scrollTop = 0
     chat.sendMessage({ text })
   }
-  // Stop takes the place of Send, so it would receive the second half of a double click.
-  const stop = ({ detail }) => detail < 2 && chat.stop()
-  // A continuation keeps the results of tools. A regeneration would call them again.
-  const retry = () =>
-    messages.at(-1).parts.some((part) => part.toolCallId) ? chat.sendMessage() : chat.regenerate()
-  const canRetry = !isBusy && messages.length > 0 && chat.error?.code !== "stale"
+
+  const [isStopping, setStopping] = useState(false)
+  function stop({ detail }) {
+    // Stop takes the place of Send, so it would receive the second half of a double click.
+    if (detail > 1) return
+    setStopping(true)
+    chat.stop().then(() => setStopping(false))
+  }
+  const activity = connection === "reconnecting" ? "Waiting for the server…" : "Writing…"
+
+  const last = messages.at(-1)
+  const isUnanswered = last?.role === "user"
+  // A regeneration without output leaves the old answers, which its ending does not describe.
+  const isNewest = isUnanswered || (last !== undefined && last.id === chat.reply)
+  const retry = !isBusy && isNewest && chat.error?.code !== "stale" && retryOf(chat)
 
   // After a reload, the list may not reach back to this chat.
   const firstText = messages
@@ -78,30 +96,52 @@ export function Chat({ id, title, onChange, onMenu }) {
               onRemove={() => remove(message)}
             />
           ))}
-          {isBusy && (
-            <p className="writing">
-              {connection === "reconnecting" ? "Waiting for the server…" : "Writing…"}
+          {isBusy && <p className="writing">{isStopping ? "Stopping…" : activity}</p>}
+          {ending === "stopped" && isNewest && <p className="notice">Stopped</p>}
+          {ending === "done" && isUnanswered && !chat.error && (
+            <p className="notice">
+              This question has no answer. <button onClick={retry}>Try again</button>
             </p>
           )}
-          {ending === "stopped" && <p className="notice">Stopped</p>}
           <Failure
             error={chat.error}
-            action={canRetry ? "Try again" : "Dismiss"}
-            onAction={canRetry ? retry : chat.clearError}
+            action={retry ? "Try again" : "Dismiss"}
+            onAction={retry || chat.clearError}
           />
           <Failure error={removalError} action="Dismiss" onAction={() => setRemovalError()} />
         </div>
       </div>
-      <TextForm label="Your message" isBusy={isBusy} onSubmit={ask}>
+      <TextForm
+        label="Your message"
+        text={drafts.get(id) ?? ""}
+        isBusy={isBusy}
+        onChange={(text) => drafts.set(id, text)}
+        onSubmit={ask}
+      >
         {isBusy && (
           <button type="button" onClick={stop}>
             Stop
           </button>
         )}
-        {!isBusy && <button className="primary">Send</button>}
+        {!isBusy && (
+          <button className="primary" onClick={ignoreSecondClick}>
+            Send
+          </button>
+        )}
       </TextForm>
     </main>
   )
+}
+
+/** The function that repeats the last turn, unless that turn has succeeded or cannot be repeated. */
+function retryOf({ messages, ending, sendMessage, regenerate }) {
+  const last = messages.at(-1)
+  if (last.role === "user") return () => regenerate()
+  const calls = last.parts.filter((part) => part.toolCallId)
+  if (ending === "done" && !calls.some(({ state }) => state === "approval-responded")) return null
+  // A continuation keeps the results of tools. A regeneration would call them again.
+  if (calls.length) return () => sendMessage()
+  return questionOf(messages, last) && (() => regenerate())
 }
 
 function Welcome({ onAsk }) {

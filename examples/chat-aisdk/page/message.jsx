@@ -8,52 +8,54 @@ const CALL_STATES = {
   "output-error": "Failed",
 }
 
+const stateOf = ({ state, approval }) =>
+  CALL_STATES[state] ?? (approval?.approved === false ? "Denying…" : "Working…")
+
 const show = (value) => (typeof value === "string" ? value : JSON.stringify(value))
 
-/** Save can appear in the place of Edit, and would receive the second half of a double click. */
-const ignoreSecondClick = (event) => event.detail > 1 && event.preventDefault()
+/** A button that takes the place of another would receive the second half of a double click. */
+export const ignoreSecondClick = (event) => event.detail > 1 && event.preventDefault()
 
 /** Why an answer is not complete. `markEnding` writes this metadata. */
-function noticeOf(metadata, isLast) {
+function noticeOf(metadata) {
   // Chats that an earlier version of this example has stored have `isFinished`.
   if (!metadata?.isPartial && metadata?.isFinished !== false) return undefined
   if (metadata.finishReason === "refused") return "Refused. Later answers ignore this question."
-  if (metadata.finishReason) return "Incomplete"
-  // For the last message, the chat shows its `ending`.
-  return isLast ? undefined : "Stopped"
+  // The metadata of a stopped answer equals that of an answer whose worker has died.
+  return "Incomplete"
 }
 
-export function Message({ message: { id, role, parts, metadata }, chat, isBusy, onRemove }) {
+/** Whether more follows a question than its own answer. A new answer to it removes all that. */
+function hasLaterTurns(messages, question) {
+  const later = messages.slice(messages.indexOf(question) + 1)
+  return later.length > 1 || later[0]?.role === "user"
+}
+
+/** The question of an answer, unless it is erased. The SDK would then take an earlier one. */
+export function questionOf(messages, answer) {
+  const before = messages[messages.indexOf(answer) - 1]
+  return answer.role === "assistant" && before?.role === "user" ? before : undefined
+}
+
+export function Message({ message, chat, isBusy, onRemove }) {
+  const { id, role, parts, metadata } = message
   const [isEditing, setEditing] = useState(false)
-  function save(text) {
-    setEditing(false)
-    chat.sendMessage({ text, messageId: id })
-  }
-
-  const isLast = id === chat.messages.at(-1).id
-  const notice = !(isLast && isBusy) && noticeOf(metadata, isLast)
-
-  if (isEditing) {
-    const hasLaterTurns = chat.messages.findLast(({ role }) => role === "user").id !== id
+  if (isEditing)
     return (
-      <>
-        <TextForm
-          label="Edited message"
-          text={parts.map((part) => part.text).join("")}
-          isBusy={isBusy}
-          onSubmit={save}
-        >
-          <button type="button" onClick={() => setEditing(false)}>
-            Cancel
-          </button>
-          <button className="primary" disabled={isBusy} onClick={ignoreSecondClick}>
-            Save
-          </button>
-        </TextForm>
-        {hasLaterTurns && <p className="notice">Saving removes all later questions and answers.</p>}
-      </>
+      <Editor message={message} chat={chat} isBusy={isBusy} onClose={() => setEditing(false)} />
     )
+
+  // The chat itself shows the state of its newest run.
+  const isExplained = id === chat.reply && (isBusy || chat.ending === "stopped")
+  const notice = !(isExplained && message === chat.messages.at(-1)) && noticeOf(metadata)
+
+  const question = questionOf(chat.messages, message)
+  function regenerate() {
+    const warning = "Regenerating removes all later questions and answers, on all devices."
+    if (!hasLaterTurns(chat.messages, question) || confirm(warning))
+      chat.regenerate({ messageId: id })
   }
+
   return (
     <article className={role}>
       {parts.map((part, index) => (
@@ -66,8 +68,8 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
             Edit
           </button>
         )}
-        {role === "assistant" && (
-          <button className="quiet" onClick={() => chat.regenerate({ messageId: id })}>
+        {question && (
+          <button className="quiet" onClick={regenerate}>
             Regenerate
           </button>
         )}
@@ -76,6 +78,33 @@ export function Message({ message: { id, role, parts, metadata }, chat, isBusy, 
         </button>
       </footer>
     </article>
+  )
+}
+
+function Editor({ message, chat, isBusy, onClose }) {
+  const stored = message.parts.map((part) => part.text).join("")
+  const [original] = useState(stored)
+  function save(text) {
+    onClose()
+    chat.sendMessage({ text, messageId: message.id })
+  }
+  return (
+    <>
+      <TextForm label="Edited message" text={original} isBusy={isBusy} onSubmit={save}>
+        <button type="button" onClick={onClose}>
+          Cancel
+        </button>
+        <button className="primary" disabled={isBusy} onClick={ignoreSecondClick}>
+          Save
+        </button>
+      </TextForm>
+      {stored !== original && (
+        <p className="notice">Saving replaces an edit from another window: “{stored}”</p>
+      )}
+      {hasLaterTurns(chat.messages, message) && (
+        <p className="notice">Saving removes all later questions and answers.</p>
+      )}
+    </>
   )
 }
 
@@ -99,7 +128,7 @@ function Call({ call, onAnswer }) {
   return (
     <section className={`call ${call.state}`}>
       <h2>
-        {getToolName(call)} <span>{CALL_STATES[call.state] ?? "Working…"}</span>
+        {getToolName(call)} <span>{stateOf(call)}</span>
       </h2>
       <dl>
         {rows.map(([name, value]) => (
@@ -124,13 +153,17 @@ function Call({ call, onAnswer }) {
   )
 }
 
-export function TextForm({ label, text, isBusy, onSubmit, children }) {
+export function TextForm({ label, text, isBusy, onChange, onSubmit, children }) {
+  const [value, setValue] = useState(text)
+  function change(next) {
+    setValue(next)
+    onChange?.(next)
+  }
   function submit(event) {
     event.preventDefault()
-    const value = event.target.text.value.trim()
-    if (isBusy || !value) return
-    event.target.reset()
-    onSubmit(value)
+    if (isBusy || !value.trim()) return
+    change("")
+    onSubmit(value.trim())
   }
   function submitOnEnter(event) {
     // Safari reports the Enter that confirms an input method's text only by this code.
@@ -146,7 +179,8 @@ export function TextForm({ label, text, isBusy, onSubmit, children }) {
         rows={1}
         aria-label={label}
         placeholder={label}
-        defaultValue={text}
+        value={value}
+        onChange={(event) => change(event.target.value)}
         onKeyDown={submitOnEnter}
         autoFocus
       />

@@ -30,6 +30,9 @@ export function useChatList() {
     otherTabs.onmessage = refresh
     return () => removeEventListener("focus", refresh)
   }, [refresh])
+  // A question moves its chat to the top, or adds it there.
+  const [newest] = list.chats
+  useEffect(() => otherTabs.postMessage("changed"), [newest?.id, newest?.title])
   function changed() {
     otherTabs.postMessage("changed")
     refresh()
@@ -82,7 +85,7 @@ export function Sidebar({ list, current, isOpen, onClose }) {
           ))}
         </ul>
         {list.next && <button onClick={list.more}>Older chats</button>}
-        {list.error && <p className="notice">{list.error.message}</p>}
+        {list.error && <p className="notice failed">{list.error.message}</p>}
       </nav>
     </>
   )

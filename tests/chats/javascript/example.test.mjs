@@ -3,12 +3,12 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { createHash } from "node:crypto"
+import { createHash, randomUUID } from "node:crypto"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { Program } from "../../../sdk/js/test/kit/index.mjs"
 import { launch } from "../kit/browser.mjs"
-import { put, question, withVariables } from "../kit/app.mjs"
+import { becomes, put, question, withVariables } from "../kit/app.mjs"
 
 const example = join(import.meta.dirname, "../../../examples/chat-aisdk")
 execFileSync("npm", ["run", "build"], { cwd: example })
@@ -76,6 +76,57 @@ async function newChat() {
   await bothShow("How can I help?", "new")
 }
 
+/** The URL below which the browser's chats are stored. */
+async function ownerUrl() {
+  const [{ value: session }] = await context.cookies()
+  const user = createHash("sha256").update(session).digest("hex").slice(0, 32)
+  return `${variables.STREAM_URL}/users/${user}`
+}
+
+const answer = (id, text, metadata) => ({ ...question(id, text), role: "assistant", metadata })
+const TWO_TURNS = [
+  question("q1", "Think first"),
+  answer("a1", "First answer"),
+  question("q2", "Think again"),
+  answer("a2", "Second answer"),
+]
+
+/** Opens a chat on both devices. `end` has the members that describe its newest run. */
+async function openStored(messages, end) {
+  const id = randomUUID()
+  const record = { from: 0, messages, end: "r", how: "done", reply: messages.at(-1).id, ...end }
+  await put(`${await ownerUrl()}/${id}/history`, record)
+  for (const page of [laptop, phone]) {
+    await page.goto(`${app.url}/#${id}`)
+    await page.reload()
+  }
+  await bothShow(messages.at(-1).parts[0].text)
+}
+
+const buttons = (page, name) => page.getByRole("button", { name, exact: true })
+
+async function secondClick(page, name) {
+  await buttons(page, name).hover()
+  await page.mouse.down({ clickCount: 2 })
+  await page.mouse.up({ clickCount: 2 })
+}
+
+/** Answers the page's next dialog, and resolves to its text. Later ones are accepted again. */
+function nextDialog(page, respond) {
+  const { promise, resolve } = Promise.withResolvers()
+  page.removeAllListeners("dialog").once("dialog", (dialog) => {
+    page.on("dialog", (next) => next.accept())
+    respond(dialog).then(() => resolve(dialog.message()))
+  })
+  return promise
+}
+
+async function assertOnScreen(page, locator) {
+  const { x, y, width, height } = await locator.boundingBox()
+  const screen = page.viewportSize()
+  assert.ok(x >= 0 && y >= 0 && x + width <= screen.width && y + height <= screen.height)
+}
+
 test("a failed answer keeps its text on both devices", async () => {
   await click(phone, "Show me a failed answer")
   await bothShow("Try again", "failed")
@@ -101,9 +152,7 @@ test("a double click on Send does not stop the answer, and a question scrolls in
   await phone.getByRole("button", { name: "Send" }).hover()
   await phone.mouse.down()
   await phone.mouse.up()
-  await phone.getByRole("button", { name: "Stop" }).hover()
-  await phone.mouse.down({ clickCount: 2 })
-  await phone.mouse.up({ clickCount: 2 })
+  await secondClick(phone, "Stop")
   await phone.getByRole("article").nth(3).getByText("for every tab.").waitFor()
 
   await phone.getByRole("button", { name: "Send" }).waitFor()
@@ -123,9 +172,7 @@ test("only the edit of an earlier question warns of the later turns", async () =
   await click(laptop, "Cancel")
   for (const page of [laptop, phone])
     await page.getByRole("button", { name: "Edit", exact: true }).first().click()
-  await phone.getByRole("button", { name: "Save" }).hover()
-  await phone.mouse.down({ clickCount: 2 })
-  await phone.mouse.up({ clickCount: 2 })
+  await secondClick(phone, "Save")
   await bothShow(warning, "edit")
 })
 
@@ -153,6 +200,104 @@ test("reasoning is folded on both devices, and remains after a reload", async ()
     assert.match(await reasoning.innerText(), /The user wants to see me think.*a reload keeps it/)
   }
   await bothShow("I have thought about it.", "reasoning")
+})
+
+test("Regenerate asks before it removes later turns", async () => {
+  await openStored(TWO_TURNS)
+  const warning = nextDialog(phone, (dialog) => dialog.dismiss())
+  await click(phone, "Regenerate")
+  await bothShow("I have thought about it.")
+  await buttons(phone, "Regenerate").first().click()
+  assert.match(await warning, /removes all later questions and answers/)
+  await phone.reload()
+  await bothShow("First answer")
+  await buttons(phone, "Regenerate").first().click()
+  for (const page of [laptop, phone]) await becomes(() => page.getByRole("article").count(), 2)
+  await bothShow("I have thought about it.")
+})
+
+test("the answer to an erased question cannot be regenerated, and an edit warns of it", async () => {
+  await openStored(TWO_TURNS)
+  await buttons(phone, "Erase").nth(2).click()
+  await becomes(() => laptop.getByRole("article").count(), 3)
+  assert.equal(await buttons(laptop.getByRole("article").last(), "Regenerate").count(), 0)
+  await click(laptop, "Edit")
+  await laptop.getByText("Saving removes all later").waitFor()
+})
+
+test("an answer whose worker has died is not called stopped", async () => {
+  const broken = [question("q", "Think"), answer("a", "Half of it", { isPartial: true })]
+  const labels = async () => (await laptop.locator(".notice").allInnerTexts()).join()
+  await openStored(broken, { how: "interrupted" })
+  await ask(laptop, "Think again")
+  await bothShow("I have thought about it.", "broken")
+  assert.equal(await labels(), "Incomplete")
+  // Its regeneration was stopped before any output.
+  await openStored(broken, { how: "stopped", reply: "none" })
+  assert.equal(await labels(), "Incomplete")
+})
+
+test("Try again does not replace an answer that has not failed", async () => {
+  await openStored(TWO_TURNS, { how: "failed", reply: "none" })
+  await bothShow("The answer failed.")
+  assert.equal(await laptop.getByRole("alert").getByRole("button").innerText(), "Dismiss")
+})
+
+test("an empty reply leaves a notice", async () => {
+  await openStored([question("q", "Think")], { reply: "none" })
+  await bothShow("This question has no answer.", "empty")
+  await click(phone, "Try again")
+  await bothShow("I have thought about it.")
+})
+
+test("a new chat is listed in a window that shows another one", async () => {
+  await laptop.getByText("+ New chat").click()
+  await laptop.getByText("How can I help?").waitFor()
+  await phone.goto(`${app.url}/#${randomUUID()}`)
+  await phone.getByText("How can I help?").waitFor()
+  await ask(phone, "Think about a new chat")
+  await laptop.getByRole("link", { name: "Think about a new chat" }).waitFor()
+})
+
+test("a draft survives a double click on Stop, and a visit to another chat", async () => {
+  await newChat()
+  const draft = laptop.getByLabel("Your message")
+  await ask(laptop, "What happens if I reload?")
+  await draft.fill("Not yet")
+  // The answer is short, so its end takes the place of the first click.
+  await bothShow("for every tab.")
+  await secondClick(laptop, "Send")
+  assert.equal(await draft.inputValue(), "Not yet")
+  await laptop.getByRole("link", { name: "Think about a new chat" }).click()
+  await becomes(() => draft.inputValue(), "")
+  await laptop.goBack()
+  await becomes(() => draft.inputValue(), "Not yet")
+})
+
+test("an edit of a long URL fits a phone, and shows the edit of another window", async () => {
+  await openStored([question("q", `https://example.com/${"a".repeat(200)}`), answer("a", "A link")])
+  for (const page of [laptop, phone]) await click(page, "Edit")
+  await bothShow("A link", "url")
+  await assertOnScreen(phone, buttons(phone, "Save"))
+  await laptop.getByLabel("Edited message").fill("Think twice")
+  await click(laptop, "Save")
+  await phone.getByText("Saving replaces an edit from another window: “Think twice”").waitFor()
+  await bothShow("I have thought about it.", "overwrite")
+})
+
+test("a denial and a stop are shown while the application is unreachable", async () => {
+  await newChat()
+  await ask(laptop, "Email the launch notes to the team")
+  await bothShow("Needs your approval")
+  const { promise: isBack, resolve } = Promise.withResolvers()
+  await phone.route("**/api/chats/*", (route) => isBack.then(() => route.continue()))
+  await click(phone, "Deny")
+  await phone.getByText("Denying…").waitFor()
+  await click(phone, "Stop")
+  await phone.getByText("Stopping…").waitFor()
+  resolve()
+  await bothShow("Denied")
+  await phone.unrouteAll({ behavior: "wait" })
 })
 
 test("one device asks, and the other approves", async () => {
@@ -185,7 +330,7 @@ test("a message can be erased and edited, an answer stopped, and a chat renamed 
   await bothShow("Stopped", "stopped")
   await laptop.reload()
   // The older answer still has its mark.
-  await laptop.getByRole("article").nth(1).getByText("Stopped").waitFor()
+  await laptop.getByRole("article").nth(1).getByText("Incomplete").waitFor()
   phone.removeAllListeners("dialog").on("dialog", (dialog) => dialog.accept("Renamed"))
   await click(phone, "Rename Something else")
   await laptop.getByRole("heading", { name: "Renamed" }).waitFor()
@@ -194,9 +339,7 @@ test("a message can be erased and edited, an answer stopped, and a chat renamed 
 })
 
 test("an older chat remains in the list when it is opened, and keeps its heading", async () => {
-  const [{ value: session }] = await context.cookies()
-  const user = createHash("sha256").update(session).digest("hex").slice(0, 32)
-  const owner = `${variables.STREAM_URL}/users/${user}`
+  const owner = await ownerUrl()
   const rows = Array.from({ length: 61 }, (_, at) => ({
     type: "chat",
     key: `old${at}`,
@@ -215,4 +358,17 @@ test("an older chat remains in the list when it is opened, and keeps its heading
   await laptop.getByRole("heading", { name: "Oldest", exact: true }).waitFor()
   await laptop.reload()
   await laptop.getByRole("heading", { name: "The oldest question" }).waitFor()
+})
+
+test("the error of a renaming is visible in a long list", async () => {
+  await laptop.route("**/title?*", (route) => route.abort())
+  void nextDialog(laptop, (dialog) => dialog.accept("Lost"))
+  await laptop
+    .getByRole("button", { name: /^Rename/ })
+    .first()
+    .click()
+  const error = laptop.getByRole("navigation").getByText("The application cannot be reached.")
+  await error.waitFor()
+  await assertOnScreen(laptop, error)
+  await bothShow("The oldest question", "renaming")
 })
