@@ -361,6 +361,7 @@ test("an older chat remains in the list when it is opened, and keeps its heading
 })
 
 test("the error of a renaming is visible in a long list", async () => {
+  await newChat()
   await laptop.route("**/title?*", (route) => route.abort())
   void nextDialog(laptop, (dialog) => dialog.accept("Lost"))
   await laptop
@@ -370,5 +371,5 @@ test("the error of a renaming is visible in a long list", async () => {
   const error = laptop.getByRole("navigation").getByText("The application cannot be reached.")
   await error.waitFor()
   await assertOnScreen(laptop, error)
-  await bothShow("The oldest question", "renaming")
+  await bothShow("How can I help?", "renaming")
 })
