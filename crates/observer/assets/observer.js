@@ -1,8 +1,9 @@
-// Keeps a page of the observer fresh while its tab is visible, and shows its feed of events.
+// Keeps a page of the observer fresh while its tab is visible.
 
 import "./chart.js"
 import "./offsets.js"
 import { coloured, pretty } from "./json.js"
+import { replace } from "./replace.js"
 
 const by = (id) => document.getElementById(id)
 const every = by("every")
@@ -20,24 +21,6 @@ try {
 }
 if (every.value === "") every.value = "2"
 
-/** Puts new content in place; what is open stays open, and what has the focus keeps it. */
-function replace(content) {
-  const live = by("live")
-  const focused = document.activeElement
-  const focusedPart = focused?.closest("#live [id]")?.id
-  const open = new Map([...live.querySelectorAll("details[id]")].map((part) => [part.id, part.open]))
-  for (const part of content.querySelectorAll("details[id]")) part.open = open.get(part.id) ?? part.open
-  for (const kept of live.querySelectorAll("[data-keep], .confirm[open]")) {
-    content.querySelector(`#${CSS.escape(kept.id)}`)?.replaceWith(kept)
-  }
-  live.replaceChildren(...content.childNodes)
-  colour()
-  const part = focusedPart && by(focusedPart)
-  if (!part) return
-  const successor = focused.isConnected ? focused : (part.querySelector(":scope > summary") ?? part)
-  successor.focus({ preventScroll: true })
-}
-
 /** Colours the lines of JSON messages, and lays out the ones that are open. */
 function colour() {
   for (const line of document.querySelectorAll("summary.json")) line.replaceChildren(coloured(line.textContent))
@@ -53,10 +36,7 @@ document.addEventListener("toggle", ({ target }) => target.open && layOut(target
 colour()
 
 /** Nothing is taken away from under a hand. */
-const isInUse = () =>
-  document.activeElement?.matches("#live input, #live select") ||
-  by("live").querySelector(":active, .plot:hover, .plot:focus") ||
-  !getSelection().isCollapsed
+const isInUse = () => by("live").querySelector("input:focus, .plot:hover, .plot:focus") || !getSelection().isCollapsed
 
 /** The share of the server's time that a page may take: one that is slow to make is asked for less often. */
 const SHARE = 0.01
@@ -72,7 +52,7 @@ const utc = (time) => time.toISOString().slice(0, 19).replace("T", " ")
 /** Explains a response without the content of this page. @param {number} status @param {Document} received */
 function causeOf(status, received) {
   if (!received.querySelector("header .brand")) return `a proxy responds in place of the server, with status ${status}`
-  if (status === 401 || status === 403) return "the server no longer accepts your credentials"
+  if (status === 401 || status === 403) return "the server no longer accepts your credentials. Reload to sign in"
   if (status === 404 || status === 410) return "what it shows was deleted"
   return `the server responds with status ${status}`
 }
@@ -91,9 +71,21 @@ async function refresh() {
   cost = Number(/dur=([\d.]+)/.exec(response.headers.get("server-timing"))?.[1] ?? 0)
   const content = received.getElementById("live")
   if (!content) return causeOf(response.status, received)
+  // A click would be lost if its target were replaced between press and release.
+  if (by("live").querySelector(":active") && Date.now() - updatedAt < TIMEOUT) return
+  showHold(Boolean(isInUse()))
   if (isInUse()) return
-  replace(content)
+  replace(by("live"), content)
+  colour()
   updatedAt = new Date()
+}
+
+/** Says that the page does not change while it is in use. @param {boolean} isHeld */
+function showHold(isHeld) {
+  const text = `Paused while you use a chart, a field or selected text. Last update: ${utc(updatedAt)} UTC.`
+  // Screen readers announce each change.
+  if (isHeld && by("held").hidden) by("held").querySelector("span").textContent = text
+  by("held").hidden = !isHeld
 }
 
 /** @param {string | undefined} cause */
@@ -102,6 +94,7 @@ function showFailure(cause) {
   // Screen readers announce each change.
   if (by("outdated").textContent !== text) by("outdated").textContent = text
   document.body.classList.toggle("stale", Boolean(cause))
+  if (cause) showHold(false)
 }
 
 let failures = 0
@@ -127,6 +120,13 @@ every.addEventListener("change", () => {
   clearTimeout(timer)
   run()
 })
+by("held").querySelector("button").addEventListener("click", () => {
+  document.activeElement.blur()
+  getSelection().removeAllRanges()
+  showHold(false)
+  clearTimeout(timer)
+  run()
+})
 document.addEventListener("visibilitychange", () => {
   clearTimeout(timer)
   if (!document.hidden) run()
@@ -142,48 +142,3 @@ function cancel() {
 }
 document.addEventListener("keydown", ({ key }) => key === "Escape" && cancel())
 document.addEventListener("click", ({ target }) => target.matches(".confirm .cancel") && cancel())
-
-// ---- The feed, which is listened to while the tab is visible.
-
-const MOST = 500
-const feed = document.querySelector("[data-feed]")
-let source = null
-
-function listen() {
-  if (document.hidden === (source === null)) return
-  if (document.hidden) {
-    source.close()
-    source = null
-    return
-  }
-  source = new EventSource(feed.dataset.feed)
-  // A browser gives up for good after some failures, such as a proxy's 502.
-  source.onerror = ({ target }) => target.readyState === EventSource.CLOSED && setTimeout(reopen, 3000, target)
-  for (const kind of ["crash", "life"]) {
-    source.addEventListener(kind, ({ data }) => {
-      const [link, name, ...text] = data.split("\n")
-      const row = document.createElement("p")
-      row.className = `event ${kind}`
-      const time = document.createElement("time")
-      time.textContent = utc(new Date())
-      const subject = document.createElement("a")
-      subject.href = link
-      subject.textContent = name
-      row.append(time, subject, ` ${text.join(" ")}`)
-      feed.prepend(row)
-      for (const old of [...feed.querySelectorAll(".event")].slice(MOST)) old.remove()
-    })
-  }
-}
-
-function reopen(closed) {
-  if (source !== closed) return
-  source = null
-  listen()
-}
-
-if (feed) {
-  listen()
-  document.addEventListener("visibilitychange", listen)
-  by("kinds").addEventListener("change", ({ target }) => (feed.dataset.shown = target.value))
-}

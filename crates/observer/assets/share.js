@@ -30,8 +30,16 @@ export function linkedEnd() {
 /** Returns the filter in the address of this page. */
 export const linkedFilter = () => new URLSearchParams(location.hash.slice(1)).get("filter") ?? ""
 
-/** Lets links to this page keep its filter. @param {HTMLInputElement} filter @param {Iterable<HTMLAnchorElement>} links */
+/**
+ * Keeps the filter in the address of this page, and in links to it.
+ * @param {HTMLInputElement} filter @param {Iterable<HTMLAnchorElement>} links
+ */
 export function keepFilter(filter, links) {
+  filter.addEventListener("input", () => {
+    const address = new URL(location.href)
+    address.hash = fragmentOf(filter.value)
+    history.replaceState(null, "", address)
+  })
   for (const link of links) {
     link.addEventListener("click", (event) => {
       link.hash = fragmentOf(filter.value)
@@ -41,8 +49,8 @@ export function keepFilter(filter, links) {
   }
 }
 
-/** @param {() => string} currentLink @param {boolean} hasCredentials Whether the link contains credentials. */
-export function offerLink(currentLink, hasCredentials) {
+/** @param {() => string} currentLink */
+export function offerLink(currentLink) {
   by("share").addEventListener("click", async ({ target }) => {
     const link = currentLink()
     try {
@@ -64,7 +72,8 @@ export function offerLink(currentLink, hasCredentials) {
     by("code-image").src = new URL(`qr.svg?link=${encodeURIComponent(currentLink())}`, import.meta.url)
     const notes = []
     if (/^(localhost|127\.|\[::1\])/.test(location.hostname)) notes.push("This address works on this machine only.")
-    if (hasCredentials) notes.push("It contains your credentials: anyone with the link has your access.")
+    const isSigned = new URLSearchParams(location.search).has("ds-signature")
+    if (isSigned) notes.push("It contains your credentials: anyone with the link has your access.")
     by("code-note").textContent = notes.join(" ")
   })
 }

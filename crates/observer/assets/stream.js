@@ -14,6 +14,7 @@ import { here, keepFilter, linkedEnd, linkedFilter, offerLink } from "./share.js
 import { follow } from "./streams.js"
 import { Terminal } from "./terminal.js"
 import { MOST_TEXT, textView } from "./text.js"
+import { whileVisible } from "./visible.js"
 import { reloadWhenCreated } from "./waiting.js"
 
 const page = document.getElementById("stream")
@@ -69,6 +70,9 @@ function show(change) {
   }
   change()
 }
+
+/** Says that the page no longer begins with the first message. */
+const showCut = () => (by("older").hidden = false)
 
 function element(name, className, text = "") {
   const made = document.createElement(name)
@@ -134,12 +138,14 @@ const rowsAreFull = (most) => sizes.length >= most || sizes.reduce((sum, size) =
 function showRows(rows) {
   if (rows.length === 0) return
   const made = (rolls ? rows.slice(-MOST_MESSAGES) : rows).map(row)
+  if (made.length < rows.length) showCut()
   sizes.push(...made.map((row) => row.text.length))
   show(() => {
     messages.append(...made)
     while (rolls && sizes.length > 1 && rowsAreFull(MOST_MESSAGES + 1)) {
       messages.querySelector(".message").remove()
       sizes.shift()
+      showCut()
     }
   })
   showNoMatch()
@@ -147,7 +153,7 @@ function showRows(rows) {
 
 const filter = by("filter")
 if (filter) {
-  filter.value ||= linkedFilter()
+  filter.value = linkedFilter()
   keepFilter(filter, page.querySelectorAll(".bar nav a, #older a, #newest"))
 }
 const matchesFilter = (row) => !filter?.value || row.text.toLowerCase().includes(filter.value.toLowerCase())
@@ -171,7 +177,7 @@ const rowsView = {
 }
 
 function growingText(className, render) {
-  return textView(messages.appendChild(element("pre", className)), { render, show, rolls: () => rolls })
+  return textView(messages.appendChild(element("pre", className)), { render, show, rolls: () => rolls, onCut: showCut })
 }
 
 /**
@@ -317,6 +323,7 @@ function describe({ isPaused, isFull, isUpToDate, isOffline, failure, end }) {
   if (end) return [end, "ended"]
   if (isPaused) return ["Paused", "paused"]
   if (isFull) return ["More messages", "paused"]
+  if (document.hidden) return ["Paused while this tab is hidden", "paused"]
   if (isOffline) return ["Offline", "down"]
   if (!failure) return isUpToDate ? ["Live", "live"] : ["Connecting", ""]
   return [`Disconnected, trying again: ${failure.status ? `status ${failure.status}` : "the server does not answer"}`, "down"]
@@ -335,6 +342,9 @@ function update(changes) {
 
 // The reader notices a lost network only after a silence. New data disproves it: a local server needs no network.
 for (const event of ["offline", "online"]) addEventListener(event, () => update({ isOffline: event === "offline" }))
+
+// A tab that is shown again is not live before it has caught up.
+document.addEventListener("visibilitychange", () => update({ isUpToDate: false }))
 
 /** The reader waits here, so there is only ever one. */
 async function untilWanted() {
@@ -355,7 +365,7 @@ async function showBatch(batch) {
   // A link may begin inside a message, and then shows only the rest of it.
   const isWhole = isRecent || mode === "json" || mode === "chat"
   const first = isWhole ? start : asked
-  if (first <= BigInt(page.dataset.earliest)) by("older")?.remove()
+  if (first <= BigInt(page.dataset.earliest)) by("older").hidden = true
   await offsets.advance(batch.offset, target)
   await showBytes(bytes.subarray(Number(first - start)), first)
   by("offset").textContent = offsets.end
@@ -408,6 +418,7 @@ async function offerNextPart(next) {
   more.addEventListener("click", () => {
     more.remove()
     view.empty()
+    showCut()
     scrollTo(0, 0)
     update({ isFull: false })
   })
@@ -424,19 +435,19 @@ pauseButton.addEventListener("click", () => {
   pauseButton.textContent = state.isPaused ? "Resume" : "Pause"
 })
 
-/** Shows the stream until it is closed. */
-async function read() {
+/** Shows the stream until it is closed. @param {AbortSignal} signal */
+async function read(signal) {
   const address = new URL(target, location.href)
   // Positions are counted from the lengths of the messages, so the server must not add to them.
   if (isArray) address.searchParams.set("message-offsets", "false")
   const onStatus = ({ error }) => update({ failure: error })
   try {
-    for await (const batch of follow(address, { offset: offsets.end, onStatus, raw: true })) await showBatch(batch)
+    for await (const batch of follow(address, { offset: offsets.end, onStatus, raw: true, signal })) await showBatch(batch)
   } catch (error) {
     if (error.code !== "trimmed") throw error
     offsets.end = error.earliestOffset
     messages.append(element("p", "notice", `The messages before ${offsets.end} were deleted, by a trim or by retention`))
-    await read()
+    await read(signal)
   }
 }
 
@@ -451,6 +462,7 @@ function showRefusal({ code, message }) {
   const isDeleted = code === "deleted" || code === "not_found"
   const cause = code === "unauthorized" ? "Your key or link is no longer valid. Reload to sign in" : message
   update({ end: isDeleted ? "Deleted" : cause })
+  by("append")?.remove()
   if (isDeleted) reloadWhenCreated(target).catch(showRefusal)
   // A newer answer, for example, has the name now.
   if (code === "replaced" && isRecent) location.reload()
@@ -468,7 +480,7 @@ offerLink(() => {
   const first = view.first?.()
   const start = first === undefined ? page.dataset.offset : offsets.at(first)
   return here(start, { end: isRecent ? view.resume() : linkedEnd(), filter: filter?.value })
-}, Boolean(query))
+})
 
-await read().then(showClosed, showRefusal)
+await whileVisible(read).then(showClosed, showRefusal)
 pauseButton.hidden = true

@@ -46,9 +46,9 @@ function* partsOf(bytes) {
 
 /**
  * A view that appends to `text`. `render` turns the next bytes into strings, elements and numbers of characters to take
- * back. `show` changes the page, and `rolls` returns whether the oldest text may be removed.
+ * back. `show` changes the page, `rolls` returns whether the oldest text may be removed, and `onCut` reports that it was.
  */
-export function textView(text, { render, show, rolls }) {
+export function textView(text, { render, show, rolls, onCut }) {
   /** Characters of the text after the next update. */
   let length = 0
   let next
@@ -76,6 +76,7 @@ export function textView(text, { render, show, rolls }) {
     const excess = Math.max(marks[0].index, length - MOST_TEXT)
     removeFirst(waiting, excess - removeFirst(text, excess))
     length -= excess
+    if (excess > 0) onCut()
     for (const mark of marks) mark.index -= excess
   }
 

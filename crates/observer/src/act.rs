@@ -1,7 +1,9 @@
 //! Changes by operators, from a page or from the API of a server. Each is written to the audit log.
 
+use streamkeeper::protocol::subscription::{SeekRequest, SubscriptionId};
 use streamkeeper::server::ServerExt;
-use streamkeeper::{DeleteError, ReadError, StreamName, Streamkeeper, Unavailable};
+use streamkeeper::{DeleteError, ReadError, SeekError, StreamName, Streamkeeper, Unavailable};
+use tracing::field::display;
 
 /// A change that an operator makes to a running system.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub enum Act {
     Delete(StreamName),
     /// Check now for streams that have data to drop.
     CheckRetention,
+    /// Retry a pending stream of a subscription, or skip some of its data.
+    Seek(SubscriptionId, SeekRequest),
 }
 
 /// Error of an [`Act`].
@@ -40,6 +44,9 @@ pub enum ActError {
     /// The stream cannot be deleted.
     #[error(transparent)]
     Delete(#[from] DeleteError),
+    /// The stream cannot be retried or skipped.
+    #[error(transparent)]
+    Seek(#[from] SeekError),
     /// The system is unavailable.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
@@ -61,12 +68,16 @@ impl Act {
         let act = self.name();
         let stream = self.stream().map(StreamName::as_str);
         let node = self.node();
+        let seek = self.seek();
+        let subscription = seek.map(|(id, _)| id.as_str());
+        let from = seek.map(|(_, request)| display(request.from));
+        let to = seek.map(|(_, request)| display(request.to));
         match &done {
             Ok(()) => {
-                tracing::warn!(target: "streamkeeper::audit", act, stream, node, operator, "an operator changed the system");
+                tracing::warn!(target: "streamkeeper::audit", act, stream, node, subscription, from, to, operator, "an operator changed the system");
             }
             Err(error) => {
-                tracing::warn!(target: "streamkeeper::audit", act, stream, node, operator, %error, "an operator's change failed");
+                tracing::warn!(target: "streamkeeper::audit", act, stream, node, subscription, from, to, operator, %error, "an operator's change failed");
             }
         }
         done
@@ -86,6 +97,7 @@ impl Act {
             Self::Compact(name) => Ok(keeper.retention().compact(name).await?),
             Self::Delete(name) => Ok(keeper.delete(name).await?),
             Self::CheckRetention => Ok(keeper.retention().check_now().await?),
+            Self::Seek(id, request) => Ok(keeper.subscriptions().seek(id, request.clone()).await?),
         }
     }
 
@@ -96,6 +108,8 @@ impl Act {
             Self::Compact(_) => "compact",
             Self::Delete(_) => "delete",
             Self::CheckRetention => "check",
+            Self::Seek(_, request) if request.from == request.to => "retry",
+            Self::Seek(..) => "skip",
         }
     }
 
@@ -105,7 +119,15 @@ impl Act {
             | Self::LiftQuarantine(name)
             | Self::Compact(name)
             | Self::Delete(name) => Some(name),
+            Self::Seek(_, request) => Some(&request.stream),
             Self::KillNode(_) | Self::CheckRetention => None,
+        }
+    }
+
+    fn seek(&self) -> Option<(&SubscriptionId, &SeekRequest)> {
+        match self {
+            Self::Seek(id, request) => Some((id, request)),
+            _ => None,
         }
     }
 

@@ -60,6 +60,12 @@ pub trait Gate: Send + Sync + 'static {
         Ok(String::new())
     }
 
+    /// Whether the credential with which an operator has opened a page also counts for its forms.
+    /// Otherwise the observer shows no buttons. Default: yes.
+    fn admits_forms(&self, _page: &Parts) -> bool {
+        true
+    }
+
     /// Returns the name of the cookie from which [`admit`](Self::admit) takes a credential.
     /// Visitors without one then get a form to sign in. `None`, the default, if cookies are not
     /// accepted.

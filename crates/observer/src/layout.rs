@@ -110,6 +110,11 @@ pub(crate) fn message_count(count: Option<u64>) -> Html {
     }
 }
 
+/// Renders a content type for a table, whose columns would otherwise break it inside a word.
+pub(crate) fn content_type(kind: &impl std::fmt::Display) -> Html {
+    html! { span.type { (kind.to_string()) } }
+}
+
 /// Renders the headings of the columns of messages.
 pub(crate) fn legend() -> Html {
     html! {

@@ -43,8 +43,8 @@ mod tests;
 pub use act::{Act, ActError};
 pub use gate::{Gate, OpenGate, Wish};
 pub use observer::{
-    Counters, HealthFinding, ObservedCluster, ObservedNode, ObserverPages, ObserverSource,
-    SystemOnly, Usage,
+    Counters, HealthFinding, NextMessage, ObservedCluster, ObservedNode, ObserverPages,
+    ObserverSource, SystemOnly, Usage,
 };
 pub use pages::Pages;
 pub use processes::{ProcessOrder, ProcessQuery, ProcessTable};

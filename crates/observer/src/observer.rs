@@ -1,6 +1,7 @@
 //! The observer: the system from an operator's point of view, modelled on Erlang's observer.
 
 mod act;
+mod buttons;
 mod chart;
 mod crashes;
 mod details;
@@ -33,8 +34,10 @@ use streamkeeper::server::ServerExt;
 use streamkeeper::{Streamkeeper, Timestamp};
 use tokio::time::Instant;
 
+use self::buttons::Buttons;
 use self::history::History;
 use self::recent_events::RecentEvents;
+use self::subscriptions::BacklogHistory;
 use crate::layout::{self, Page};
 use crate::pages::parameter;
 use crate::{Gate, Wish, assets, sign_in};
@@ -42,11 +45,13 @@ use crate::{Gate, Wish, assets, sign_in};
 pub use self::source::{
     Counters, HealthFinding, ObservedCluster, ObservedNode, ObserverSource, SystemOnly, Usage,
 };
+pub use self::subscriptions::NextMessage;
 
 /// Pages about a system: health, limits, traffic, the supervision tree, streams, subscriptions,
 /// events, retention, storage, log. Cheap to clone.
 ///
-/// Without visitors, its only work is to store the samples of [`sample`](Self::sample).
+/// Without visitors, its only work is to store the samples of [`sample`](Self::sample) and
+/// [`record_backlogs`](Self::record_backlogs).
 #[derive(Clone)]
 pub struct ObserverPages {
     state: Arc<ObserverState>,
@@ -62,6 +67,7 @@ pub(crate) struct ObserverState {
     token: String,
     started: Timestamp,
     history: History,
+    backlogs: BacklogHistory,
     events: RecentEvents,
 }
 
@@ -78,14 +84,24 @@ impl ObserverPages {
         let token = format!("{:016x}{:016x}", keeper.random(), keeper.random());
         let started = keeper.now();
         let history = History::default();
+        let backlogs = BacklogHistory::default();
         let events = RecentEvents::new(keeper.events());
-        let state =
-            ObserverState { keeper, gate, source, acts: false, token, started, history, events };
+        let state = ObserverState {
+            keeper,
+            gate,
+            source,
+            acts: false,
+            token,
+            started,
+            history,
+            backlogs,
+            events,
+        };
         Self { state: Arc::new(state) }
     }
 
     /// Sets whether operators may change things: kill an actor, lift a quarantine, compact,
-    /// delete, change the log level. Default: no.
+    /// delete, retry or skip a message, change the log level. Default: no.
     ///
     /// # Panics
     ///
@@ -105,6 +121,11 @@ impl ObserverPages {
         events.collect(keeper.now());
     }
 
+    /// Asks the subscriptions for their backlogs every five seconds, for the charts. Never returns.
+    pub async fn record_backlogs(self) {
+        self.state.backlogs.record(&self.state.keeper).await;
+    }
+
     /// Returns the routes below a path such as `/observer`.
     pub fn router(self, base: &str) -> Router {
         let slash = format!("{base}/");
@@ -117,7 +138,6 @@ impl ObserverPages {
             .route(&format!("{base}/streams/{{*name}}"), get(stream::show))
             .route(&format!("{base}/events"), get(events::show))
             .route(&format!("{base}/crashes"), get(crashes::show))
-            .route(&format!("{base}/feed"), get(events::feed))
             .route(&format!("{base}/retention"), get(retention::show))
             .route(&format!("{base}/subscriptions"), get(subscriptions::list))
             .route(&format!("{base}/subscriptions/{{id}}"), get(subscriptions::show))
@@ -125,6 +145,7 @@ impl ObserverPages {
             .route(&format!("{base}/disk-usage"), get(disk_usage::show))
             .route(&format!("{base}/log"), get(log::show).post(log::change))
             .route(&format!("{base}/sign-in"), post(enter))
+            .route(&format!("{base}/sign-out"), post(leave))
             .route(&format!("{base}/act"), post(act::act))
             .route(&format!("{base}/assets/{{file}}"), get(assets::serve))
             .with_state((self.state, Arc::from(base)))
@@ -136,6 +157,9 @@ impl fmt::Debug for ObserverPages {
         f.debug_struct("ObserverPages").field("acts", &self.state.acts).finish_non_exhaustive()
     }
 }
+
+/// The grant that operators need.
+const GRANT: &str = "admin:*";
 
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
 
@@ -169,7 +193,7 @@ impl ObserverState {
         let begun = Instant::now();
         let path = request.uri.path().strip_prefix(base).unwrap_or_default();
         if let Err(refused) = self.gate.admit(request, Wish::Observe).await {
-            return sign_in::refusal(&*self.gate, request, path, refused, "admin:*");
+            return sign_in::refusal(&*self.gate, request, path, refused, GRANT);
         }
         if let Some(refusal) = crate::pages::refuse_long_names(request, path) {
             return refusal;
@@ -198,10 +222,14 @@ impl ObserverState {
                     option value="0" { "paused" }
                 }
             }
+            (sign_in::sign_out_button(&*self.gate, request, path))
         };
         let content = html! {
             p.notice.bad id="outdated" role="alert" {}
             div id="live" { (content) }
+            p.notice id="held" role="status" hidden {
+                span {} " " button type="button" { "Resume" }
+            }
         };
         let title = format!("{title} · Observer");
         let page =
@@ -214,34 +242,14 @@ impl ObserverState {
         }
         response
     }
-
-    /// Explains why a page has no buttons; nothing if changes are allowed.
-    fn read_only_hint(&self) -> String {
-        self.source.read_only_hint().filter(|_| !self.acts).unwrap_or_default()
-    }
-
-    /// Renders a button for a change, with a confirmation; nothing if changes are not allowed.
-    fn button(&self, root: &str, act: &str, name: &str, label: &str, question: &str) -> Html {
-        html! {
-            @if self.acts {
-                details.confirm id={ "act-" (act) "-" (name) } {
-                    summary.danger[act == "delete"] { (label) }
-                    form action={ (root) "act" } method="post" {
-                        p { (question) }
-                        input type="hidden" name="token" value=(self.token);
-                        input type="hidden" name="act" value=(act);
-                        input type="hidden" name="name" value=(name);
-                        button.danger type="submit" { (label) }
-                        " " button.cancel type="button" { "Cancel" }
-                    }
-                }
-            }
-        }
-    }
 }
 
-async fn enter(State((state, _)): State<Mounted>, request: Request) -> Response {
+async fn enter(State((state, _)): State<Mounted>, request: Request) -> Result<Response, Response> {
     sign_in::sign_in(&*state.gate, request).await
+}
+
+async fn leave(State((state, _)): State<Mounted>, request: Request) -> Result<Response, Response> {
+    sign_in::sign_out(&*state.gate, request).await
 }
 
 /// Returns the page shown when data is unavailable.

@@ -12,8 +12,8 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 use http::request::Parts;
+use streamkeeper::Streamkeeper;
 use streamkeeper::protocol::MAX_NAME_BYTES;
-use streamkeeper::{Metadata, Offset, Streamkeeper};
 
 use crate::{Gate, assets, sign_in};
 
@@ -46,6 +46,7 @@ impl Pages {
             .route("/streams/", get(home::go))
             .route("/streams/{*name}", get(stream::show))
             .route("/sign-in", post(enter))
+            .route("/sign-out", post(leave))
             .route("/assets/qr.svg", get(share::qr))
             .route("/assets/{file}", get(assets::serve))
             .with_state(self.site)
@@ -58,8 +59,12 @@ impl fmt::Debug for Pages {
     }
 }
 
-async fn enter(State(site): State<Arc<Site>>, request: Request) -> Response {
+async fn enter(State(site): State<Arc<Site>>, request: Request) -> Result<Response, Response> {
     sign_in::sign_in(&*site.gate, request).await
+}
+
+async fn leave(State(site): State<Arc<Site>>, request: Request) -> Result<Response, Response> {
+    sign_in::sign_out(&*site.gate, request).await
 }
 
 /// The query parameters that stand for a stream's name, or for a part of it.
@@ -83,10 +88,4 @@ pub(crate) fn parameter(request: &Parts, name: &str) -> Option<String> {
     let query = request.uri.query().unwrap_or_default();
     let mut pairs = form_urlencoded::parse(query.as_bytes());
     pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
-}
-
-/// Returns the offset of the last `bytes` of a stream, or of all that it has.
-pub(crate) fn recent_offset(stream: &Metadata, bytes: u64) -> Offset {
-    let recent = stream.next_offset.position().saturating_sub(bytes);
-    stream.epochs.offset(recent.max(stream.earliest_offset.position()))
 }

@@ -62,13 +62,14 @@ impl ObserverRoutes {
     }
 
     /// Lets operators change the system: kill actors, release quarantines, compact and delete
-    /// streams. Each action is logged with the target `streamkeeper::audit`.
+    /// streams, and retry or skip a subscription's messages. Each action is logged with the target
+    /// `streamkeeper::audit`.
     pub fn allow_actions(self) -> Self {
         Self { allows_actions: true, ..self }
     }
 
     /// Returns the routes below a path such as `/observer`, to merge into a router with any state.
-    /// A task collects events for them, until the last clone of the router is dropped.
+    /// Tasks collect events and backlogs for them, until the last clone of the router is dropped.
     ///
     /// # Panics
     ///
@@ -85,7 +86,8 @@ impl ObserverRoutes {
                 tokio::time::sleep(SAMPLE_INTERVAL).await;
             }
         });
-        // The routes own the scope of the task.
+        sampler.spawn("observer_backlogs", pages.clone().record_backlogs());
+        // The routes own the scope of the tasks.
         pages.router(path).route_layer(Extension(sampler)).with_state(())
     }
 }

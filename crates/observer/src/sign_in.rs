@@ -1,12 +1,12 @@
-//! A form for visitors without a credential. It stores an API key or a token in a cookie.
+//! Signing in and out. The form stores an API key or a token in a cookie.
 
-use axum::body;
+use axum::body::{self, Bytes};
 use axum::extract::Request;
 use axum::response::{IntoResponse, Redirect, Response};
-use http::header::{COOKIE, SET_COOKIE};
+use http::header::{AUTHORIZATION, COOKIE, SET_COOKIE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use maud::html;
+use maud::{Html, html};
 
 use crate::Gate;
 use crate::layout::{self, Page};
@@ -17,8 +17,8 @@ const MAX_BYTES: usize = 16 << 10;
 /// The beginning of the parameters of a signed URL.
 const SIGNATURE_PREFIX: &str = "ds-";
 
-/// Renders the refusal of a gate. Visitors who may sign in get a form for that, which names the
-/// grant that the page needs.
+/// Renders the refusal of a gate. If another credential may help, the visitor gets the form, which
+/// names the grant that the page needs.
 pub(crate) fn refusal(
     gate: &dyn Gate,
     request: &Parts,
@@ -26,36 +26,70 @@ pub(crate) fn refusal(
     refused: Response,
     grant: &str,
 ) -> Response {
-    let is_unknown = refused.status() == StatusCode::UNAUTHORIZED;
-    let Some(cookie) = gate.sign_in_cookie().filter(|_| is_unknown) else {
-        return layout::refusal(path, refused);
-    };
-    let root = layout::root_of(path);
-    let content = html! {
-        section.narrow {
-            h1 { "Sign in" }
-            @if has_cookie(&request.headers, cookie) {
-                p.notice.bad role="alert" { "The server has refused your key or token. It is wrong, expired or revoked." }
-            }
-            p {
-                "This page needs an API key or a token with the grant " code { (grant) } ". "
-                code { "streamkeeper key create" } " makes keys."
-            }
-            form id="sign-in" action={ (root) "sign-in" } method="post" {
-                label for="credential" { "API key or token" }
-                div.row {
-                    input type="hidden" name="page" value=(way_back(request, path));
-                    input type="password" id="credential" name="credential" required autocomplete="current-password";
-                    button type="submit" { "Sign in" }
-                }
-            }
-            p.hint { "The browser keeps it in a cookie until it is closed. With the cookie alone you can read, but not change anything." }
-            p { a href={ (root) "./" } { "Home" } }
+    let Some(cookie) = gate.sign_in_cookie() else { return layout::refusal(path, refused) };
+    let has_sent =
+        has_cookie(&request.headers, cookie) || request.headers.contains_key(AUTHORIZATION);
+    let problem = match refused.status() {
+        StatusCode::UNAUTHORIZED if has_sent && request.method.is_safe() => {
+            Some("The server has refused your key or token. It is wrong, expired or revoked.")
         }
+        StatusCode::UNAUTHORIZED => None,
+        StatusCode::FORBIDDEN => Some("Your key, token or link lacks the grant for this page."),
+        // The server conceals what a credential may not read.
+        StatusCode::NOT_FOUND => Some("There is no such stream, or you may not know of it."),
+        _ => return layout::refusal(path, refused),
     };
-    let script = Some("sign-in.js");
-    let page = Page { root: &root, title: "Sign in", script, navigation: html! {}, content };
-    layout::with_page(refused, page.render())
+    let navigation = sign_out_button(gate, request, path);
+    let form = SignInForm { page: &way_back(request, path), grant, problem };
+    layout::with_page(refused, form.render(&layout::root_of(path), navigation))
+}
+
+struct SignInForm<'a> {
+    /// The page to return to.
+    page: &'a str,
+    /// The grant that the page needs.
+    grant: &'a str,
+    /// The reason why the last credential was refused.
+    problem: Option<&'a str>,
+}
+
+impl SignInForm<'_> {
+    fn render(&self, root: &str, navigation: Html) -> Response {
+        let content = html! {
+            section.narrow {
+                h1 { "Sign in" }
+                @if let Some(problem) = self.problem { p.notice.bad role="alert" { (problem) } }
+                p {
+                    "This page needs an API key or a token with the grant " code { (self.grant) } ". "
+                    code { "streamkeeper key create" } " makes keys."
+                }
+                form id="sign-in" action={ (root) "sign-in" } method="post" {
+                    label for="credential" { "API key or token" }
+                    div.row {
+                        input type="hidden" name="page" value=(self.page);
+                        input type="hidden" name="grant" value=(self.grant);
+                        input type="password" id="credential" name="credential" required autocomplete="current-password";
+                        button type="submit" { "Sign in" }
+                    }
+                }
+                p.hint { "The browser keeps it in a cookie until you sign out or close the browser. With the cookie alone you can read, but not change anything." }
+                p { a href={ (root) "./" } { "Home" } }
+            }
+        };
+        Page { root, title: "Sign in", script: Some("sign-in.js"), navigation, content }.render()
+    }
+}
+
+/// Renders the button for the header of a page; nothing if the visitor has not signed in.
+pub(crate) fn sign_out_button(gate: &dyn Gate, request: &Parts, path: &str) -> Html {
+    html! {
+        @if gate.sign_in_cookie().is_some_and(|cookie| has_cookie(&request.headers, cookie)) {
+            form.sign-out action={ (layout::root_of(path)) "sign-out" } method="post" {
+                input type="hidden" name="page" value=(way_back(request, path));
+                button title="Your sign-in can read, but not change anything" { "Sign out" }
+            }
+        }
+    }
 }
 
 fn has_cookie(headers: &HeaderMap, name: &str) -> bool {
@@ -76,40 +110,70 @@ fn way_back(request: &Parts, path: &str) -> String {
 }
 
 /// `POST /sign-in`: stores the credential and returns to the page. The page itself checks it.
-pub(crate) async fn sign_in(gate: &dyn Gate, request: Request) -> Response {
-    let (request, body) = request.into_parts();
-    let site = request.headers.get(HeaderName::from_static("sec-fetch-site"));
-    let Some(cookie) = gate.sign_in_cookie() else {
-        return layout::refusal("/sign-in", StatusCode::NOT_FOUND.into_response());
-    };
-    // Another site must not choose who the visitor is.
-    if site.is_some_and(|site| site != "same-origin" && site != "none") {
-        return layout::refusal("/sign-in", StatusCode::FORBIDDEN.into_response());
+pub(crate) async fn sign_in(gate: &dyn Gate, request: Request) -> Result<Response, Response> {
+    let form = Submission::receive(gate, request).await?;
+    if let Some(token) = token_in(&form.field("credential")) {
+        return Ok(form.set_cookie(token));
     }
-    let body = body::to_bytes(body, MAX_BYTES).await.unwrap_or_default();
-    let field = |name: &str| {
-        let mut pairs = form_urlencoded::parse(&body);
-        pairs.find(|(key, _)| key == name).map(|(_, value)| value.trim().to_owned())
+    let problem = Some("This is no API key and no token.");
+    let again = SignInForm { page: &form.field("page"), grant: &form.field("grant"), problem };
+    Err((StatusCode::BAD_REQUEST, again.render("", html! {})).into_response())
+}
+
+/// `POST /sign-out`: removes the cookie and returns to the page.
+pub(crate) async fn sign_out(gate: &dyn Gate, request: Request) -> Result<Response, Response> {
+    Ok(Submission::receive(gate, request).await?.set_cookie("; Max-Age=0"))
+}
+
+/// Returns the credential in a pasted text, which may be the value of a header `Authorization`.
+fn token_in(text: &str) -> Option<&str> {
+    let token = match text.trim().split_once(' ') {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
+        _ => text.trim(),
     };
-    let is_token = |value: &String| {
-        !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic() && byte != b';')
-    };
-    let Some(credential) = field("credential").filter(is_token) else {
-        let text = html! { p { "This is no API key and no token." } };
-        let mut page = layout::message("/sign-in", "Sign in", text);
-        *page.status_mut() = StatusCode::BAD_REQUEST;
-        return page;
-    };
-    let page = field("page").filter(|page| is_relative(page)).unwrap_or_default();
-    let secure =
-        if gate.is_https() || is_forwarded_from_https(&request.headers) { "; Secure" } else { "" };
-    let value = format!("{cookie}={credential}; Path=/; HttpOnly; SameSite=Strict{secure}");
-    let mut response = Redirect::to(&format!("./{page}")).into_response();
-    layout::protect(response.headers_mut());
-    if let Ok(value) = HeaderValue::try_from(value) {
-        response.headers_mut().insert(SET_COOKIE, value);
+    let fits_cookie = token.bytes().all(|byte| byte.is_ascii_graphic() && byte != b';');
+    (fits_cookie && !token.is_empty()).then_some(token)
+}
+
+/// A form that was sent to sign in or out.
+struct Submission {
+    cookie: &'static str,
+    is_https: bool,
+    body: Bytes,
+}
+
+impl Submission {
+    async fn receive(gate: &dyn Gate, request: Request) -> Result<Self, Response> {
+        let (request, body) = request.into_parts();
+        let refuse = |status: StatusCode| layout::refusal("/", status.into_response());
+        let cookie = gate.sign_in_cookie().ok_or_else(|| refuse(StatusCode::NOT_FOUND))?;
+        // Another site must not choose who the visitor is.
+        let site = request.headers.get(HeaderName::from_static("sec-fetch-site"));
+        if site.is_some_and(|site| site != "same-origin" && site != "none") {
+            return Err(refuse(StatusCode::FORBIDDEN));
+        }
+        let is_https = gate.is_https() || is_forwarded_from_https(&request.headers);
+        let body = body::to_bytes(body, MAX_BYTES).await.unwrap_or_default();
+        Ok(Self { cookie, is_https, body })
     }
-    response
+
+    fn field(&self, name: &str) -> String {
+        let mut pairs = form_urlencoded::parse(&self.body);
+        pairs.find(|(key, _)| key == name).map_or_default(|(_, value)| value.into_owned())
+    }
+
+    /// Returns to the form's page with a new cookie. `value` may end with attributes.
+    fn set_cookie(&self, value: &str) -> Response {
+        let page = Some(self.field("page")).filter(|page| is_relative(page)).unwrap_or_default();
+        let secure = if self.is_https { "; Secure" } else { "" };
+        let cookie = format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie);
+        let mut response = Redirect::to(&format!("./{page}")).into_response();
+        layout::protect(response.headers_mut());
+        if let Ok(cookie) = HeaderValue::try_from(cookie) {
+            response.headers_mut().insert(SET_COOKIE, cookie);
+        }
+        response
+    }
 }
 
 /// Whether a proxy reports that the browser uses https. This needs no trust in the header, because

@@ -148,9 +148,10 @@ impl Operators {
             acts,
         };
         let guarded = gate.guard(added_routes.merge(gate.bound_feeds(api.router())));
+        let record_backlogs = observer.clone().record_backlogs();
+        let has_listener = !listeners.is_empty();
         // The observer asks the gate itself, because it has a page for signing in.
-        let observer = gate.bound_feeds(observer.router(OBSERVER));
-        let mut private = guarded.merge(observer);
+        let mut private = guarded.merge(observer.router(OBSERVER));
         if self.refuses_proxies {
             private = without_proxies(private, "admin:*");
         }
@@ -167,6 +168,7 @@ impl Operators {
         let upkeep = async {
             tokio::select! {
                 () = announce => {}
+                () = record_backlogs, if has_listener => {}
                 () = revoker.keep_synchronized(), if revoker.shared.is_some() => {}
                 () = ended.clone() => {}
             }

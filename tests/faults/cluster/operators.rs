@@ -95,6 +95,45 @@ async fn the_disk_usage_covers_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_observer_skips_a_message_of_a_stream_on_any_node() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let nodes = cluster.nodes_with::<2>(&["--admin-actions"]).await;
+    let send =
+        async |address, request: Request| Connection::open(address).await.send(&request).await;
+    let subscription = format!("{MOUNT}/__ds/subscriptions/s");
+    let config = r#"{"type":"pull-wake","pattern":"**"}"#;
+    send(nodes[0].address(), Request::new("PUT", &subscription).body(config)).await.expect(201);
+    let mut operators = nodes[0].operators_address().await;
+    if !send(operators, Request::new("GET", "/observer/subscriptions")).await.text().contains(">s<")
+    {
+        operators = nodes[1].operators_address().await;
+    }
+    for node in &nodes {
+        let stream = node.fresh("in", "text/plain").await;
+        stream.send(&stream.put()).await.expect(201);
+        stream.append("poison").await;
+        let name = stream.path[MOUNT.len() + 1..].replace('/', "%2F");
+        let from = until(DEADLINE, "pending work", async || {
+            let backlog = Request::new("GET", format!("{subscription}/backlog?stream={name}"));
+            let backlog = send(node.address(), backlog).await.text();
+            Some(backlog.split_once(r#""acked_offset":""#)?.1.split_once('"')?.0.to_owned())
+        })
+        .await;
+        let link = format!("/observer/subscriptions/s?skip={name}&from={from}");
+        let page = send(operators, Request::new("GET", link)).await.expect(200).text();
+        assert!(page.contains(">poison<"), "{page}");
+        let field = |name: &str| {
+            let value = page.split_once(&format!(r#"name="{name}" value=""#)).unwrap().1;
+            format!("{name}={}", value.split_once('"').unwrap().0)
+        };
+        let form = ["token", "act", "name", "subscription", "from", "to"].map(field).join("&");
+        send(operators, Request::new("POST", "/observer/act").body(form)).await.expect(303);
+    }
+    let page = send(operators, Request::new("GET", "/observer/subscriptions/s")).await.text();
+    assert!(page.contains("Nothing is pending."), "{page}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn commands_that_name_a_stream_reach_its_owner() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let node = cluster.node_with("n1", &["--admin-listen", "127.0.0.1:0", "--admin-actions"]);

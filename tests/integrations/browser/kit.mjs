@@ -6,13 +6,19 @@ import { dirname, join } from "node:path"
 import { fileURLToPath } from "node:url"
 import assert from "node:assert/strict"
 import { chromium } from "playwright-core"
-import { IS_LONG, patiently } from "../../../sdk/js/test/kit/index.mjs"
+import { IS_LONG, Program, patiently } from "../../../sdk/js/test/kit/index.mjs"
 
 const here = dirname(fileURLToPath(import.meta.url))
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8")
 
 /** Set to a folder to keep the screenshots. */
 const images = process.env.STREAMKEEPER_SCREENSHOTS
+
+/** Starts a server with an observer, whose URL is `admin`. */
+export async function withObserver(...flags) {
+  const server = await Program.server("--admin-listen", "127.0.0.1:0", ...flags).start()
+  return Object.assign(server, { admin: await server.says(/operators at (http:\S+)/) })
+}
 
 /** A stream of a server, by the protocol. */
 export class Stream {
@@ -101,6 +107,20 @@ export async function open(url, { expected = /^$/, context, ...options } = {}) {
   })
   await page.goto(url)
   return page
+}
+
+/** Hides or shows a tab. A headless browser shows all of them. */
+export const setHidden = (page, isHidden) =>
+  page.evaluate((value) => {
+    Object.defineProperty(document, "hidden", { value, configurable: true })
+    document.dispatchEvent(new Event("visibilitychange"))
+  }, isHidden)
+
+/** Makes a page of the observer refresh itself now, and waits until it has new content. */
+export async function refreshed(page) {
+  const old = await page.locator("#live > *").first().elementHandle()
+  await setHidden(page, false)
+  await page.waitForFunction((old) => !old.isConnected, old)
 }
 
 /** Fails with everything that the page has complained about, or that axe finds. */

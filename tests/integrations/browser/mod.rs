@@ -49,6 +49,26 @@ fn observer_for_operators() {
 }
 
 #[test]
+fn pages_say_what_they_omit_and_append_once() {
+    run("stream_page.test.mjs", |_| {});
+}
+
+#[test]
+fn signing_in_and_out() {
+    run("sign_in.test.mjs", |_| {});
+}
+
+#[test]
+fn refreshes_of_the_observer() {
+    run("refresh.test.mjs", |_| {});
+}
+
+#[test]
+fn backlogs_in_the_observer() {
+    run("backlog.test.mjs", |_| {});
+}
+
+#[test]
 fn many_streams_and_a_large_message() {
     run("scale.test.mjs", |_| {});
 }

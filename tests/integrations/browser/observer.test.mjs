@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { after, afterEach, test } from "node:test"
 import { Program } from "../../../sdk/js/test/kit/index.mjs"
-import { Stream, closePages, endBrowser, everyLook, open, sound, until } from "./kit.mjs"
+import { Stream, closePages, endBrowser, everyLook, open, setHidden, sound, until, withObserver } from "./kit.mjs"
 
 afterEach(closePages)
 after(async () => {
@@ -11,15 +11,9 @@ after(async () => {
   await Program.endAll()
 })
 
-async function start(...flags) {
-  const server = await Program.server("--admin-listen", "127.0.0.1:0", ...flags).start()
-  server.admin = await server.says(/operators at (http:\S+)/)
-  return server
-}
-
 // Streams stay active during the tests, however slow the machine is.
-const server = await start("--admin-actions", "--dormant-after", "1h")
-const readOnly = await start("--storage", "memory")
+const server = await withObserver("--admin-actions", "--dormant-after", "1h")
+const readOnly = await withObserver("--storage", "memory")
 
 for (const name of ["chat/1", "orders/eu", "orders/us", "a name/with é"]) {
   const stream = new Stream(server, encodeURI(name))
@@ -75,7 +69,6 @@ test("the tree shows every level with its rules, and a kill shows rest_for_one",
   }
   await kill("retention_supervisor/compaction_workers")
   await everyLook(page, "observer-tree")
-  // Past events are collected once a second.
   const feed = await open(`${server.admin}events`)
   const restarted = feed.locator("#feed .event", { hasText: "retention_supervisor/scheduler restarted" })
   await until(feed, "the sibling", () => feed.reload().then(() => restarted.count()), 1)
@@ -125,7 +118,7 @@ test("streams are sorted, searched and paged by the server", async () => {
   await everyLook(page, "observer-streams")
   await page.getByLabel("Names that contain").fill("many/")
   await page.keyboard.press("Enter")
-  await page.getByText("250 active streams with many/ in the name").waitFor()
+  await page.getByText("250 active streams with many/ in the name. The search skips dormant streams.").waitFor()
   for (const [order, first] of [["descending", "many/249"], ["ascending", "many/000"], ["descending", "many/249"]]) {
     await page.getByRole("link", { name: "Size" }).click()
     await page.getByRole("columnheader", { name: "Size" }).and(page.locator(`[aria-sort=${order}]`)).waitFor()
@@ -135,6 +128,9 @@ test("streams are sorted, searched and paged by the server", async () => {
   await until(page, "the second page", () => rows.first().locator("th").textContent(), "many/149")
   await page.getByRole("link", { name: "Names of all streams" }).click()
   await page.getByRole("heading", { name: "All streams" }).waitFor()
+  assert.equal(await page.getByLabel("Names that begin with").inputValue(), "many/")
+  await page.getByLabel("Names that begin with").fill("")
+  await page.keyboard.press("Enter")
   await page.getByRole("link", { name: "a name/with é" }).click()
   await page.getByRole("heading", { name: "a name/with é" }).waitFor()
   assert.deepEqual(page.wrong, [])
@@ -172,14 +168,6 @@ test("a stream shows its newest messages as they come, from any offset, and at m
   assert.equal(await page.getByText("secret").count(), 0)
   await page.getByRole("link", { name: "Read its messages" }).click()
   await page.getByText("secret").waitFor()
-})
-
-test("the feed connects again after a proxy's 502", async () => {
-  const page = await open(server.admin, { expected: /status of 502/ })
-  await page.route("**/feed", (route) => route.fulfill({ status: 502 }), { times: 1 })
-  const isConnected = (response) => response.url().endsWith("/feed") && response.ok()
-  await Promise.all([page.waitForResponse(isConnected), page.goto(`${server.admin}events`)])
-  assert.deepEqual(page.wrong, [])
 })
 
 test("an actor is killed behind a question, the feed tells it, and a quarantine is lifted", async () => {
@@ -259,9 +247,11 @@ test("a stream tells its producers, its forks, its subscriptions and when it end
   await page.getByRole("link", { name: "family work" }).click()
   await page.getByRole("heading", { name: "family work" }).waitFor()
   await page.getByRole("link", { name: "family/root" }).waitFor()
+  await page.getByText("All linked streams").click()
+  await page.getByRole("row", { name: "family/root the pattern 0" }).waitFor()
   await sound(page)
   await page.getByRole("link", { name: "Subscriptions" }).click()
-  await page.getByRole("row", { name: /^family work active \d+ B in \d streams? events in wakes family\/\*/ }).waitFor()
+  await page.getByRole("row", { name: /^family work no worker \d+ B in \d streams? \d+ s 0 events in wakes family\/\*/ }).waitFor()
   await everyLook(page, "observer-subscriptions")
 })
 
@@ -338,10 +328,7 @@ test("while nobody looks nothing is asked", async () => {
   let asked = 0
   page.on("request", () => asked++)
   await until(page, "a refresh", async () => asked > 0, true)
-  await page.evaluate(() => {
-    Object.defineProperty(document, "hidden", { value: true, configurable: true })
-    document.dispatchEvent(new Event("visibilitychange"))
-  })
+  await setHidden(page, true)
   await page.waitForTimeout(1500)
   const before = asked
   await page.waitForTimeout(2500)

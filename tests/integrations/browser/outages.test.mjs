@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { join } from "node:path"
 import { after, afterEach, test } from "node:test"
 import { Program, newFolder, proxy } from "../../../sdk/js/test/kit/index.mjs"
-import { Stream, browser, closePages, endBrowser, everyLook, open, until } from "./kit.mjs"
+import { Stream, browser, closePages, endBrowser, everyLook, open, until, withObserver } from "./kit.mjs"
 
 afterEach(closePages)
 after(async () => {
@@ -102,21 +102,15 @@ test("a double click on Append stores one message on a distant server", async (t
   assert.equal(String(await stream.read()), "[0,7,8]")
 })
 
-/** Starts a server, and returns it with the origin of its observer. */
-async function withObserver(...flags) {
-  const observed = await Program.server("--storage", "memory", "--admin-listen", "127.0.0.1:0", ...flags).start()
-  return Object.assign(observed, { admin: new URL(await observed.says(/operators at (http:\S+)/)).origin })
-}
-
 function isOutdated(page, cause) {
   const sentence = new RegExp(`^This page is out of date: ${cause}\\. Last update: [\\d-]{10} [\\d:]{8} UTC\\.$`)
   return page.getByRole("alert").getByText(sentence).waitFor()
 }
 
 test("the observer says why it is out of date, until it is current again", async (t) => {
-  const observed = await withObserver()
+  const observed = await withObserver("--storage", "memory")
   let isDown = false
-  const front = await proxy(t, { url: observed.admin }, (_, response) => isDown && response.writeHead(502).end())
+  const front = await proxy(t, { url: new URL(observed.admin).origin }, (_, response) => isDown && response.writeHead(502).end())
   const page = await open(`${front.url}/observer/`, BROKEN)
   await page.getByText("Healthy").waitFor()
   isDown = true
@@ -127,7 +121,7 @@ test("the observer says why it is out of date, until it is current again", async
 
   const stream = new Stream(observed, "brief")
   await stream.create("text/plain")
-  const details = await open(`${observed.admin}/observer/streams/brief`, BROKEN)
+  const details = await open(`${observed.admin}streams/brief`, BROKEN)
   await fetch(stream.url, { method: "DELETE" })
   await isOutdated(details, "what it shows was deleted")
 
@@ -141,11 +135,11 @@ test("the observer keeps its search across a sign-in, and reports a revoked key"
   const keys = join(newFolder(), "keys.json")
   const create = () => Program.run("key", "create", "--keys", keys, "--grant", "admin:*").trim()
   const [secret] = [create(), create()]
-  const observed = await withObserver("--keys", keys)
-  const page = await open(`${observed.admin}/observer/streams?q=a%2F%2Fb`, BROKEN)
+  const observed = await withObserver("--storage", "memory", "--keys", keys)
+  const page = await open(`${observed.admin}streams?q=a%2F%2Fb`, BROKEN)
   await page.getByLabel("API key or token").fill(secret)
   await page.getByRole("button", { name: "Sign in" }).click()
   assert.equal(await page.getByLabel("Names that contain").inputValue(), "a//b")
   Program.run("key", "revoke", "--keys", keys, secret.split("_")[1])
-  await isOutdated(page, "the server no longer accepts your credentials")
+  await isOutdated(page, "the server no longer accepts your credentials. Reload to sign in")
 })

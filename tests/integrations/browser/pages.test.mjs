@@ -230,7 +230,7 @@ test("a large message and a long stream do not stop the page", async () => {
   await sound(page)
   // Without an offset the page begins inside the first message, and shows it from its start.
   await page.goto(large.page)
-  await until(page, "notices of older messages", () => page.locator("#older").count(), 0)
+  await until(page, "notices of older messages", () => page.locator("#older:visible").count(), 0)
 
   const long = new Stream(server, "long")
   await long.create("application/json")

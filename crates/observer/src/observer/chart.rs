@@ -4,12 +4,11 @@ use std::fmt::Write;
 
 use maud::{Html, html};
 
+use super::history::POINTS;
+
 /// The size of the drawing in its own units.
 const WIDTH: f64 = 300.0;
 const HEIGHT: f64 = 60.0;
-
-/// The number of points in a full chart.
-const POINTS: usize = 180;
 
 /// A chart of the last 15 minutes, with one value every 5 seconds.
 pub(super) struct Chart<'a> {
@@ -64,7 +63,7 @@ impl Chart<'_> {
         let values = self.lines.iter().map(|(name, values)| {
             let value = short(values.last().copied().unwrap_or_default());
             let name = if name.is_empty() { String::new() } else { format!("{name} ") };
-            format!("{name}{value} {}", self.unit)
+            format!("{name}{value} {}", self.unit).trim_end().to_owned()
         });
         values.collect::<Vec<_>>().join(", ")
     }

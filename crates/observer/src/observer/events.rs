@@ -1,18 +1,14 @@
-//! Quarantined streams with their reasons, and a live log of supervision events.
+//! Quarantined streams with their reasons, and the last supervision events.
 
-use std::convert::Infallible;
-
-use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::response::{IntoResponse, Response};
-use futures::{StreamExt, future};
-use http::header::CONTENT_TYPE;
+use axum::response::Response;
+use http::request::Parts;
 use maud::{Html, html};
 use streamkeeper::{QuarantinedStream, SupervisionEvent};
 
 use super::recent_events::{self, RecentEvent};
-use super::{Mounted, ObserverState, tree};
-use crate::{Wish, format, layout};
+use super::{Buttons, Mounted, ObserverState, parameter, tree};
+use crate::format;
 
 /// The kind of crashes, restarts and quarantines.
 pub(super) const CRASH: &str = "crash";
@@ -20,13 +16,23 @@ pub(super) const CRASH: &str = "crash";
 /// The kind of starts and stops.
 const LIFE_CYCLE: &str = "life";
 
+/// The choices of the page: the value of `kind`, and its name.
+const KINDS: [(&str, &str); 3] =
+    [("", "All"), (CRASH, "Crashes and restarts"), (LIFE_CYCLE, "Starts and stops")];
+
 pub(super) async fn show(State((state, base)): State<Mounted>, request: Request) -> Response {
     let (request, _) = request.into_parts();
-    state.show(&request, &base, "Events", async { Ok(content(&state)) }).await
+    state.show(&request, &base, "Events", async { Ok(content(&state, &request)) }).await
 }
 
-fn content(state: &ObserverState) -> Html {
+fn content(state: &ObserverState, request: &Parts) -> Html {
     let quarantined = state.keeper.quarantined();
+    let buttons = Buttons::of(state, request);
+    let kind = parameter(request, "kind").unwrap_or_default();
+    // The page may follow a change sooner than the next sample.
+    state.events.collect(state.keeper.now());
+    let mut events = state.events.newest_first();
+    events.retain(|event| kind.is_empty() || event.line.kind == kind);
     html! {
         h1 { "Events" }
         section {
@@ -38,28 +44,28 @@ fn content(state: &ObserverState) -> Html {
                     li.bad {
                         a href={ "streams/" (format::path(&stream.name)) } { (stream.name) }
                         " is quarantined" (quarantine_end(state, stream)) ": " (stream.reason)
-                        (state.button("", "lift", stream.name.as_str(), "Restart now", "End the quarantine and restart the stream now?"))
+                        (buttons.render("", "lift", stream.name.as_str(), "Restart now", "End the quarantine and restart the stream now?"))
                     }
                 }
             }
         }
         section {
-            h2 { "Crashes and restarts" }
-            label.refresh { "Show " select id="kinds" data-keep {
-                option value="" { "all" }
-                option value="crash" { "crashes and what follows" }
-                option value="life" { "starts and stops" }
+            h2 { "Last events" }
+            div.bar { nav aria-label="Show" {
+                @for (value, name) in KINDS {
+                    a href={ "?kind=" (value) } aria-current=[(value == kind).then_some("true")] { (name) }
+                }
             } }
-            div.messages role="log" aria-label="Crashes and restarts" tabindex="0" data-feed="feed" id="feed" data-keep {
-                @for RecentEvent { time, line } in state.events.newest_first() {
-                    p class={ "event " (CRASH) } {
-                        time datetime=(time.to_rfc3339()) { (format::utc(time)) }
+            div.messages role="log" aria-label="Last events" aria-live="off" tabindex="0" id="feed" {
+                @for RecentEvent { time, line } in &events {
+                    p class={ "event " (line.kind) } {
+                        time datetime=(time.to_rfc3339()) { (format::utc(*time)) }
                         a href=(line.link) { (line.subject) } " " (line.text)
                     }
                 }
-                p.muted.pad.empty { "Nothing has crashed since the server started. New events appear here." }
+                @if events.is_empty() { p.muted.pad { "There were none since the server started." } }
             }
-            p.hint { "The last " (recent_events::KEPT) " crashes, restarts and quarantines, newest first, and all new events. Times are in UTC. " a href="crashes" { "Crash reports" } " have the details." }
+            p.hint { "The last " (recent_events::KEPT) " events of each kind, newest first. Times are in UTC. " a href="crashes" { "Crash reports" } " have the details." }
         }
     }
 }
@@ -72,22 +78,6 @@ pub(super) fn quarantine_end(state: &ObserverState, stream: &QuarantinedStream) 
         }
         None => " until an operator restarts it".to_owned(),
     }
-}
-
-/// Sends the supervision events as server-sent events, named by their kind.
-pub(super) async fn feed(State((state, _)): State<Mounted>, request: Request) -> Response {
-    let (request, _) = request.into_parts();
-    if let Err(refused) = state.gate.admit(&request, Wish::Observe).await {
-        return refused;
-    }
-    let lines = state.keeper.events().filter_map(|event| future::ready(EventLine::of(&event)));
-    let events = lines.map(|line| Ok::<_, Infallible>(line.encode()));
-    let mut response = Body::from_stream(events).into_response();
-    layout::protect(response.headers_mut());
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, http::HeaderValue::from_static("text/event-stream"));
-    response
 }
 
 /// An event as it is shown.
@@ -118,12 +108,6 @@ impl EventLine {
         };
         let (kind, text) = describe(event);
         Some(Self { kind, subject, link, text })
-    }
-
-    /// Encodes the line for the feed.
-    fn encode(&self) -> String {
-        let Self { kind, subject, link, text } = self;
-        format!("event: {kind}\ndata: {link}\ndata: {subject}\ndata: {text}\n\n")
     }
 }
 
@@ -168,10 +152,8 @@ mod tests {
     fn an_event_is_its_kind_its_stream_and_what_happened() {
         let name = StreamName::new("chat/1").expect("a name");
         let event = SupervisionEvent::Degraded { name, reason: "no\nroom".to_owned() };
-        let line = EventLine::of(&event).expect("a line").encode();
-        assert_eq!(
-            line,
-            "event: crash\ndata: streams/chat/1\ndata: chat/1\ndata: degraded: no room\n\n"
-        );
+        let EventLine { kind, subject, link, text } = EventLine::of(&event).expect("a line");
+        assert_eq!([kind, &subject, &link], [CRASH, "chat/1", "streams/chat/1"]);
+        assert_eq!(text, "degraded: no room");
     }
 }

@@ -10,10 +10,10 @@ use streamkeeper::storage::DurationCounts;
 use super::Counters;
 
 /// The time between two points of a chart.
-const STEP: Duration = Duration::from_secs(5);
+pub(super) const STEP: Duration = Duration::from_secs(5);
 
 /// The number of points in a chart: 15 minutes.
-const POINTS: usize = 180;
+pub(super) const POINTS: usize = 180;
 
 /// Past samples. They take 12 KiB, regardless of load.
 #[derive(Debug, Default)]

@@ -4,17 +4,18 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::{Html, html};
 
-use super::{Mounted, ObserverState, act};
+use super::{Buttons, Mounted, ObserverState, act};
 
 /// Suggested filters; others can be typed.
 const OFFERED: &[&str] = &["error", "warn", "info", "info,streamkeeper=debug", "debug"];
 
 pub(super) async fn show(State((state, base)): State<Mounted>, request: Request) -> Response {
     let (request, _) = request.into_parts();
-    state.show(&request, &base, "Log", async { Ok(content(&state)) }).await
+    let content = async { Ok(content(&state, &Buttons::of(&state, &request))) };
+    state.show(&request, &base, "Log", content).await
 }
 
-fn content(state: &ObserverState) -> Html {
+fn content(state: &ObserverState, buttons: &Buttons<'_>) -> Html {
     let filter = state.source.log_filter();
     html! {
         h1 { "Log" }
@@ -25,7 +26,8 @@ fn content(state: &ObserverState) -> Html {
                 section {
                     h2 { "Level" }
                     dl.facts { div { dt { "Logged now" } dd { code { (filter) } } } }
-                    @if state.acts { (form(state, filter)) }
+                    @if let Buttons::Offered { token } = buttons { (form(token, filter)) }
+                    @else if state.acts { p.muted { (buttons.hint()) } }
                     @else { p.muted { "Operators can change it if the server runs with " code { "--admin-actions" } "." } }
                 }
             }
@@ -54,12 +56,12 @@ fn has_level(line: &str, level: &str) -> bool {
     line.get(..100.min(line.len())).unwrap_or(line).contains(level)
 }
 
-fn form(state: &ObserverState, filter: &str) -> Html {
+fn form(token: &str, filter: &str) -> Html {
     html! {
         form action="log" method="post" {
             label for="filter" { "Log from now on" }
             div.row {
-                input type="hidden" name="token" value=(state.token);
+                input type="hidden" name="token" value=(token);
                 input id="filter" name="name" value=(filter) list="filters" required autocomplete="off" spellcheck="false";
                 datalist id="filters" { @for offered in OFFERED { option value=(offered) {} } }
                 button type="submit" { "Change" }
@@ -86,7 +88,7 @@ pub(super) async fn change(State((state, _)): State<Mounted>, request: Request) 
         Ok(()) => Redirect::to("log").into_response(),
         Err(error) => {
             tracing::warn!(target: "streamkeeper::audit", act, filter, error, "an operator's act failed");
-            act::failed(&error)
+            act::failed(&error, "log")
         }
     }
 }

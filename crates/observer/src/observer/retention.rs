@@ -5,7 +5,7 @@ use axum::response::Response;
 use maud::{Html, html};
 use streamkeeper::{RetentionStatus, Timestamp};
 
-use super::{Mounted, ObserverState, stream, unavailable};
+use super::{Buttons, Mounted, ObserverState, stream, unavailable};
 use crate::format;
 use crate::table::{self, Column};
 
@@ -16,12 +16,12 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     let (request, _) = request.into_parts();
     let content = async {
         let status = state.keeper.retention().status().await.map_err(|_| unavailable())?;
-        Ok(content(&state, &status).await)
+        Ok(content(&state, &Buttons::of(&state, &request), &status).await)
     };
     state.show(&request, &base, "Retention", content).await
 }
 
-async fn content(state: &ObserverState, status: &RetentionStatus) -> Html {
+async fn content(state: &ObserverState, buttons: &Buttons<'_>, status: &RetentionStatus) -> Html {
     let listing = state.keeper.retention().streams(None, SHOWN);
     let mut rows = Vec::with_capacity(listing.names.len());
     for name in &listing.names {
@@ -58,7 +58,7 @@ async fn content(state: &ObserverState, status: &RetentionStatus) -> Html {
         @if let Some(failure) = &status.last_failure {
             p.notice { "The last failure, " (ago(failure.at)) ": " (failure.stream) ": " (failure.cause) }
         }
-        div.acts { (state.button("", "check", "", "Check now", "Drop now what streams need not keep any more?")) }
+        div.acts { (buttons.render("", "check", "", "Check now", "Drop now what streams need not keep any more?")) }
         section {
             h2 { "Rules" }
             @if rules.is_empty() { p.muted { "There are no retention rules." } }

@@ -2,7 +2,9 @@
 
 use futures::future::BoxFuture;
 use streamkeeper::storage::DurationCounts;
-use streamkeeper::{DiskUsage, Unavailable};
+use streamkeeper::{DiskUsage, Offset, StreamName, Unavailable};
+
+use super::NextMessage;
 
 /// Data that an observer shows beside the system's own. Methods are called once per page view,
 /// except [`counters`](Self::counters), which is called once a second.
@@ -34,6 +36,17 @@ pub trait ObserverSource: Send + Sync + 'static {
         limit: usize,
     ) -> Option<BoxFuture<'a, Result<DiskUsage, Unavailable>>> {
         let _ = (prefix, limit);
+        None
+    }
+
+    /// Reads a message on the node that has its stream, or returns the reason why it cannot. `None`,
+    /// the default, if there is no cluster.
+    fn next_message<'a>(
+        &'a self,
+        name: &'a StreamName,
+        from: Offset,
+    ) -> Option<BoxFuture<'a, Result<NextMessage, String>>> {
+        let _ = (name, from);
         None
     }
 

@@ -13,15 +13,16 @@ use streamkeeper::{
     StreamName, StreamProcess,
 };
 
-use super::{Mounted, ObserverState, crashes, details, events, parameter, tree, unavailable};
-use crate::pages::recent_offset;
+use super::{
+    Buttons, Mounted, ObserverState, crashes, details, events, parameter, tree, unavailable,
+};
 use crate::{format, layout};
 
-/// The bytes read from the end of a stream, unless a single message is larger.
+/// The bytes of the messages on the page, unless a single message is larger.
 const READ_BYTES: u64 = 64 << 10;
 
 /// The maximum number of messages on the page.
-const SHOWN: usize = 50;
+const SHOWN: u32 = 50;
 
 /// The maximum number of characters in the line of a JSON message, which opens on a click.
 const LINE: usize = 300;
@@ -57,6 +58,7 @@ async fn content(
     let quarantined = state.keeper.quarantined().into_iter().find(|stream| stream.name == *name);
     let reports = state.keeper.crash_reports_of(name);
     let messages = messages(state, request, name, &stream).await?;
+    let buttons = Buttons::of(state, request);
     Ok(html! {
         div.title {
             h1 { (name) }
@@ -73,15 +75,15 @@ async fn content(
         (identifiers(&stream))
         div.row.acts {
             @if quarantined.is_some() {
-                (state.button(root, "lift", name.as_str(), "End the quarantine", "Restart the stream now?"))
+                (buttons.render(root, "lift", name.as_str(), "End the quarantine", "Restart the stream now?"))
             } @else {
-                (state.button(root, "kill", name.as_str(), "Kill and restart", "Ends the actor of the stream as a crash does. Its restart policy decides what follows."))
+                (buttons.render(root, "kill", name.as_str(), "Kill and restart", "Ends the actor of the stream as a crash does. Its restart policy decides what follows."))
             }
             @if limits.removes_data() {
-                (state.button(root, "compact", name.as_str(), "Apply retention now", "Remove the messages that its retention policy does not keep?"))
+                (buttons.render(root, "compact", name.as_str(), "Apply retention now", "Remove the messages that its retention policy does not keep?"))
             }
-            (state.button(root, "delete", name.as_str(), "Delete", "The stream and its messages cannot be restored."))
-            span.hint { (state.read_only_hint()) }
+            (buttons.render(root, "delete", name.as_str(), "Delete", "The stream and its messages cannot be restored."))
+            span.hint { (buttons.hint()) }
         }
         @if let Some(report) = reports.first() {
             section {
@@ -201,23 +203,20 @@ async fn messages(
             p.notice { "Reading this stream postpones its expiry. " a href={ "?offset=" (earliest) } { "Read its messages" } }
         });
     }
-    let from = asked.unwrap_or_else(|| recent_offset(stream, READ_BYTES));
-    let page = match state.keeper.read_messages(name, ReadFrom::At(from), READ_BYTES).await {
+    let from = asked.map_or(ReadFrom::Last(SHOWN), ReadFrom::At);
+    let page = match state.keeper.read_messages(name, from, READ_BYTES).await {
         Ok(page) => page,
         // Retention may have dropped the messages meanwhile, or the offset is invalid.
         Err(error) => return Ok(html! { p.notice { "No messages from there: " (error) } }),
     };
-    // With a given offset shows the first messages, otherwise the last ones.
-    let skipped = match asked {
-        Some(_) => 0,
-        None => page.messages.len().saturating_sub(SHOWN),
-    };
-    let mut shown: Vec<&Message> = page.messages.iter().skip(skipped).take(SHOWN).collect();
+    let mut shown: Vec<&Message> = page.messages.iter().take(SHOWN as usize).collect();
+    let earliest = stream.earliest_offset.position();
+    let has_older = shown.first().is_some_and(|oldest| oldest.start.position() > earliest);
     if asked.is_none() {
         shown.reverse();
     }
     let is_json = stream.content_type.is_json();
-    let next = page.messages.get(SHOWN).map_or(page.next_offset, |message| message.start);
+    let next = page.messages.get(SHOWN as usize).map_or(page.next_offset, |message| message.start);
     Ok(html! {
         section {
             h2 { @if asked.is_some() { "Messages from an offset" } @else { "Newest messages first" } }
@@ -227,6 +226,7 @@ async fn messages(
                 @if page.messages.is_empty() { p.muted.pad { "There are none from here on." } }
             }
             nav.pages aria-label="Messages" {
+                @if has_older { span.muted { "Older messages are not shown." } }
                 a href={ "?offset=" (stream.earliest_offset) } { "Beginning" }
                 @if asked.is_some() {
                     @if next != stream.next_offset { a href={ "?offset=" (next) } { "Next" } }

@@ -66,7 +66,7 @@ fn table(state: &ObserverState, request: &Parts) -> Html {
     html! {
         h1 { "Streams" }
         (search_form(&search, false))
-        p.muted { (found) @if !search.is_empty() { " with " code { (search) } " in the name" } }
+        p.muted { (found) @if !search.is_empty() { " with " code { (search) } " in the name. The search skips dormant streams." } }
         @if total > 0 { (table::render("Streams", &columns, streams.iter().map(|stream| row(stream, now)).collect())) }
         p.hint { "Active streams are in memory because they were used lately. Queued are requests that wait for the stream, unsaved are writes that are not on disk yet." }
         nav.pages aria-label="Pages" {
@@ -88,11 +88,12 @@ fn row(stream: &StreamProcess, now: Timestamp) -> Vec<Html> {
         count(stream.mailbox),
         count(stream.pending_commits as u64),
         count(stream.restarts),
-        html! { @if let Some(kind) = &stream.content_type { (kind) } },
+        html! { @if let Some(kind) = &stream.content_type { (layout::content_type(kind)) } },
     ]
 }
 
 fn search_form(search: &str, all: bool) -> Html {
+    let query = form_urlencoded::Serializer::new(String::new()).append_pair("q", search).finish();
     html! {
         form.search action="streams" method="get" role="search" {
             @if all { input type="hidden" name="all" value="1"; }
@@ -100,7 +101,7 @@ fn search_form(search: &str, all: bool) -> Html {
             div.row {
                 input id="q" name="q" value=(search) autocomplete="off" spellcheck="false";
                 button type="submit" { "Search" }
-                @if all { a href="streams" { "Active streams only" } } @else { a href="streams?all=1" { "Names of all streams" } }
+                @if all { a href={ "streams?" (query) } { "Active streams only" } } @else { a href={ "streams?all=1&" (query) } { "Names of all streams" } }
             }
         }
     }

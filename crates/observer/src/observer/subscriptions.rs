@@ -1,4 +1,10 @@
-//! Subscriptions: their delivery method and their progress.
+//! Subscriptions: their delivery method and their backlog.
+
+mod backlog;
+mod history;
+mod skip;
+
+use std::str::FromStr;
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -7,18 +13,20 @@ use http::request::Parts;
 use maud::{Html, html};
 use streamkeeper::SubscriptionError;
 use streamkeeper::protocol::subscription::{
-    Backlog, Delivery, Description, LinkPage, LinkType, Status, SubscriptionId,
+    Backlog, BacklogQuery, Delivery, Description, LinkPage, LinkType, SubscriptionId,
 };
 
-use super::{Mounted, ObserverState, parameter, unavailable};
+pub(super) use self::history::BacklogHistory;
+pub use self::skip::NextMessage;
+use super::{Buttons, Mounted, ObserverState, parameter, unavailable};
 use crate::table::{self, Column};
 use crate::{format, layout};
 
 /// The number of subscriptions on a page. Each one is queried.
 const ROWS: usize = 50;
 
-/// The number of streams on the page of a subscription.
-const LINKS: usize = 100;
+/// The number of rows in each table of streams.
+const STREAMS: usize = 50;
 
 pub(super) async fn list(State((state, base)): State<Mounted>, request: Request) -> Response {
     let (request, _) = request.into_parts();
@@ -43,7 +51,9 @@ async fn table(state: &ObserverState, request: &Parts) -> Result<Html, Response>
     let columns = [
         Column::text("Id"),
         Column::text("State"),
-        Column::number("Behind"),
+        Column::text("Pending"),
+        Column::number("Longest wait"),
+        Column::number("Workers"),
         Column::text("Wakes workers by"),
         Column::text("Streams"),
         Column::text("Last webhook error"),
@@ -53,6 +63,7 @@ async fn table(state: &ObserverState, request: &Parts) -> Result<Html, Response>
         h1 { "Subscriptions" }
         @if rows.is_empty() { p.muted { "There are no subscriptions. They wake workers when streams have new data." } }
         @else { (table::render("Subscriptions", &columns, rows)) }
+        @if state.source.cluster().is_some() { p.hint { "These are the subscriptions of this node. " code { "streamkeeper sub list" } " shows those of all nodes." } }
         @if let Some(next) = next {
             nav.pages aria-label="Pages" { a href={ "subscriptions?after=" (format::segment(next.as_str())) } { "Next" } }
         }
@@ -63,8 +74,10 @@ fn row(found: &Description, backlog: Option<Backlog>, failure: Html) -> Vec<Html
     let config = &found.config;
     vec![
         html! { a href={ "subscriptions/" (format::segment(found.id.as_str())) } { (found.id) } },
-        status(found.status),
-        html! { (behind(backlog)) },
+        backlog::badges(found, backlog),
+        html! { @if let Some(backlog) = backlog { (backlog::amount(backlog)) } },
+        html! { @if let Some(backlog) = backlog.filter(|it| it.streams > 0) { (format::duration(backlog.oldest)) } },
+        html! { @if let Some(backlog) = backlog { (format::count(backlog.workers as u64)) } },
         delivery(found),
         html! {
             @if let Some(pattern) = &config.pattern { code { (pattern) } " " }
@@ -72,21 +85,6 @@ fn row(found: &Description, backlog: Option<Backlog>, failure: Html) -> Vec<Html
         },
         failure,
     ]
-}
-
-/// Formats the work that is not processed yet: `1.2 KiB in 3 streams`.
-fn behind(backlog: Option<Backlog>) -> String {
-    match backlog {
-        None => "unknown".to_owned(),
-        Some(Backlog { is_full: true, streams, .. }) => {
-            format!("full: {} streams, and more are waiting", format::count(streams as u64))
-        }
-        Some(Backlog { streams: 0, .. }) => "up to date".to_owned(),
-        Some(Backlog { streams: 1, bytes, .. }) => format!("{} in 1 stream", format::bytes(bytes)),
-        Some(Backlog { streams, bytes, .. }) => {
-            format!("{} in {} streams", format::bytes(bytes), format::count(streams as u64))
-        }
-    }
 }
 
 /// Renders the last failed webhook call; nothing if there was none.
@@ -107,13 +105,6 @@ fn delivery(subscription: &Description) -> Html {
     }
 }
 
-fn status(status: Status) -> Html {
-    match status {
-        Status::Active => html! { span.badge.good { "active" } },
-        Status::Failed => html! { span.badge.bad { "failing" } },
-    }
-}
-
 pub(super) async fn show(State((state, base)): State<Mounted>, request: Request) -> Response {
     let (request, _) = request.into_parts();
     let path = request.uri.path().strip_prefix(&*base).unwrap_or_default();
@@ -122,68 +113,73 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
     else {
         return layout::refusal(path, StatusCode::BAD_REQUEST.into_response());
     };
-    state.show(&request, &base, id.as_str(), one(&state, &request, &id)).await
+    let content = async {
+        let buttons = Buttons::of(&state, &request);
+        match parsed(&request, "skip").zip(parsed(&request, "from")) {
+            Some((name, from)) => skip::content(&state, &buttons, &id, &name, from).await,
+            None => one(&state, &request, &buttons, &id).await,
+        }
+    };
+    state.show(&request, &base, id.as_str(), content).await
+}
+
+fn parsed<T: FromStr>(request: &Parts, name: &str) -> Option<T> {
+    parameter(request, name)?.parse().ok()
+}
+
+fn refusal(error: SubscriptionError) -> Response {
+    match error {
+        SubscriptionError::NotFound => StatusCode::NOT_FOUND.into_response(),
+        _ => unavailable(),
+    }
 }
 
 async fn one(
     state: &ObserverState,
     request: &Parts,
+    buttons: &Buttons<'_>,
     id: &SubscriptionId,
 ) -> Result<Html, Response> {
-    let after = parameter(request, "after").and_then(|after| after.parse().ok());
-    let page = LinkPage { after, limit: LINKS };
-    let found = state.keeper.subscriptions().get_page(id, page).await;
-    let found = found.map_err(|error| match error {
-        SubscriptionError::NotFound => StatusCode::NOT_FOUND.into_response(),
-        _ => unavailable(),
-    })?;
+    let subscriptions = state.keeper.subscriptions();
+    let page = LinkPage { after: parsed(request, "after"), limit: STREAMS };
+    let found = subscriptions.get_page(id, page).await.map_err(refusal)?;
+    let after = parsed(request, "pending-after");
+    let query = BacklogQuery { stream: None, after, limit: STREAMS };
+    let pending = subscriptions.backlog_page(id, query).await.map_err(refusal)?;
     Ok(html! {
-        div.title { h1 { (id) } (status(found.status)) }
+        div.title { h1 { (id) } (backlog::badges(&found, Some(pending.backlog))) }
         @if let Some(description) = &found.config.description { p { (description) } }
         dl.facts {
             div { dt { "Wakes workers by" } dd { (delivery(&found)) } }
             @if let Some(pattern) = &found.config.pattern { div { dt { "Pattern" } dd { code { (pattern) } } } }
-            div { dt { "Behind" } dd { (behind(state.keeper.subscriptions().backlog(id).await.ok())) } }
             div { dt { "Lease" } dd { (format::duration(found.config.lease_ttl)) } }
-            div { dt { "Created" } dd { (format::utc(found.created_at)) " UTC" } }
+            div.wide { dt { "Created" } dd { (format::utc(found.created_at)) " UTC" } }
         }
         @if let Some(failure) = failure(state, id) { p.notice { "Last webhook error: " (failure) } }
-        section {
-            h2 { "Streams" }
+        (backlog::figures(pending.backlog))
+        (backlog::charts(&state.backlogs.until(id, pending.backlog)))
+        (backlog::pending(id, &pending, buttons))
+        details.more id="linked" open[parameter(request, "after").is_some()] {
+            summary { "All linked streams" }
             @if found.links.is_empty() { p.muted { "No stream belongs to it." } }
-            @else { (links(state, &found).await) }
+            @else { (links(&found)) }
             @if let Some(next) = &found.next {
-                nav.pages aria-label="Pages" { a href={ "?after=" (format::segment(next.as_str())) } { "Next" } }
+                nav.pages aria-label="Pages of linked streams" { a href={ "?after=" (format::segment(next.as_str())) "#linked" } { "Next" } }
             }
         }
     })
 }
 
-async fn links(state: &ObserverState, found: &Description) -> Html {
-    let mut ends = Vec::with_capacity(found.links.len());
-    for link in &found.links {
-        ends.push(state.keeper.metadata(&link.path).await.ok().map(|stream| stream.next_offset));
-    }
-    let columns = [
-        Column::text("Stream"),
-        Column::text("Linked by"),
-        Column::number("Processed bytes"),
-        Column::number("Behind"),
-    ];
-    let rows = found.links.iter().zip(ends).map(|(link, end)| {
+fn links(found: &Description) -> Html {
+    let columns =
+        [Column::text("Stream"), Column::text("Linked by"), Column::number("Processed bytes")];
+    let rows = found.links.iter().map(|link| {
         let by = match link.link_type {
             LinkType::Glob => "the pattern",
             LinkType::Explicit => "its name",
         };
-        let behind = end.map(|end| end.position().saturating_sub(link.acked_offset.position()));
-        let behind = match behind {
-            Some(0) => "up to date".to_owned(),
-            Some(bytes) => format::bytes(bytes),
-            None => "no such stream".to_owned(),
-        };
         let name = html! { a href={ "../streams/" (format::path(&link.path)) } { (link.path) } };
-        let processed = format::count(link.acked_offset.position());
-        vec![name, html! { (by) }, html! { (processed) }, html! { (behind) }]
+        vec![name, html! { (by) }, html! { (format::count(link.acked_offset.position())) }]
     });
-    table::render("Streams", &columns, rows.collect())
+    table::render("Linked streams", &columns, rows.collect())
 }

@@ -8,7 +8,7 @@ use maud::{Html, html};
 use streamkeeper::supervisor::{ChildCounts, ChildState};
 use streamkeeper::{NodeKind, StreamActivity, SupervisorInfo, TreeNode};
 
-use super::{Mounted, ObserverState, crashes};
+use super::{Buttons, Mounted, ObserverState, crashes};
 use crate::format;
 
 /// The maximum number of children of one supervisor on the page, so that it shows the whole tree on
@@ -33,18 +33,19 @@ const JOBS: [(&str, &str); 9] = [
 
 pub(super) async fn show(State((state, base)): State<Mounted>, request: Request) -> Response {
     let (request, _) = request.into_parts();
-    state.show(&request, &base, "Supervision tree", async { Ok(content(&state).await) }).await
+    let content = async { Ok(content(&state, &Buttons::of(&state, &request)).await) };
+    state.show(&request, &base, "Supervision tree", content).await
 }
 
-async fn content(state: &ObserverState) -> Html {
+async fn content(state: &ObserverState, buttons: &Buttons<'_>) -> Html {
     let root = state.keeper.tree_root().await;
-    let page = TreePage { state, root: &root };
+    let page = TreePage { buttons, root: &root };
     html! {
         h1 { "Supervision tree" }
         p.hint {
             "A supervisor restarts a child that crashes. With " code { "one_for_one" } " it restarts only that child, and with "
             code { "rest_for_one" } " also the children below it in the list. "
-            (state.read_only_hint())
+            (buttons.hint())
         }
         ul.tree { (page.node(&root)) }
     }
@@ -60,7 +61,7 @@ fn anchor(path: &str) -> String {
 }
 
 struct TreePage<'a> {
-    state: &'a ObserverState,
+    buttons: &'a Buttons<'a>,
     root: &'a TreeNode,
 }
 
@@ -132,11 +133,11 @@ impl TreePage<'_> {
         match node.state {
             _ if node.path.is_empty() => html! {},
             ChildState::Running => {
-                self.state.button("", "kill-node", &node.path, "Kill", &consequence(node))
+                self.buttons.render("", "kill-node", &node.path, "Kill", &consequence(node))
             }
             ChildState::Quarantined(_) => {
                 let question = format!("End the quarantine of {} and restart it now?", node.id);
-                self.state.button("", "release", &node.id, "Release", &question)
+                self.buttons.render("", "release", &node.id, "Release", &question)
             }
             _ => html! {},
         }

@@ -46,7 +46,7 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
         root: "",
         title: "Streamkeeper",
         script: Some("home.js"),
-        navigation: html! {},
+        navigation: sign_in::sign_out_button(&*site.gate, &request, "/"),
         content: content(&site, &request, listing.as_ref(), is_open),
     }
     .render()
@@ -244,14 +244,15 @@ fn table(site: &Site, streams: &Streams) -> Html {
         };
         vec![
             html! { (title) @if stream.is_some_and(|stream| stream.closed) { " " span.badge.muted { "closed" } } },
-            html! { @if let Some(stream) = stream { (stream.content_type) } },
+            html! { @if let Some(stream) = stream { (layout::content_type(&stream.content_type)) } },
             html! { @if let Some(stream) = stream { (layout::message_count(stream.message_count)) @if stream.folded { " written" } } },
             html! { @if let Some(stream) = stream { (format::bytes(stream.bytes)) } },
             html! { @if let Some(stream) = stream { (format::duration(now.since(stream.created_at))) " ago" } },
         ]
     };
     html! {
-        @if rows.is_empty() { p.muted { "No streams found." } }
+        @if rows.is_empty() && prefix.is_empty() { p.muted { "No streams found." } }
+        @else if rows.is_empty() { p.notice { "No stream's name begins with " code { (prefix) } ". The search does not look inside names." } }
         @else { (table::render("Streams", &[name, kind, messages, size, created], rows.iter().map(row).collect())) }
         @if next.is_some() { nav.pages aria-label="Pages" { a href=(link(prefix, next.as_ref())) { "Next" } } }
     }

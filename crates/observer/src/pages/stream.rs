@@ -10,7 +10,7 @@ use http::request::Parts;
 use maud::{Html, html};
 use streamkeeper::{Expiry, Metadata, Offset, ReadError, StreamName};
 
-use super::{Site, parameter, recent_offset};
+use super::{Site, parameter};
 use crate::layout::{self, Page};
 use crate::{Wish, format, sign_in};
 
@@ -75,7 +75,10 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
         root: &root,
         title: &title,
         script: Some("stream.js"),
-        navigation: html! { a href={ (root) "./" } { "All streams" } },
+        navigation: html! {
+            a href={ (root) "./" } { "All streams" }
+            (sign_in::sign_out_button(&*site.gate, &request, path))
+        },
         content: view.content(),
     }
     .render()
@@ -106,7 +109,8 @@ async fn missing(site: &Site, request: &Parts, name: &StreamName, full: &StreamN
         }
     };
     let script = Some("missing.js");
-    let page = Page { root: &root, title: "No such stream", script, navigation: html! {}, content };
+    let navigation = sign_in::sign_out_button(&*site.gate, request, request.uri.path());
+    let page = Page { root: &root, title: "No such stream", script, navigation, content };
     let mut response = page.render();
     *response.status_mut() = StatusCode::NOT_FOUND;
     response
@@ -138,7 +142,7 @@ impl View<'_> {
         html! {
             div.stream data-url=(url) data-type=(kind) data-mode=(mode) data-offset=(self.start())
                 data-query=(query_without(self.request, OWN)) data-earliest=(stream.earliest_offset.position()) data-recent[is_recent]
-                data-folded[stream.folded] data-gaps[has_gaps] id="stream" {
+                data-folded[stream.folded] data-gaps[has_gaps] data-incarnation=(stream.id) id="stream" {
                 div.title {
                     h1 { (name) }
                     p.status role="status" id="status" { "Connecting" }
@@ -191,13 +195,13 @@ impl View<'_> {
         }
     }
 
-    /// Renders a notice if the page does not begin with the first message. An image is shown whole.
+    /// Renders the notice for a page that does not begin with the first message. The script reveals
+    /// it when it removes messages. An image is shown whole.
     fn older(&self) -> Html {
         let earliest = self.stream.earliest_offset.position();
+        let is_whole = self.mode() == "image" || self.start().position() <= earliest;
         html! {
-            @if self.mode() != "image" && self.start().position() > earliest {
-                p.muted id="older" { "Older messages are not shown. " a href=(self.link("offset", "-1")) { "Show from the beginning" } }
-            }
+            p.muted id="older" hidden[is_whole] { "Older messages are not shown. " a href=(self.link("offset", "-1")) { "Show from the beginning" } }
         }
     }
 
@@ -285,6 +289,12 @@ impl View<'_> {
         let link = format!("?{}", query_without(self.request, &[name, "cursor"]));
         form_urlencoded::Serializer::for_suffix(link, 1).append_pair(name, value).finish()
     }
+}
+
+/// Returns the offset of the last `bytes` of a stream, or of all that it has.
+fn recent_offset(stream: &Metadata, bytes: u64) -> Offset {
+    let recent = stream.next_offset.position().saturating_sub(bytes);
+    stream.epochs.offset(recent.max(stream.earliest_offset.position()))
 }
 
 /// Returns the query of a page without some parameters.

@@ -73,7 +73,7 @@ impl OperatorGate {
     }
 
     /// Limits the lifetime of event feeds, so that a revoked or expired credential does not stay in
-    /// use. Browsers reconnect.
+    /// use.
     pub(crate) fn bound_feeds(&self, routes: Router) -> Router {
         if self.is_open() {
             routes
@@ -108,8 +108,12 @@ impl Gate for OperatorGate {
         self.check(request).await.map(drop)
     }
 
+    fn admits_forms(&self, page: &Parts) -> bool {
+        self.gatekeeper.as_ref().is_none_or(|gatekeeper| gatekeeper.admits_operator_forms(page))
+    }
+
     fn sign_in_cookie(&self) -> Option<&'static str> {
-        self.gatekeeper.as_ref().map(|_| auth::COOKIE_NAME)
+        self.gatekeeper.as_ref().map(|_| auth::OPERATOR_COOKIE_NAME)
     }
 }
 

@@ -27,7 +27,7 @@ use streamkeeper::Streamkeeper;
 use streamkeeper_http::Problem;
 
 pub(crate) use self::backup::Backups;
-pub(super) use self::command::accept_commands;
+pub(super) use self::command::{accept_commands, next_message};
 use self::refusal::Refusal;
 use self::request::Parameters;
 use crate::cluster::ClusterNode;

@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use streamkeeper::{DiskUsage, Unavailable};
+use streamkeeper::{DiskUsage, Offset, StreamName, Unavailable};
 use streamkeeper_observer::{
-    Counters, HealthFinding, ObservedCluster, ObservedNode, ObserverPages, ObserverSource, Usage,
+    Counters, HealthFinding, NextMessage, ObservedCluster, ObservedNode, ObserverPages,
+    ObserverSource, Usage,
 };
 
-use super::OperatorGate;
+use super::{OperatorGate, api};
 use crate::cluster::{ClusterReport, NodeReport};
 use crate::config::{LogFilter, ServerConfig};
 use crate::platform::{self, descriptors};
@@ -137,6 +138,15 @@ impl ObserverSource for ServerSource {
         Some(self.health.backend.node.as_ref()?.disk_usage(prefix, limit))
     }
 
+    fn next_message<'a>(
+        &'a self,
+        name: &'a StreamName,
+        from: Offset,
+    ) -> Option<BoxFuture<'a, Result<NextMessage, String>>> {
+        let backend = &self.health.backend;
+        Some(Box::pin(api::next_message(backend.node.as_deref()?, &backend.keeper, name, from)))
+    }
+
     fn counters(&self) -> Counters {
         self.traffic.counters()
     }
@@ -146,7 +156,7 @@ impl ObserverSource for ServerSource {
     }
 
     fn read_only_hint(&self) -> Option<String> {
-        Some("Start the server with --admin-actions to get buttons that kill actors.".to_owned())
+        Some("Start the server with --admin-actions to get buttons that make changes.".to_owned())
     }
 
     fn log_lines(&self) -> Vec<String> {

@@ -3,15 +3,17 @@
 use async_trait::async_trait;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
+use streamkeeper_auth::Permission;
 use streamkeeper_auth::signed_url::SignedUrl;
 use streamkeeper_http::{Action, HttpConfig, Resource, StreamService};
 use streamkeeper_observer::{Gate, Wish};
 
-use crate::access::auth;
+use crate::access::auth::{self, Gatekeeper};
 
 /// Applies the access checks of the stream routes to the pages.
 pub(crate) struct StreamGate {
     streams: StreamService,
+    gatekeeper: Gatekeeper,
     /// Whether pages may list the names of streams.
     listing: bool,
     /// Whether browsers use https.
@@ -19,10 +21,14 @@ pub(crate) struct StreamGate {
 }
 
 impl StreamGate {
-    pub(crate) fn new(streams: StreamService, options: &HttpConfig) -> Self {
+    pub(crate) fn new(
+        streams: StreamService,
+        gatekeeper: Gatekeeper,
+        options: &HttpConfig,
+    ) -> Self {
         let is_public = |url: &String| url.starts_with("https://");
         let https = options.https || options.public_url.as_ref().is_some_and(is_public);
-        Self { streams, listing: options.listing, https }
+        Self { streams, gatekeeper, listing: options.listing, https }
     }
 }
 
@@ -30,11 +36,16 @@ impl StreamGate {
 impl Gate for StreamGate {
     async fn admit(&self, request: &Parts, wish: Wish<'_>) -> Result<(), Response> {
         // A page that was opened with a signature can only read.
-        let may_write = SignedUrl::find(request.uri.query().unwrap_or_default()) == Ok(None);
+        let is_unsigned = SignedUrl::find(request.uri.query().unwrap_or_default()) == Ok(None);
+        let may = |needed, name| is_unsigned && self.gatekeeper.admits_form(request, needed, name);
         let (action, resource) = match wish {
             Wish::Read(name) => (Action::Read, Resource::Stream(name)),
-            Wish::Append(name) if may_write => (Action::Append, Resource::Stream(name)),
-            Wish::Create(name) if may_write => (Action::Create, Resource::Stream(name)),
+            Wish::Append(name) if may(Permission::Append, name) => {
+                (Action::Append, Resource::Stream(name))
+            }
+            Wish::Create(name) if may(Permission::Create, name) => {
+                (Action::Create, Resource::Stream(name))
+            }
             Wish::List(prefix) if self.listing => (Action::ListAll, Resource::Streams { prefix }),
             // The start page needs no permission, only an allowed host name.
             Wish::Visit => {

@@ -118,7 +118,8 @@ impl ClientRoutes {
             // A node could list only its own streams.
             let mut http = self.http;
             http.listing &= node.is_none();
-            let mut pages = Pages::new(keeper, StreamGate::new(streams.clone(), &http)).router();
+            let gate = StreamGate::new(streams.clone(), self.gatekeeper, &http);
+            let mut pages = Pages::new(keeper, gate).router();
             if http.refuses_proxies {
                 pages = without_proxies(pages, "*:*");
             }

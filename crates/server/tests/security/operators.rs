@@ -15,7 +15,7 @@ const PATHS: [&str; 10] = [
     "/observer/streams/a",
     "/observer/events",
     "/observer/crashes",
-    "/observer/feed",
+    "/observer/subscriptions",
     "/v1/admin/tree",
     "/v1/admin/events",
     "/mine",
@@ -71,10 +71,16 @@ async fn operators_show_a_credential_with_admin_for_everything() {
             assert_eq!(denied.headers()["www-authenticate"], challenge, "{path}");
         }
         let cookie = format!("streamkeeper_token={}", admin.reveal());
+        let both_cookies = format!(
+            "streamkeeper_token={}; streamkeeper_operator={}",
+            root.reveal(),
+            admin.reveal()
+        );
         let url = signed(&admin, "GET", path, future());
         for shown in [
             get(&server, path).bearer_auth(admin.reveal()),
             get(&server, path).header("cookie", cookie),
+            get(&server, path).header("cookie", both_cookies),
             get(&server, &url),
         ] {
             assert_eq!(send(shown).await.status(), 200, "{path}");
@@ -109,6 +115,10 @@ async fn an_act_needs_the_header_because_a_cookie_changes_nothing() {
         request.header("cookie", format!("streamkeeper_token={}", secret.reveal()))
     };
     assert_eq!(act(by_cookie, &admin).await.status(), 401);
+    let by_sign_in = |request: RequestBuilder, secret: &Secret| {
+        request.header("cookie", format!("streamkeeper_operator={}", secret.reveal()))
+    };
+    assert_eq!(act(by_sign_in, &admin).await.status(), 401);
     assert_eq!(act(by_header, &root).await.status(), 403);
     assert_eq!(server.send(&root, "HEAD", "/v1/stream/a").await.status(), 200);
     // The response redirects to the list of streams, and the client follows it without its own
@@ -126,7 +136,7 @@ async fn a_feed_ends_so_that_its_reader_is_asked_again() {
         config.reads.sse_lifetime = std::time::Duration::from_millis(50);
     })
     .await;
-    let feed = send(get(&server, "/observer/feed").bearer_auth(admin.reveal())).await;
+    let feed = send(get(&server, "/v1/admin/events").bearer_auth(admin.reveal())).await;
     assert_eq!(feed.status(), 200);
     feed.text().await.expect("the end of the feed");
 }

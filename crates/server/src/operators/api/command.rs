@@ -9,9 +9,9 @@ use futures::FutureExt;
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json as value};
-use streamkeeper::{StreamName, Streamkeeper};
+use streamkeeper::{Offset, StreamName, Streamkeeper};
 use streamkeeper_http::Problem;
-use streamkeeper_observer::Act;
+use streamkeeper_observer::{Act, NextMessage};
 
 use super::refusal::Refusal;
 use super::{AdminApi, ApiResult, json};
@@ -24,7 +24,18 @@ use crate::operators::revocation::{KeyCommand, Revoker};
 enum Command {
     Stream(StreamCommand),
     Keys(KeyCommand),
+    Message(MessageQuestion),
 }
+
+/// The observer's question for the message that an operator may skip.
+#[derive(Serialize, Deserialize)]
+struct MessageQuestion {
+    message_of: StreamName,
+    at: Offset,
+}
+
+/// The fields of a [`NextMessage`], or the reason why there is none, as they are sent between nodes.
+type MessageAnswer = Result<(Option<String>, Offset), String>;
 
 /// A command of an authorized operator, as it is sent between nodes.
 #[derive(Serialize, Deserialize)]
@@ -76,6 +87,30 @@ impl StreamCommand {
     }
 }
 
+impl MessageQuestion {
+    async fn answer(&self, keeper: &Streamkeeper) -> MessageAnswer {
+        let message = NextMessage::read(keeper, &self.message_of, self.at).await;
+        message.map(|message| (message.text, message.end)).map_err(|error| error.to_string())
+    }
+}
+
+/// Reads a message on the node that owns its stream, or returns the reason why it cannot.
+pub(in crate::operators) async fn next_message(
+    node: &dyn ClusterNode,
+    keeper: &Streamkeeper,
+    name: &StreamName,
+    at: Offset,
+) -> Result<NextMessage, String> {
+    let question = MessageQuestion { message_of: name.clone(), at };
+    let answer = match node.send_command(name, value!(question)).await {
+        Ok(None) => question.answer(keeper).await,
+        Ok(Some(answer)) => serde_json::from_value(answer)
+            .unwrap_or_else(|_| Err("the stream's node runs an older release".to_owned())),
+        Err(_) => Err("the stream's node does not answer".to_owned()),
+    };
+    answer.map(|(text, end)| NextMessage { text, end })
+}
+
 /// Makes a node run the commands that other nodes forward to it.
 pub(in crate::operators) fn accept_commands(node: &Arc<dyn ClusterNode>, revoker: Revoker) {
     node.answer_commands(Box::new(move |command| answer(revoker.clone(), command).boxed()));
@@ -84,6 +119,7 @@ pub(in crate::operators) fn accept_commands(node: &Arc<dyn ClusterNode>, revoker
 async fn answer(revoker: Revoker, command: Value) -> Value {
     let result = match serde_json::from_value(command) {
         Ok(Command::Keys(command)) => return revoker.answer(command).await,
+        Ok(Command::Message(question)) => return value!(question.answer(&revoker.keeper).await),
         Ok(Command::Stream(command)) => command.run_here(&revoker.keeper).await,
         Err(error) => {
             Err(Refusal::Invalid(format!("the stream's owner does not know the command: {error}")))
