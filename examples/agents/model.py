@@ -7,7 +7,7 @@ from collections.abc import Iterator
 OPENINGS = ["Good question.", "Let me think.", "Here is what I know."]
 TEXT = (
     "A script writes this answer word by word, so you have time to kill its worker or the server. "
-    "The question stays in the inbox until the whole answer is stored."
+    "The question remains pending until the whole answer is stored."
 )
 
 
