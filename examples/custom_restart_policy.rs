@@ -21,7 +21,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use streamkeeper::MemoryStorage;
 use streamkeeper::protocol::stream::{Record, StreamState};
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError, async_trait};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError, async_trait};
 use streamkeeper::supervisor::{ExitReason, Incident, Intensity, RestartPolicy, Verdict};
 use streamkeeper::{
     AppendRequest, Appended, CreateRequest, ReadFrom, StreamName, Streamkeeper, SupervisionEvent,
@@ -128,6 +128,10 @@ struct FaultyStorage {
 impl Storage for FaultyStorage {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         self.memory.load(name).await
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.memory.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

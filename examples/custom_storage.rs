@@ -13,17 +13,29 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use streamkeeper::{CreateRequest, ReadFrom, StreamName, Streamkeeper};
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError, StorageHealth};
+use streamkeeper_storage::{
+    Chunk, Commit, Entry, Range, Run, Storage, StorageError, StorageHealth,
+};
 
-/// Streams by name, sorted.
-#[derive(Default)]
-struct Shelf(Mutex<BTreeMap<StreamName, Incarnation>>);
+struct Shelf {
+    /// Streams by name, sorted.
+    streams: Mutex<BTreeMap<StreamName, Incarnation>>,
+    /// A random number for each start, because a backend on a disk may start from a backup.
+    run: Run,
+}
+
+impl Default for Shelf {
+    fn default() -> Self {
+        Self { streams: Mutex::default(), run: Run::new(RandomState::new().hash_one(())) }
+    }
+}
 
 /// One incarnation of a stream: the fold of its records, and its messages.
 #[derive(Default)]
@@ -40,7 +52,7 @@ impl Incarnation {
 
 impl Shelf {
     fn incarnations(&self) -> MutexGuard<'_, BTreeMap<StreamName, Incarnation>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes a record, if it follows the last one.
@@ -77,6 +89,10 @@ impl Shelf {
 impl Storage for Shelf {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         Ok(self.incarnations().get(name).and_then(|incarnation| incarnation.state.clone()))
+    }
+
+    fn run(&self, _: &StreamName) -> Option<Run> {
+        Some(self.run)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_protocol::{StreamName, Timestamp};
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper_storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError};
 
 use crate::bucket::{Bucket, RetryConfig};
@@ -151,6 +151,10 @@ impl Storage for ArchivedLog {
 
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         self.log.load(name).await
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.log.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

@@ -13,7 +13,7 @@ use futures::{TryFutureExt, TryStreamExt};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_protocol::subscription::SubscriptionId;
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper_storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 
 use crate::connect::{self, Connected, Purpose};
 use crate::format::journal::random;
@@ -164,6 +164,11 @@ impl Storage for JetStreamSnapshot {
             Ok(state) => Ok(state.map(Arc::unwrap_or_clone)),
             Err(error) => Err(self.streams.source.confirm_loss(incarnation.shard, error).await),
         }
+    }
+
+    fn run(&self, _: &StreamName) -> Option<Run> {
+        // A snapshot is only read, so it gives out no new offsets.
+        None
     }
 
     fn commit(&self, _: Entry) -> Commit {

@@ -18,7 +18,7 @@ use streamkeeper_protocol::{StreamName, Timestamp};
 use self::log::Log;
 use streamkeeper_storage::forks::{self, ForkFacts};
 use streamkeeper_storage::{
-    Chunk, Commit, Entry, EraseProgress, Eraser, Range, Revision, SharedRevision, Storage,
+    Chunk, Commit, Entry, EraseProgress, Eraser, Range, Revision, Run, SharedRevision, Storage,
     StorageError, StorageHealth, StorageProblemKind,
 };
 
@@ -275,6 +275,10 @@ impl Storage for MemoryStorage {
         Ok(stream.and_then(|stream| stream.lock().state.clone()))
     }
 
+    fn run(&self, _: &StreamName) -> Option<Run> {
+        None
+    }
+
     fn commit(&self, entry: Entry) -> Commit {
         Commit::ready(match entry.record {
             Record::Created { .. } if entry.follows == 0 => self.create(entry),
@@ -379,7 +383,7 @@ impl Storage for MemoryStorage {
 mod tests {
     use super::*;
 
-    streamkeeper_storage::storage_contract!(async { MemoryStorage::new() });
+    streamkeeper_storage::storage_contract!(async { MemoryStorage::new() }, without_runs);
 
     #[tokio::test]
     async fn appends_beyond_the_limit_are_refused_until_there_is_space() {

@@ -14,6 +14,7 @@ mod listing;
 mod numbers;
 mod reads;
 mod removal;
+mod runs;
 mod writer;
 
 pub use self::commits::*;
@@ -23,12 +24,25 @@ pub use self::listing::*;
 pub use self::numbers::*;
 pub use self::reads::*;
 pub use self::removal::*;
+pub use self::runs::*;
 
 /// Expands to one `#[tokio::test]` for each function of [`contract`](self). Each test gets its own
 /// storage from the given future.
+///
+/// The tests demand a new [run](crate::Storage::run) at each start. Add the argument `without_runs`
+/// only for a backend that is in memory, or that has a run only after it has lost data.
 #[macro_export]
 macro_rules! storage_contract {
     ($new:expr) => {
+        $crate::storage_contract!($new, without_runs);
+        #[tokio::test]
+        async fn each_start_has_its_own_run() {
+            let first = $crate::contract::a_run_lasts_and_is_not_hidden(&$new.await).await;
+            let second = $crate::contract::a_run_lasts_and_is_not_hidden(&$new.await).await;
+            $crate::contract::each_start_has_its_own_run(first, second);
+        }
+    };
+    ($new:expr, without_runs) => {
         $crate::storage_contract!(@each $new;
             a_created_stream_is_loaded
             a_name_is_created_once
@@ -42,6 +56,8 @@ macro_rules! storage_contract {
             what_files_hold_is_what_is_read
             a_refused_commit_changes_nothing
             producers_keep_their_notes
+            streams_keep_their_run_points
+            a_run_lasts_and_is_not_hidden
             a_deleted_stream_is_gone_and_its_name_is_free
             a_soft_deleted_stream_stays_readable_until_its_last_fork_lets_go
             a_fork_holds_its_own_data_from_its_point_on

@@ -63,3 +63,4 @@ pub use notes::{CLOCK_NOTE, NOTES_PREFIX, RULES_NOTE, Totals, is_note};
 pub use size::StreamSize;
 pub use stats::{CacheStats, DataSizes, FileStats, StorageStats};
 pub use storage::{Entry, Range, Storage};
+pub use streamkeeper_protocol::stream::Run;

@@ -91,7 +91,7 @@ pub struct Range {
 ///
 /// # Wrappers
 ///
-/// A wrapper of another backend implements the four required methods and
+/// A wrapper of another backend implements the five required methods and
 /// [`wrapped`](Self::wrapped). All other methods, including those of later versions, then call the
 /// wrapped backend. Without `wrapped`, their defaults apply: no erasing, no statistics, no health
 /// checks, and slower searches.
@@ -150,6 +150,16 @@ pub trait Storage: Send + Sync + 'static {
 
     /// Accepts one record. Does not block; the returned commit reports the outcome.
     fn commit(&self, entry: Entry) -> Commit;
+
+    /// The run of the backend that has a stream: a number that changes whenever the backend may
+    /// have lost acknowledged data. Offsets beyond the end that the run has found are then refused.
+    /// Does not block.
+    ///
+    /// * If the data can be restored from a backup, choose a random number at each start.
+    /// * A wrapper returns the run of its backend.
+    /// * Return `None` only if streams can never return to an earlier state, as in memory.
+    ///   Otherwise a reader whose offset lies in the lost data would skip new messages.
+    fn run(&self, name: &StreamName) -> Option<Run>;
 
     /// Accepts a part of a stream that comes from another storage, with its id and its positions:
     /// messages that end at the tail of `state`, and the state after them. Does not block.
@@ -298,13 +308,6 @@ pub trait Storage: Send + Sync + 'static {
     /// The part of the backend that erases messages; `None` if it cannot remove every copy of one.
     fn eraser(&self) -> Option<&dyn Eraser> {
         self.wrapped()?.eraser()
-    }
-
-    /// The run of the backend that has a stream: a number that changes whenever the backend may
-    /// have lost acknowledged data, as at each start from a disk. Offsets beyond the end that the
-    /// run has found are then refused. Does not block.
-    fn run(&self, name: &StreamName) -> Option<Run> {
-        self.wrapped()?.run(name)
     }
 
     /// The time that [`set_unstored_use`](Self::set_unstored_use) has set last, also before a

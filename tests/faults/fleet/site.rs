@@ -14,7 +14,7 @@ use rand::seq::IndexedRandom;
 use streamkeeper::protocol::stream::StreamState;
 use streamkeeper::protocol::subscription::Tail;
 use streamkeeper::server::{ServerExt, SubscribedStreams, TailFeed, WakeEvent, WantedStreams};
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper::{StreamName, Streamkeeper};
 use streamkeeper_client::transport::ServiceTransport;
 use streamkeeper_client::{Client, Subscription};
@@ -200,6 +200,10 @@ impl Storage for Part {
         name: &StreamName,
     ) -> Result<Option<StreamState>, StorageError> {
         self.load(name).await
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.storage.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

@@ -4,20 +4,26 @@ use streamkeeper_testkit::rig::{self, Tool};
 
 use crate::world::Served;
 
-streamkeeper_storage::storage_contract!({
-    if !rig::require(Tool::Nats) {
-        return;
-    }
-    Served::new()
-});
+streamkeeper_storage::storage_contract!(
+    {
+        if !rig::require(Tool::Nats) {
+            return;
+        }
+        Served::new()
+    },
+    without_runs
+);
 
 mod without_journal {
     use super::{Served, Tool, rig};
 
-    streamkeeper_storage::storage_contract!({
-        if !rig::require(Tool::Nats) {
-            return;
-        }
-        Served::without_journal()
-    });
+    streamkeeper_storage::storage_contract!(
+        {
+            if !rig::require(Tool::Nats) {
+                return;
+            }
+            Served::without_journal()
+        },
+        without_runs
+    );
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use async_trait::async_trait;
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId, StreamState};
 use streamkeeper_protocol::{Batch, ContentType, StreamName, StreamSeq, Timestamp};
-use streamkeeper_storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper_storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper_storage_jetstream::{JetStreamOptions, JetStreamStorage, NatsOptions, SyncCheck};
 use streamkeeper_testkit::NatsServers;
 
@@ -75,6 +75,10 @@ impl Deref for Served {
 impl Storage for Served {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         self.storage.load(name).await
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.storage.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

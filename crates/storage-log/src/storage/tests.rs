@@ -32,6 +32,10 @@ impl Storage for Temporary {
         self.log.load(name).await
     }
 
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.log.run(name)
+    }
+
     fn commit(&self, entry: Entry) -> Commit {
         self.log.commit(entry)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use streamkeeper::protocol::stream::StreamState;
 use streamkeeper::server::{ClockOptions, Notes, ServerExt, StoredNotes};
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper::{
     AppendRequest, CreateRequest, MemoryStorage, Retention, RetentionRule, SteadyClock, StreamName,
     Streamkeeper, Timestamp,
@@ -141,6 +141,10 @@ struct OwnStorage(Arc<MemoryStorage>);
 impl Storage for OwnStorage {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         self.0.load(name).await
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.0.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use streamkeeper::server::{ForkPoint, ForkReference, ForkSources, ServerExt};
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper::{
     AppendError, CreateError, ForkFrom, ReadError, ReadFrom, StreamName, Streamkeeper,
     SupervisionEvent, SystemConfig, Unavailable,
@@ -42,6 +42,10 @@ impl Storage for Door {
         } else {
             Err(StorageError::Fenced)
         }
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.shared.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{FutureExt, StreamExt};
 use streamkeeper::protocol::stream::StreamState;
 use streamkeeper::server::ServerExt;
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError, async_trait};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError, async_trait};
 use streamkeeper::storage_log::{LogOptions, LogStorage, OpenError};
 use streamkeeper::supervisor::{
     ExitReason, NoObserver, OnExhausted, StandardPolicy, Supervisor, SupervisorFlags,
@@ -68,6 +68,10 @@ struct Plain<S>(Arc<S>);
 impl<S: Storage> Storage for Plain<S> {
     async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         self.0.load(name).await
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.0.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {
@@ -132,6 +136,10 @@ async fn a_running_call_does_not_keep_a_storage_that_only_a_drop_frees() {
     impl Storage for Slow {
         async fn load(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
             self.0.load(name).await
+        }
+
+        fn run(&self, name: &StreamName) -> Option<Run> {
+            self.0.run(name)
         }
 
         fn commit(&self, entry: Entry) -> Commit {

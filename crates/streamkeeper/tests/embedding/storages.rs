@@ -7,7 +7,7 @@ use std::time::Duration;
 use streamkeeper::protocol::stream::{CreateRejection, StreamState};
 use streamkeeper::protocol::subscription::ClaimRequest;
 use streamkeeper::server::ServerExt;
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError, async_trait};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError, async_trait};
 use streamkeeper::storage_log::{LogOptions, LogStorage};
 use streamkeeper::{
     Builder, CreateRequest, EraseError, EraseRequest, MemoryStorage, ReadFrom, StartError,
@@ -34,6 +34,10 @@ struct Minimal {
 impl Storage for Minimal {
     async fn load(&self, name: &StreamName) -> Outcome<Option<StreamState>> {
         self.memory.load(name).await
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.memory.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {

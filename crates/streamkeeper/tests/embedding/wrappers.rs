@@ -28,6 +28,10 @@ impl<S: Storage> Storage for Wrapper<S> {
         self.0.load(name).await
     }
 
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.0.run(name)
+    }
+
     fn commit(&self, entry: Entry) -> Commit {
         self.0.commit(entry)
     }

@@ -21,7 +21,7 @@ fn combination() -> CombinedStorage {
     CombinedStorage::new(Some(default), others.into())
 }
 
-streamkeeper_storage::storage_contract!(async { combination() });
+streamkeeper_storage::storage_contract!(async { combination() }, without_runs);
 
 #[test]
 fn different_erasures_give_different_revisions() {

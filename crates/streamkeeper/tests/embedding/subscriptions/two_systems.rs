@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use streamkeeper::protocol::stream::StreamState;
 use streamkeeper::protocol::subscription::{ClaimRequest, Tail};
 use streamkeeper::server::{ServerExt, SubscribedStreams, TailFeed, WakeEvent, WantedStreams};
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Storage, StorageError};
+use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper::{
     AppendRequest, ClaimError, CreateRequest, MemoryStorage, ReadFrom, StreamName, Streamkeeper,
     SubscriptionError, Unavailable,
@@ -57,6 +57,10 @@ impl Storage for Part {
         } else {
             Err(StorageError::Fenced)
         }
+    }
+
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.storage.run(name)
     }
 
     fn commit(&self, entry: Entry) -> Commit {
