@@ -7,12 +7,11 @@
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
 use streamkeeper::prelude::*;
 use streamkeeper::ractor::{Actor, ActorProcessingErr, ActorRef};
-use streamkeeper::supervisor::{ChildSpec, NoObserver, StandardPolicy, Supervisor};
+use streamkeeper::supervisor::{ChildSpec, StandardPolicy, Supervisor};
 use tokio::sync::watch;
 
 /// Stands in for your database, which outlives the actor.
@@ -89,7 +88,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         (Totals, arguments.clone())
     });
     let children = vec![streams, totals];
-    let tree = Supervisor::start(Default::default(), children, Arc::new(NoObserver), None).await?;
+    let tree = Supervisor::start_children(children).await?;
 
     // The actor has subscribed before the stream exists.
     keeper.create("orders", CreateRequest::json().body("[7, 13]")).await?;

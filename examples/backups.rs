@@ -63,7 +63,7 @@ mod tests {
 
     use streamkeeper::MemoryStorage;
     use streamkeeper::storage::Storage;
-    use streamkeeper::supervisor::{NoObserver, Supervisor};
+    use streamkeeper::supervisor::Supervisor;
     use streamkeeper_http::{HttpConfig, StreamService, serve_until};
     use streamkeeper_testkit::{Request, program};
     use tokio::net::TcpListener;
@@ -88,7 +88,7 @@ mod tests {
         // The remaining spec keeps the storage open, so it can serve a second run.
         for order in ["orders/1", "orders/2"] {
             let children = vec![child.clone()];
-            let tree = Supervisor::start(Default::default(), children, Arc::new(NoObserver), None);
+            let tree = Supervisor::start_children(children);
             let tree = tree.await.unwrap();
             keeper.create(order, CreateRequest::json().body("1")).await.unwrap();
             assert!(tree.shutdown(Duration::from_secs(30)).await.is_clean());

@@ -22,28 +22,21 @@ use futures::StreamExt;
 use streamkeeper::MemoryStorage;
 use streamkeeper::protocol::stream::{Record, StreamState};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError, async_trait};
-use streamkeeper::supervisor::{ExitReason, Incident, Intensity, RestartPolicy, Verdict};
+use streamkeeper::supervisor::{Incident, Verdict};
 use streamkeeper::{
     AppendRequest, Appended, CreateRequest, ReadFrom, StreamName, Streamkeeper, SupervisionEvent,
 };
 
 /// Three restarts a minute, with growing delays; then quarantine.
-struct ThreeStrikes;
-
-impl RestartPolicy for ThreeStrikes {
-    fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        let verdict = match incident.exit {
-            ExitReason::Normal | ExitReason::Shutdown => Verdict::Stop,
-            _ if incident.restarts_in_period >= 3 => Verdict::Quarantine,
-            _ => Verdict::Restart { after: Duration::from_millis(20) * (1 + incident.consecutive) },
-        };
-        println!("  policy: {} {}: {verdict:?}", incident.child, incident.exit);
-        verdict
-    }
-
-    fn intensity(&self) -> Intensity {
-        Intensity::new(3, Duration::from_secs(60))
-    }
+fn three_strikes(incident: &Incident<'_>) -> Verdict {
+    let minute = Duration::from_mins(1);
+    let after = Duration::from_millis(20) * (1 + incident.consecutive_restarts(minute));
+    let verdict = match incident.restarts_within(minute) {
+        0..3 => Verdict::Restart { after },
+        _ => Verdict::Quarantine,
+    };
+    println!("  policy: {} {}: {verdict:?}", incident.child, incident.exit);
+    verdict
 }
 
 #[tokio::main]
@@ -51,7 +44,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let storage = Arc::new(FaultyStorage::default());
     let keeper = Streamkeeper::builder()
         .shared_storage(storage.clone())
-        .policy(ThreeStrikes)
+        .policy(three_strikes)
         .start()
         .await?;
     let poison = StreamName::new("poison")?;

@@ -31,7 +31,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 use streamkeeper::prelude::*;
-use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, StandardPolicy, Verdict};
+use streamkeeper::supervisor::{Incident, RestartPolicy, StandardPolicy, Verdict};
 use streamkeeper::{ReadError, shutdown_signal};
 use streamkeeper_http::Problem;
 use tokio::net::TcpListener;
@@ -94,18 +94,11 @@ impl<S: Sync> FromRequestParts<S> for Tenant {
 }
 
 /// The restart policy of a paying tenant, with more restarts than usual. It logs each decision.
-struct Tolerant(StandardPolicy);
-
-impl RestartPolicy for Tolerant {
-    fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        let verdict = self.0.decide(incident);
-        println!("{} ended ({}): {verdict:?}", incident.child, incident.exit);
-        verdict
-    }
-
-    fn intensity(&self) -> Intensity {
-        RestartPolicy::intensity(&self.0)
-    }
+fn tolerant(incident: &Incident<'_>) -> Verdict {
+    let policy = StandardPolicy::transient().intensity(100, Duration::from_secs(60));
+    let verdict = policy.decide(incident);
+    println!("{} ended ({}): {verdict:?}", incident.child, incident.exit);
+    verdict
 }
 
 #[tokio::main]
@@ -121,8 +114,7 @@ async fn serve(
     data: &Path,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), Box<dyn Error>> {
-    let tolerant = StandardPolicy::transient().intensity(100, Duration::from_secs(60));
-    let keeper = Streamkeeper::builder().log(data).policy_for("acme/", Tolerant(tolerant));
+    let keeper = Streamkeeper::builder().log(data).policy_for("acme/", tolerant);
     let keeper = keeper.start().await?;
     // Shuts the streams down even if a later step fails.
     let guard = keeper.shutdown_guard(Duration::from_secs(5));

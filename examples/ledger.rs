@@ -7,12 +7,12 @@
 
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
-use std::{error::Error, path::Path, sync::Arc, time::Duration};
+use std::{error::Error, path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use sqlite::{Connection, State};
 use streamkeeper::prelude::*;
-use streamkeeper::supervisor::{NoObserver, Supervisor};
+use streamkeeper::supervisor::Supervisor;
 use streamkeeper::{Projection, ProjectionProgress};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -97,7 +97,7 @@ async fn start(dir: &Path) -> Outcome<(Supervisor, Streamkeeper, ProjectionProgr
     let open = move || Balances::open(&file);
     let (balances, progress) = keeper.projection_with_progress("balances", "accounts/", open);
     let children = vec![streams, balances];
-    let tree = Supervisor::start(Default::default(), children, Arc::new(NoObserver), None).await?;
+    let tree = Supervisor::start_children(children).await?;
     Ok((tree, keeper, progress))
 }
 

@@ -10,30 +10,22 @@ use std::error::Error;
 use std::time::Duration;
 
 use streamkeeper::prelude::*;
-use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, Verdict};
+use streamkeeper::supervisor::{Incident, Verdict};
 
 /// Two restarts a minute, then quarantine.
-struct TwoRestarts;
-
-impl RestartPolicy for TwoRestarts {
-    fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        let verdict = match incident.restarts_in_period {
-            0 | 1 => Verdict::Restart { after: Duration::from_millis(20) },
-            _ => Verdict::Quarantine,
-        };
-        println!("{}: {} -> {verdict:?}", incident.child, incident.exit);
-        verdict
-    }
-
-    fn intensity(&self) -> Intensity {
-        Intensity::new(2, Duration::from_secs(60))
-    }
+fn two_restarts(incident: &Incident<'_>) -> Verdict {
+    let verdict = match incident.restarts_within(Duration::from_mins(1)) {
+        0..2 => Verdict::Restart { after: Duration::from_millis(20) },
+        _ => Verdict::Quarantine,
+    };
+    println!("{}: {} -> {verdict:?}", incident.child, incident.exit);
+    verdict
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let keeper =
-        Streamkeeper::builder().memory().policy_for("orders/", TwoRestarts).start().await?;
+        Streamkeeper::builder().memory().policy_for("orders/", two_restarts).start().await?;
     keeper.create("orders/1", CreateRequest::text().body("paid")).await?;
 
     while keeper.quarantined().is_empty() {

@@ -4,9 +4,9 @@
 //! cargo run -p streamkeeper-examples --example supervised
 //! ```
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{error::Error, time::Duration};
 
-use streamkeeper::supervisor::{NoObserver, Supervisor, SupervisorFlags};
+use streamkeeper::supervisor::Supervisor;
 use streamkeeper::{Streamkeeper, shutdown_signal};
 use streamkeeper_http::{HttpConfig, StreamService, serve_until};
 use tokio::net::TcpListener;
@@ -14,8 +14,7 @@ use tokio::net::TcpListener;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let (child, keeper) = Streamkeeper::builder().log("supervised-data").child_spec("streams");
-    let flags = SupervisorFlags::default();
-    let supervisor = Supervisor::start(flags, vec![child], Arc::new(NoObserver), None).await?;
+    let supervisor = Supervisor::start_children([child]).await?;
 
     // The handle and the routes remain valid when the supervisor restarts the system.
     let streams = StreamService::open(keeper.clone(), HttpConfig::default());
@@ -33,11 +32,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use axum::body::{Body, to_bytes};
     use axum::http::Request;
     use streamkeeper::CreateRequest;
     use streamkeeper::supervisor::{
-        ChildFailure, ChildSpec, OnExhausted, StandardPolicy, Strategy,
+        ChildFailure, ChildSpec, NoObserver, OnExhausted, StandardPolicy, Strategy, SupervisorFlags,
     };
     use streamkeeper_testkit::{eventually, program};
 
@@ -101,8 +102,7 @@ mod tests {
         let (child, keeper) = builder.system_intensity(0, period).log(&dir).child_spec("streams");
         let streams = StreamService::open(keeper.clone(), HttpConfig::default());
         assert_eq!(send(&streams, "PUT", "").await.0, 503);
-        let flags = SupervisorFlags::default();
-        let supervisor = Supervisor::start(flags, vec![child], Arc::new(NoObserver), None).await?;
+        let supervisor = Supervisor::start_children([child]).await?;
         assert_eq!(send(&streams, "PUT", "0").await.0, 201);
 
         for (restarts, body) in [(1, "1"), (2, "2")] {

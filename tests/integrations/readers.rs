@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use futures::TryStreamExt;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use streamkeeper_client::consumer::{ConsumerError, ConsumerExit, MemoryOffsets};
+use streamkeeper_client::consumer::{ConsumerError, ConsumerExit, FileOffsets};
 use streamkeeper_client::{
     BatchHandler, Client, Consumer, DataBatch, Live, ReadError, RequestError, RetryPolicy,
 };
@@ -91,7 +91,9 @@ impl Reader {
     /// Only a consumer waits for its stream.
     async fn consume(&self) -> Result<(), ReadError> {
         let consumer = Consumer::builder(self.client().stream(&self.job.name));
-        let consumer = consumer.offsets(MemoryOffsets::default()).from(self.offset());
+        let directory = tempfile::tempdir().unwrap();
+        let offsets = FileOffsets::new(directory.path().join("offset"));
+        let consumer = consumer.offsets(offsets).from(self.offset());
         match consumer.wait_for_stream().run(self.clone()).await {
             ConsumerExit::EndOfStream { .. } => Ok(()),
             ConsumerExit::Failed(ConsumerError::Read(error)) => Err(error),

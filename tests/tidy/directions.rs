@@ -86,15 +86,7 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
             "streamkeeper-webhook",
         ],
     ),
-    (
-        "client",
-        &[
-            "streamkeeper-protocol",
-            "streamkeeper-ractor-compat",
-            "streamkeeper-scheduling",
-            "streamkeeper-supervisor",
-        ],
-    ),
+    ("client", &["streamkeeper-protocol", "streamkeeper-scheduling", "streamkeeper-supervisor"]),
     (
         "cli",
         &[

@@ -65,6 +65,10 @@ impl Client {
     /// service's kind of access, its authorizer nor its path applies. To send requests as a user
     /// would, or through a router, use a [`ServiceTransport`](crate::transport::ServiceTransport).
     ///
+    /// It can always list streams and [append to many](Self::append_many). It retries while a
+    /// supervisor restarts the system. Once the system has ended for good, each request fails at
+    /// once with [`SystemEnded`](crate::RequestError::SystemEnded).
+    ///
     /// ```
     /// use streamkeeper_client::Client;
     /// use streamkeeper_http::{HttpConfig, StreamService};

@@ -1,20 +1,20 @@
 //! A task that passes each batch of a stream to a handler and stores its progress.
 
-#[cfg(feature = "ractor")]
-mod actor;
 mod builder;
 mod handler;
 mod offsets;
 mod progress;
 mod run;
+mod state;
+#[cfg(feature = "ractor")]
+mod supervised;
 
 use std::fmt;
 
-#[cfg(feature = "ractor")]
-pub use actor::{ConsumerActor, ConsumerEnded, ConsumerRunning, ConsumerStart};
 pub use builder::{ConsumerBuilder, WithOffsets, WithoutOffsets};
 pub use handler::{BatchHandler, ConsumerError, OnError};
-pub use offsets::{FileOffsets, MemoryOffsets, OffsetStore, StreamOffsets};
+pub use offsets::{FileOffsets, OffsetStore, StreamOffsets};
+pub use state::{ConsumerMonitor, ConsumerState};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -95,12 +95,22 @@ pub enum ConsumerExit {
 pub struct Consumer {
     stop: watch::Sender<bool>,
     task: JoinHandle<ConsumerExit>,
+    monitor: ConsumerMonitor,
 }
 
 impl Consumer {
     /// Returns a builder for a consumer of `stream`.
     pub fn builder(stream: crate::Stream) -> ConsumerBuilder<WithoutOffsets> {
         ConsumerBuilder::new(stream)
+    }
+
+    /// Waits until the consumer has fixed and stored its start, so that it handles every message
+    /// that is appended from then on. Returns `false` if the consumer ends first. Cancellation safe.
+    ///
+    /// `start` returns before the first read. So a consumer [`from`](ConsumerBuilder::from) `now`
+    /// may miss a message that you append before this moment.
+    pub async fn started(&self) -> bool {
+        self.monitor.started().await
     }
 
     /// Stops the consumer after the current batch, and waits for it. If the batch's offset cannot

@@ -33,7 +33,7 @@
 //! | `json`, `gzip`, `tls-rustls` | typed items, compressed pages and HTTPS; on by default |
 //! | `tower` | `Client::embedded`, for streams in the same process |
 //! | `webhooks` | the verification of signed webhook deliveries |
-//! | `ractor` | a [`Consumer`] or a [`Writer`] under a supervisor |
+//! | `ractor` | `child_spec`, for a [`Consumer`], a [`Writer`] or a [`Worker`] under a supervisor |
 //!
 //! `tls-rustls` enables the feature `rustls-no-provider` of `reqwest` in your whole program. If you
 //! use `reqwest` without its default features, your own `reqwest::Client::new()` then panics until
@@ -65,16 +65,6 @@
 //! # Ok(())
 //! # }
 //! ```
-
-// For the actor, see `streamkeeper_ractor_compat`. The order matters.
-#[cfg(feature = "ractor")]
-#[macro_use]
-extern crate streamkeeper_ractor_compat;
-
-#[cfg(feature = "ractor")]
-#[allow(unused_imports, reason = "only some features of ractor have the macro")]
-#[macro_use]
-extern crate ractor;
 
 mod batch;
 mod client;
@@ -131,7 +121,7 @@ pub use stream::{
 pub use streamkeeper_protocol::{Filter, InvalidFilter};
 #[doc(inline)]
 pub use streamkeeper_scheduling::shutdown_signal;
-/// The supervisors for [`WriterBuilder::child_spec`], in the version that this crate uses.
+/// The supervisors for each `child_spec`, in the version that this crate uses.
 #[cfg(feature = "ractor")]
 pub use streamkeeper_supervisor as supervisor;
 #[cfg(feature = "json")]

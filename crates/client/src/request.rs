@@ -395,6 +395,10 @@ impl Failed {
     }
 
     fn network(call: &Call, source: TransportError) -> Self {
+        if source.is_end_of_system() {
+            let cause = source.to_string();
+            return Self::of(RequestError::SystemEnded { context: call.context(), cause });
+        }
         let outcome_unknown = source.may_have_been_executed();
         Self::of(RequestError::Network { context: call.context(), source, outcome_unknown })
     }

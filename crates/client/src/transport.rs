@@ -107,6 +107,8 @@ enum Kind {
     Certificate,
     /// Something else has responded in the server's place.
     Proxy,
+    /// The embedded system has ended for good.
+    Ended,
 }
 
 impl TransportError {
@@ -133,6 +135,10 @@ impl TransportError {
     /// says what to change.
     pub fn is_misunderstanding(&self) -> bool {
         matches!(self.kind, Kind::Protocol | Kind::Certificate)
+    }
+
+    pub(crate) fn is_end_of_system(&self) -> bool {
+        self.kind == Kind::Ended
     }
 
     /// Whether a proxy or a portal has responded in the server's place.

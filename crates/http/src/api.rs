@@ -32,7 +32,7 @@ impl Api {
     pub(crate) fn new(kind: AccessKind, keeper: Streamkeeper, config: HttpConfig) -> Self {
         let config = config.with_bounded_waits();
         let trusted = Self {
-            options: config.clone().listing(true).base_paths(Vec::new()),
+            options: config.clone().listing(true).batch(true).base_paths(Vec::new()),
             kind: AccessKind::Open,
             program: Program::Application,
             budget: Budget::new(config.outgoing_bytes, config.outgoing_patience),

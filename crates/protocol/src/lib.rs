@@ -45,4 +45,4 @@ pub use splitter::{MessageSplitter, MessageTooLarge};
 pub use sse::SseEncoding;
 pub use timestamp::{InvalidTimestamp, Timestamp};
 #[doc(hidden)]
-pub use trusted::Trusted;
+pub use trusted::{SystemEnded, Trusted};

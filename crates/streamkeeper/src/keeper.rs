@@ -268,6 +268,18 @@ impl Streamkeeper {
         self.system.life_cycle.ended().await.reason
     }
 
+    /// Describes why the system ends or has ended for good; `None` while it runs or may restart.
+    #[doc(hidden)]
+    pub fn cause_of_end(&self) -> Option<String> {
+        let why = self.system.runtime.check_running().err().filter(Unavailable::is_end)?;
+        Some(match (why, self.system.life_cycle.reason_of_end()) {
+            (Unavailable::ShuttingDown, _) => "it was shut down".to_owned(),
+            (_, Some(reason)) if reason.is_abnormal() => reason.to_string(),
+            (_, Some(_)) => "its supervisor or parent has stopped it".to_owned(),
+            (why, None) => why.to_string(),
+        })
+    }
+
     /// Whether live reads have been asked to end.
     pub(crate) fn is_closing(&self) -> bool {
         self.system.runtime.closing.has_begun()

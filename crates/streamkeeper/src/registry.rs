@@ -111,7 +111,7 @@ pub(crate) struct Registry {
     has_older_streams: AtomicBool,
     created: Timestamp,
     /// Shared with the child specs, so that a change also applies to running actors.
-    policies: Arc<RwLock<Policies>>,
+    policies: RwLock<Policies>,
     notifier: CommitNotifier,
     hooks: Arc<dyn HookFactory>,
     forks: Forks,
@@ -153,7 +153,7 @@ impl Registry {
             missed_check: Notify::new(),
             has_older_streams: AtomicBool::new(false),
             created: runtime.clock.now(),
-            policies: Arc::new(RwLock::new(policies)),
+            policies: RwLock::new(policies),
             notifier: CommitNotifier::start(),
             hooks,
             forks: Forks::default(),

@@ -125,8 +125,13 @@ impl ChildSpec {
         })
     }
 
-    /// Sets how the child is ended. The default timeout of 5 s also applies to a nested supervisor,
-    /// so give such a supervisor a longer timeout than its own children need.
+    /// Replaces the restart policy.
+    pub fn policy(self, policy: impl RestartPolicy) -> Self {
+        Self { policy: Arc::new(policy), ..self }
+    }
+
+    /// Sets how the child is ended. The default timeout of 5 s also applies to a supervisor that
+    /// your own start function starts, so give it a longer timeout than its children need.
     pub fn shutdown(self, shutdown: Shutdown) -> Self {
         Self { shutdown, ..self }
     }

@@ -5,6 +5,7 @@ mod child;
 mod children;
 mod error;
 mod message;
+mod nested;
 mod restarts;
 mod shutdown;
 mod troubled;
@@ -20,6 +21,7 @@ use ractor::ActorCell;
 use self::children::{Arguments, Children};
 pub use self::error::{ForgetError, LiftError, TerminateError};
 use self::message::Message;
+pub use self::nested::DynamicRef;
 use crate::handle::Handle;
 use crate::life_cycle;
 use crate::{

@@ -7,21 +7,18 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
+use crate::incident::Past;
 use crate::panics::panic_message;
-use crate::{
-    ChildRef, ExitReason, Incident, Intensity, LONGEST_WAIT, RestartPolicy, RestartWindow, TaskRef,
-    Verdict,
-};
+use crate::recent_restarts::RecentRestarts;
+use crate::{ChildRef, ExitReason, Incident, LONGEST_WAIT, RestartPolicy, TaskRef, Verdict};
 
-/// Number of restarts within a period that are counted, unless the policy allows more. Each takes
-/// 16 bytes.
-const COUNTED_RESTARTS: u32 = 100_000;
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct History {
-    window: RestartWindow,
-    consecutive: u32,
+    /// Boxed, because most children never crash.
+    recent: Option<Box<RecentRestarts>>,
     started: Option<Duration>,
+    /// The current incarnation, if it is a task.
+    task: Option<TaskRef>,
     /// Whether the supervisor has killed the current incarnation on request.
     kill_requested: bool,
     /// Whether the last incarnation has asked for short delays.
@@ -31,21 +28,10 @@ pub(crate) struct History {
 }
 
 impl History {
-    pub(crate) fn new(policy: &dyn RestartPolicy) -> Self {
-        Self {
-            window: RestartWindow::new(counted_by(policy)),
-            consecutive: 0,
-            started: None,
-            kill_requested: false,
-            fits_delays: false,
-            restarts: 0,
-            last_exit: None,
-        }
-    }
-
     /// Records that the child is up.
     pub(crate) fn started(&mut self, child: &ChildRef, now: Duration) {
         self.fits_delays = child.task().is_some_and(TaskRef::fits_restart_delays);
+        self.task = child.task().cloned();
         self.started = Some(now);
         self.kill_requested = false;
     }
@@ -66,10 +52,9 @@ impl History {
         !self.kill_requested
     }
 
-    /// Clears the window: earlier restarts no longer count.
+    /// Makes the earlier restarts no longer count.
     pub(crate) fn reset(&mut self) {
-        self.window.clear();
-        self.consecutive = 0;
+        self.recent = None;
     }
 
     /// Asks the policy for a verdict on an exit, and records a restart if that is the verdict.
@@ -82,20 +67,20 @@ impl History {
         now: Duration,
         rng: &mut StdRng,
     ) -> Verdict {
-        // The policy may have been reconfigured since the child started.
-        self.window.resize(counted_by(policy));
-        let uptime = self.started.take().map_or(Duration::ZERO, |at| now.saturating_sub(at));
-        if uptime >= self.window.period() {
-            self.consecutive = 0;
+        if self.task.take().is_some_and(|task| task.is_finished_for_good()) {
+            self.last_exit = Some(exit.clone());
+            return Verdict::Stop;
         }
+        let uptime = self.started.take().map_or(Duration::ZERO, |at| now.saturating_sub(at));
         let counts = self.exit_counts();
         self.kill_requested = false;
+        let recent = self.recent.get_or_insert_default();
+        recent.exited(uptime);
         let incident = Incident {
             fits_delays: self.fits_delays,
             child,
             exit,
-            restarts_in_period: if counts { self.window.count(now) } else { 0 },
-            consecutive: if counts { self.consecutive } else { 0 },
+            past: if counts { Past::Recorded { restarts: recent, now } } else { Past::NONE },
             restarts: self.restarts,
             uptime,
             chance: rng.random(),
@@ -112,45 +97,10 @@ impl History {
             *after = LONGEST_WAIT.min(*after);
             self.restarts += 1;
             if counts {
-                self.window.record(now);
-                self.consecutive = self.consecutive.saturating_add(1);
+                recent.restarted(now);
             }
         }
         self.last_exit = Some(exit.clone());
         verdict
-    }
-}
-
-/// The restarts that are counted for a policy. Its `decide` may have a higher limit than its
-/// `intensity`.
-fn counted_by(policy: &dyn RestartPolicy) -> Intensity {
-    let Intensity { max_restarts, period } = Intensity::of(policy);
-    Intensity::new(max_restarts.max(COUNTED_RESTARTS), period)
-}
-
-#[cfg(test)]
-mod tests {
-    use rand::SeedableRng;
-
-    use super::*;
-
-    struct Counting;
-
-    impl RestartPolicy for Counting {
-        fn decide(&self, incident: &Incident<'_>) -> Verdict {
-            Verdict::Restart { after: Duration::from_secs(incident.restarts_in_period.into()) }
-        }
-    }
-
-    #[test]
-    fn restarts_are_counted_beyond_the_intensity_up_to_a_limit() {
-        let mut history = History::new(&Counting);
-        let rng = &mut StdRng::seed_from_u64(1);
-        for restarts in 0..COUNTED_RESTARTS + 2 {
-            let verdict =
-                history.decide(&Counting, "a", &mut ExitReason::Killed, Duration::ZERO, rng);
-            let after = Duration::from_secs(restarts.min(COUNTED_RESTARTS).into());
-            assert_eq!(verdict, Verdict::Restart { after });
-        }
     }
 }

@@ -2,11 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
-
-use crate::panics::panic_message;
-use crate::{LONGEST_WAIT, RestartPolicy};
 
 /// OTP's `intensity` and `period`: at most `max_restarts` restarts are allowed within `period`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -18,18 +14,6 @@ pub struct Intensity {
 }
 
 impl Intensity {
-    /// Asks a policy for its intensity. If it panics, logs that and returns the default. The period
-    /// is at most [`LONGEST_WAIT`].
-    pub fn of(policy: &dyn RestartPolicy) -> Self {
-        let asked = catch_unwind(AssertUnwindSafe(|| policy.intensity()));
-        let Self { max_restarts, period } = asked.unwrap_or_else(|payload| {
-            let panic = panic_message(payload.as_ref());
-            tracing::error!(panic, "`intensity` of a restart policy panicked; using the default");
-            Self::default()
-        });
-        Self::new(max_restarts, period.min(LONGEST_WAIT))
-    }
-
     /// At most `max_restarts` restarts within `period`.
     pub const fn new(max_restarts: u32, period: Duration) -> Self {
         Self { max_restarts, period }
@@ -69,13 +53,6 @@ impl RestartWindow {
 
     pub(crate) fn period(&self) -> Duration {
         self.intensity.period
-    }
-
-    /// Changes the limit and the period, and keeps the newest restarts.
-    pub(crate) fn resize(&mut self, intensity: Intensity) {
-        self.intensity = intensity;
-        let excess = self.restarts.len().saturating_sub(intensity.max_restarts as usize);
-        self.restarts.drain(..excess);
     }
 
     /// Records a restart at `now`.

@@ -71,7 +71,7 @@
 //! handled by its caller.
 //!
 //! [`StandardPolicy`] adds a [`Backoff`] and an [`Intensity`] to the [`Restart`] type. For other
-//! rules, implement [`RestartPolicy`]: it maps an [`Incident`] to a [`Verdict`].
+//! rules, write a function from an [`Incident`] to a [`Verdict`], which is a [`RestartPolicy`].
 //!
 //! # Differences from OTP
 //!
@@ -118,11 +118,13 @@ mod event;
 mod exit_reason;
 mod handle;
 mod history;
+mod incident;
 mod intensity;
 mod life_cycle;
 mod panics;
 mod parent;
 mod policy;
+mod recent_restarts;
 mod restart;
 mod shutdown_report;
 mod standard_policy;
@@ -137,13 +139,14 @@ pub use child_info::{ChildCounts, ChildInfo, ChildSample, ChildState};
 pub use child_ref::{ChildId, ChildRef};
 pub use child_spec::{ChildSpec, Shutdown, StartFn};
 pub use deadline::LONGEST_WAIT;
-pub use dynamic::{DynamicSupervisor, ForgetError, Key, LiftError, TerminateError};
+pub use dynamic::{DynamicRef, DynamicSupervisor, ForgetError, Key, LiftError, TerminateError};
 pub use event::{ChildEvent, NoObserver, Observer};
 pub use exit_reason::{ChildFailure, ExitReason};
+pub use incident::Incident;
 pub use intensity::{Intensity, RestartWindow};
 pub use panics::{panic_message, restart_after_panic};
 pub use parent::Parent;
-pub use policy::{Incident, RestartPolicy, Verdict};
+pub use policy::{RestartPolicy, Verdict};
 pub use restart::Restart;
 pub use shutdown_report::ShutdownReport;
 pub use standard_policy::{FittedDelays, OnExhausted, StandardPolicy};

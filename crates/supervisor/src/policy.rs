@@ -1,55 +1,48 @@
-//! The trait of restart policies, with its input and its result.
+//! The trait of restart policies, and its result.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{ExitReason, Intensity};
+use crate::{Incident, StandardPolicy};
 
 /// Decides what happens after a child has ended or could not be started again.
 ///
+/// Every function from an [`Incident`] to a [`Verdict`] is a policy, and so are a
+/// [`StandardPolicy`], a `Box<dyn RestartPolicy>` and an `Arc` of a policy. Implement the trait
+/// only if you need its other methods.
+///
 /// A policy is stateless: the supervisor keeps the history of each child and passes it in. It is
-/// called inside the supervisor and must not block: no child is started meanwhile. A panic in
-/// `decide` counts as [`Verdict::Quarantine`], and one in `intensity` as the default intensity.
+/// called inside the supervisor and must not block: no child is started meanwhile. A panic counts
+/// as [`Verdict::Quarantine`].
 ///
 /// This policy restarts a child three times within a minute, and then quarantines it. To use it for
 /// streams, pass it to `Streamkeeper::builder().policy(..)`.
 ///
 /// ```
 /// use std::time::Duration;
-/// use streamkeeper_supervisor::{ExitReason, Incident, Intensity, RestartPolicy, Verdict};
+/// use streamkeeper_supervisor::{ExitReason, Incident, RestartPolicy, Verdict};
 ///
-/// struct ThreeTimes;
+/// let policy = |incident: &Incident| match incident.restarts_within(Duration::from_mins(1)) {
+///     0..3 => Verdict::Restart { after: Duration::from_millis(20) },
+///     _ => Verdict::Quarantine,
+/// };
 ///
-/// impl RestartPolicy for ThreeTimes {
-///     fn decide(&self, incident: &Incident<'_>) -> Verdict {
-///         if !incident.exit.is_abnormal() {
-///             Verdict::Stop
-///         } else if incident.restarts_in_period < self.intensity().max_restarts {
-///             Verdict::Restart { after: Duration::from_millis(10) }
-///         } else {
-///             Verdict::Quarantine
-///         }
-///     }
-///
-///     fn intensity(&self) -> Intensity {
-///         Intensity::new(3, Duration::from_secs(60))
-///     }
-/// }
-///
-/// let mut incident = Incident::first("orders/1", &ExitReason::Killed);
-/// assert!(matches!(ThreeTimes.decide(&incident), Verdict::Restart { .. }));
-/// incident.restarts_in_period = 3;
-/// assert_eq!(ThreeTimes.decide(&incident), Verdict::Quarantine);
+/// let first = Incident::first("orders/1", &ExitReason::Killed);
+/// assert!(matches!(policy.decide(&first), Verdict::Restart { .. }));
+/// let fourth = first.after_restarts(3, Duration::from_secs(1));
+/// assert_eq!(policy.decide(&fourth), Verdict::Quarantine);
 /// ```
+///
+/// The policy of a stream, a writer, a consumer or a worker is asked only about crashes. That of
+/// your own task or actor also receives its normal exits. To let such a child end, return
+/// [`Verdict::Stop`] unless the exit [is abnormal](crate::ExitReason::is_abnormal).
+#[diagnostic::on_unimplemented(
+    note = "a closure needs the type of its argument: `|incident: &Incident| ..`",
+    note = "box your own policy as `Box<dyn RestartPolicy>`"
+)]
 pub trait RestartPolicy: Send + Sync + 'static {
     /// Decides on one incident.
     fn decide(&self, incident: &Incident<'_>) -> Verdict;
-
-    /// The period of [`Incident::restarts_in_period`]. Only [`decide`](Self::decide) enforces a
-    /// limit on restarts.
-    fn intensity(&self) -> Intensity {
-        Intensity::default()
-    }
 
     /// Describes the policy in one line, for operators. Default: the name of the type.
     fn describe(&self) -> String {
@@ -68,68 +61,48 @@ pub trait RestartPolicy: Send + Sync + 'static {
     }
 }
 
-impl<P: RestartPolicy + ?Sized> RestartPolicy for Arc<P> {
+impl<F: Fn(&Incident<'_>) -> Verdict + Send + Sync + ?Sized + 'static> RestartPolicy for F {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        (**self).decide(incident)
-    }
-
-    fn intensity(&self) -> Intensity {
-        (**self).intensity()
-    }
-
-    fn describe(&self) -> String {
-        (**self).describe()
-    }
-
-    fn warning(&self) -> Option<String> {
-        (**self).warning()
-    }
-
-    fn is_temporary(&self) -> bool {
-        (**self).is_temporary()
+        self(incident)
     }
 }
 
-/// The exit of a child, or a failed restart, with the child's history.
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct Incident<'a> {
-    /// The child's key in a dynamic supervisor, or its id in a static one.
-    pub child: &'a str,
-    /// The reason of the exit.
-    pub exit: &'a ExitReason,
-    /// Earlier restarts within the policy's period, without this incident. The count stops at
-    /// 100,000, or at the policy's `max_restarts` if that is higher.
-    pub restarts_in_period: u32,
-    /// Earlier restarts since the child last stayed up for a whole period. This is the attempt
-    /// number for a backoff.
-    pub consecutive: u32,
-    /// All earlier restarts of this child. The count begins again when a dynamic supervisor starts
-    /// a new child with the same key, for example for a stream that has been dormant.
-    pub restarts: u64,
-    /// The time the child was up; zero if it could not be started.
-    pub uptime: Duration,
-    /// A random number, uniform in `[0, 1)`, for jitter.
-    pub chance: f64,
-    /// Set by `FittedDelays`, or by the child itself. It is here so that it passes through
-    /// policies that delegate.
-    pub(crate) fits_delays: bool,
-}
-
-impl<'a> Incident<'a> {
-    /// Creates an incident without a history, for tests of a policy.
-    pub fn first(child: &'a str, exit: &'a ExitReason) -> Self {
-        Self {
-            child,
-            exit,
-            restarts_in_period: 0,
-            consecutive: 0,
-            restarts: 0,
-            uptime: Duration::ZERO,
-            chance: 0.0,
-            fits_delays: false,
+/// The methods of a pointer to a policy.
+macro_rules! forward_to_pointee {
+    () => {
+        fn decide(&self, incident: &Incident<'_>) -> Verdict {
+            (**self).decide(incident)
         }
-    }
+
+        fn describe(&self) -> String {
+            (**self).describe()
+        }
+
+        fn warning(&self) -> Option<String> {
+            (**self).warning()
+        }
+
+        fn is_temporary(&self) -> bool {
+            (**self).is_temporary()
+        }
+    };
+}
+
+impl<P: RestartPolicy + ?Sized> RestartPolicy for Arc<P> {
+    forward_to_pointee!();
+}
+
+// A boxed function is a function, so an implementation for every box would overlap with theirs.
+impl RestartPolicy for Box<dyn RestartPolicy> {
+    forward_to_pointee!();
+}
+
+impl RestartPolicy for Box<dyn RestartPolicy + Send + Sync> {
+    forward_to_pointee!();
+}
+
+impl RestartPolicy for Box<StandardPolicy> {
+    forward_to_pointee!();
 }
 
 /// The decision of a policy.

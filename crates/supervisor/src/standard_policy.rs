@@ -24,7 +24,7 @@ pub enum OnExhausted {
 
 /// The built-in policy: a restart type, an intensity and a backoff.
 ///
-/// The delay grows with each [consecutive](Incident::consecutive) restart, by default up to 30 s.
+/// The delay grows with each [consecutive](Incident::consecutive_restarts) restart, by default up to 30 s.
 /// So a child with a high limit can outlast an outage of something that it needs. If its callers
 /// wait for each restart, use [`FittedDelays`] instead.
 ///
@@ -91,16 +91,17 @@ impl StandardPolicy {
     }
 
     fn delay(&self, incident: &Incident<'_>) -> Duration {
+        let Intensity { max_restarts, period } = self.intensity;
+        let consecutive = incident.consecutive_restarts(period);
         let mut backoff = self.backoff.unwrap_or_default();
         if !incident.fits_delays || self.exceeds_period() {
-            return backoff.delay(incident.consecutive, incident.chance);
+            return backoff.delay(consecutive, incident.chance);
         }
         if self.backoff.is_none() {
-            let Intensity { max_restarts, period } = self.intensity;
             let limit = period / DELAY_DIVISOR / max_restarts.max(1);
             backoff.max = limit.clamp(MIN_DELAY_LIMIT, MAX_DELAY_LIMIT);
         }
-        backoff.delay(incident.consecutive.min(incident.restarts_in_period), incident.chance)
+        backoff.delay(consecutive.min(incident.restarts_within(period)), incident.chance)
     }
 }
 
@@ -109,7 +110,7 @@ impl RestartPolicy for StandardPolicy {
         if !self.restart.should_restart(incident.exit) {
             return Verdict::Stop;
         }
-        if incident.restarts_in_period >= self.intensity.max_restarts {
+        if incident.restarts_against(self.intensity) >= self.intensity.max_restarts {
             return match self.on_exhausted {
                 OnExhausted::Quarantine => Verdict::Quarantine,
                 OnExhausted::Escalate => Verdict::Escalate,
@@ -117,10 +118,6 @@ impl RestartPolicy for StandardPolicy {
             };
         }
         Verdict::Restart { after: self.delay(incident) }
-    }
-
-    fn intensity(&self) -> Intensity {
-        self.intensity
     }
 
     /// Names the delays only if they were set.
@@ -188,10 +185,6 @@ impl<P: RestartPolicy> RestartPolicy for FittedDelays<P> {
         self.0.decide(&Incident { fits_delays: true, ..*incident })
     }
 
-    fn intensity(&self) -> Intensity {
-        self.0.intensity()
-    }
-
     fn describe(&self) -> String {
         self.0.describe()
     }
@@ -242,10 +235,10 @@ mod tests {
         ];
         for (end, verdict) in ends {
             let policy = StandardPolicy::transient().on_exhausted(end);
-            let mut incident = Incident::first("c", &ExitReason::Killed);
-            incident.restarts_in_period = 4;
+            let first = Incident::first("c", &ExitReason::Killed);
+            let incident = first.after_restarts(4, Duration::ZERO);
             assert_matches!(policy.decide(&incident), Verdict::Restart { .. });
-            incident.restarts_in_period = 5;
+            let mut incident = first.after_restarts(5, Duration::ZERO);
             assert_eq!(policy.decide(&incident), verdict);
             // A normal exit causes no restart, so it cannot exceed the limit.
             incident.exit = &ExitReason::Normal;
@@ -258,10 +251,9 @@ mod tests {
         let policy = StandardPolicy::permanent().intensity(100, Duration::from_secs(60));
         let exact = policy.clone().backoff(Backoff::default());
         let after = |millis| Verdict::Restart { after: Duration::from_millis(millis) };
-        let mut incident = Incident::first("c", &ExitReason::Killed);
-        incident.consecutive = 12;
+        let first = Incident::first("c", &ExitReason::Killed);
         for (in_period, fitted) in [(3, 40), (12, 60)] {
-            incident.restarts_in_period = in_period;
+            let incident = first.after_restarts(12, Duration::from_secs(60) / in_period);
             assert_eq!(policy.decide(&incident), after(20_480));
             assert_eq!(FittedDelays::new(policy.clone()).decide(&incident), after(fitted));
             assert_eq!(FittedDelays::new(exact.clone()).decide(&incident), after(20_480));

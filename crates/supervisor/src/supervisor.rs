@@ -23,7 +23,7 @@ pub use self::strategy::Strategy;
 use crate::handle::Handle;
 use crate::life_cycle;
 use crate::{
-    ChildInfo, ChildRef, ChildSpec, ChildStartError, ExitReason, Intensity, Observer,
+    ChildInfo, ChildRef, ChildSpec, ChildStartError, ExitReason, Intensity, NoObserver, Observer,
     ShutdownReport, TerminateError,
 };
 
@@ -52,6 +52,14 @@ impl fmt::Debug for Supervisor {
 }
 
 impl Supervisor {
+    /// Like [`start`](Self::start) with the defaults: one for one, five restarts a minute, no
+    /// observer and no parent.
+    pub async fn start_children(
+        children: impl Into<Vec<ChildSpec>>,
+    ) -> Result<Self, ChildStartError> {
+        Self::start(SupervisorFlags::default(), children.into(), Arc::new(NoObserver), None).await
+    }
+
     /// Starts the children one after the other, and returns once all are up. If one fails, those
     /// before it are stopped in reverse order and its error is returned. A duplicate id is reported
     /// as [`ChildStartError::AlreadyStarted`]. Dropping this future kills the children started so
@@ -80,8 +88,7 @@ impl Supervisor {
     /// A restart replaces the incarnation, so ask again instead of keeping it.
     ///
     /// ```
-    /// use std::sync::Arc;
-    /// use streamkeeper_supervisor::{ChildSpec, NoObserver, StandardPolicy, Supervisor};
+    /// use streamkeeper_supervisor::{ChildSpec, StandardPolicy, Supervisor};
     ///
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -89,8 +96,7 @@ impl Supervisor {
     ///     context.drain_requested().await;
     ///     Ok(())
     /// });
-    /// let flags = Default::default();
-    /// let tree = Supervisor::start(flags, vec![auditor], Arc::new(NoObserver), None).await?;
+    /// let tree = Supervisor::start_children([auditor]).await?;
     ///
     /// tree.terminate_child("auditor").await?;
     /// assert!(tree.child("auditor").await.is_none());

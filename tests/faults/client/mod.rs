@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use streamkeeper_client::consumer::{ConsumerError, ConsumerExit, MemoryOffsets};
+use streamkeeper_client::consumer::{ConsumerError, ConsumerExit};
 use streamkeeper_client::{
-    BatchHandler, Client, Consumer, DataBatch, OnError, RetryPolicy, Stream, WriterError,
+    BatchHandler, Client, Consumer, DataBatch, OnError, RetryPolicy, Stream, StreamOffset,
+    WriterError,
 };
 use streamkeeper_testkit::Server;
 use streamkeeper_testkit::{rig, spawn};
@@ -55,10 +56,7 @@ async fn receipts_and_consumers_survive_kills() {
         .enumerate()
         .map(|(number, seen)| {
             let consumer = Consumer::builder(streams[number % STREAMS].clone());
-            consumer
-                .offsets(MemoryOffsets::default())
-                .backoff(ms(5), ms(100))
-                .start(Collect(seen.clone()))
+            consumer.offsets_in_handler().backoff(ms(5), ms(100)).start(Collect(seen.clone(), None))
         })
         .collect();
     let (receipts, counted) = watch::channel(0);
@@ -134,13 +132,18 @@ async fn write(
     Ok(appended)
 }
 
-struct Collect(Arc<Mutex<Vec<Item>>>);
+struct Collect(Arc<Mutex<Vec<Item>>>, Option<StreamOffset>);
 
 impl BatchHandler for Collect {
     type Error = streamkeeper_client::InvalidItems;
 
+    async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, Self::Error> {
+        Ok(self.1.clone())
+    }
+
     async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), Self::Error> {
         self.0.lock().extend(batch.items::<Item>()?);
+        self.1 = Some(batch.next_offset.clone());
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! The subjects `Consumer` and `ConsumerActor`.
+//! The subject `Consumer`, alone and as a child.
 
 use std::sync::Arc;
 
@@ -7,10 +7,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use streamkeeper::supervisor::{ChildSpec, StandardPolicy};
-use streamkeeper_client::consumer::{
-    ConsumerActor, ConsumerError, ConsumerExit, ConsumerStart, OffsetStore,
-};
+use streamkeeper_client::consumer::{ConsumerError, ConsumerExit, OffsetStore};
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{
     BatchHandler, Consumer, ConsumerBuilder, DataBatch, Live, Stream, StreamOffset,
@@ -33,7 +30,7 @@ fn a_consumer_recovers_from_a_fault_at_each_step() {
 }
 
 #[test]
-fn a_consumer_actor_recovers_from_a_fault_at_each_step() {
+fn a_supervised_consumer_recovers_from_a_fault_at_each_step() {
     let subject: Subject = |case, faults| supervised(case, faults).boxed_local();
     Sweep::new(subject, Link::BOTH, Fault::ALL.to_vec()).check();
 }
@@ -63,12 +60,10 @@ async fn stopped_and_started(case: Case, faults: Arc<Faults>) {
 async fn supervised(case: Case, faults: Arc<Faults>) {
     let program = Program::new(&case, faults).await;
     let env = program.env.clone();
-    let start = ConsumerStart::new(move || {
+    let (child, _) = Consumer::child_spec("consumer", move || {
         program.ledger().forget_unrecorded();
         (program.builder(), program.clone())
     });
-    let make = move || (ConsumerActor::default(), start.clone());
-    let child = ChildSpec::actor("consumer", StandardPolicy::transient(), make);
     let supervisor = env.supervise(child).await;
     env.until_handled(STREAM).await;
     let report = supervisor.shutdown(super::DEADLINE).await;

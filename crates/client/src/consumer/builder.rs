@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::run::{self, Options};
-use super::{BatchHandler, Consumer, ConsumerExit, OffsetStore};
+use super::state::StatusSender;
+use super::{BatchHandler, Consumer, ConsumerExit, ConsumerMonitor, OffsetStore};
 use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 
 /// Options of a [`Consumer`].
@@ -19,7 +20,7 @@ use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 /// # let client =
 /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
 /// use std::time::Duration;
-/// use streamkeeper_client::consumer::MemoryOffsets;
+/// use streamkeeper_client::consumer::StreamOffsets;
 /// use streamkeeper_client::{BatchHandler, Consumer, DataBatch, Live};
 ///
 /// struct Ignore;
@@ -35,7 +36,7 @@ use crate::{Live, RetryPolicy, Stream, StreamOffset, task};
 /// let stream = client.stream("events");
 /// stream.create().await?;
 /// let consumer = Consumer::builder(stream)
-///     .offsets(MemoryOffsets::default())
+///     .offsets(StreamOffsets::new(client.stream("offsets/events")))
 ///     .from("now")
 ///     .live(Live::Sse)
 ///     .backoff(Duration::from_millis(100), Duration::from_secs(5))
@@ -70,8 +71,9 @@ pub enum WithOffsets {}
     message = "this consumer has no place for its offsets",
     label = "call `.offsets(..)` or `.offsets_in_handler()` first",
     note = "`.offsets(FileOffsets::new(path))` stores them in a file, and \
-            `.offsets(MemoryOffsets::default())` until the program ends",
-    note = "`.offsets_in_handler()` takes them from `BatchHandler::stored_offset`"
+            `.offsets(StreamOffsets::new(stream))` in another stream",
+    note = "`.offsets_in_handler()` takes them from `BatchHandler::stored_offset`: choose it if \
+            the handler keeps its result in memory, or stores both in one transaction"
 )]
 pub trait HasOffsets {}
 
@@ -87,20 +89,22 @@ impl ConsumerBuilder<WithoutOffsets> {
             backoff: RetryPolicy::doubling(Duration::from_secs(1), Duration::from_secs(30)),
             skip_ahead: false,
             waits_for_stream: false,
+            is_supervised: false,
         };
         Self(options, PhantomData)
     }
 
     /// Stores the offset after each batch in `offsets`: [`FileOffsets`](super::FileOffsets),
-    /// [`StreamOffsets`](super::StreamOffsets), [`MemoryOffsets`](super::MemoryOffsets), or your
-    /// own store.
+    /// [`StreamOffsets`](super::StreamOffsets), or your own store. Choose it if the handler's
+    /// effects outlast the handler.
     pub fn offsets(self, offsets: impl OffsetStore) -> ConsumerBuilder {
         ConsumerBuilder(Options { offsets: Some(Arc::new(offsets)), ..self.0 }, PhantomData)
     }
 
     /// Leaves the offsets to the handler, so that each batch takes effect exactly once. The handler
     /// must store `next_offset` of each batch in the same transaction as its result, and return it
-    /// from [`stored_offset`](BatchHandler::stored_offset).
+    /// from [`stored_offset`](BatchHandler::stored_offset). If the result is in memory, keep the
+    /// offset in a field beside it.
     ///
     /// If you start [`from`](Self::from) `now` or `last(n)`, the handler first receives an empty
     /// batch, so that it stores the start.
@@ -113,7 +117,7 @@ impl<O> ConsumerBuilder<O> {
     /// The start offset if no offset is stored. Default: the beginning.
     ///
     /// The consumer stores the offset to which `now` or [`StreamOffset::last`] leads before it
-    /// calls the handler, so a restart continues there.
+    /// calls the handler, so a restart continues there. [`Consumer::started`] waits for that.
     ///
     /// It also does so for `-1`, if the server reports where the stream begins. While it waits for
     /// a missing stream, it stores `-1` in place of `now` or `last(n)`.
@@ -149,7 +153,8 @@ impl<O> ConsumerBuilder<O> {
     /// [`from`](Self::from) `now`. The consumer looks for the stream at least every 2 s.
     ///
     /// By default, the consumer fails with [`ReadError::NotFound`](crate::ReadError::NotFound). It
-    /// also fails if it has read the stream before, because then the stream was deleted.
+    /// also fails if it has read the stream before, because then the stream was deleted. The
+    /// handler can then [continue](BatchHandler::handle_lost_offset) with the next stream of that name.
     ///
     /// Messages that are trimmed before the consumer first reads the new stream are not reported.
     pub fn wait_for_stream(mut self) -> Self {
@@ -167,9 +172,10 @@ impl<O> ConsumerBuilder<O> {
         O: HasOffsets,
     {
         let (stop, stopping) = watch::channel(false);
-        let run = run::supervised(self.0, handler, stopping);
+        let (status, monitor) = ConsumerMonitor::new();
+        let run = run::consume(self.0, handler, stopping, status);
         let task = task::spawn(run, |exit| exit.unwrap_or_else(ConsumerExit::Panicked));
-        Consumer { stop, task }
+        Consumer { stop, task, monitor }
     }
 
     /// Runs the consumer in the caller's task until it ends by itself. Dropping the future stops it
@@ -179,7 +185,7 @@ impl<O> ConsumerBuilder<O> {
         O: HasOffsets,
     {
         let (_stop, stopping) = watch::channel(false);
-        run::supervised(self.0, handler, stopping).await
+        run::consume(self.0, handler, stopping, StatusSender::default()).await
     }
 
     #[cfg(feature = "ractor")]

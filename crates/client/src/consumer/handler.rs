@@ -2,7 +2,7 @@
 
 use crate::consumer::offsets::OffsetError;
 use crate::transport::BoxError;
-use crate::{DataBatch, ReadError, StreamOffset};
+use crate::{DataBatch, ReadError, RequestError, StreamOffset};
 
 /// A handler for the batches of a stream.
 ///
@@ -42,8 +42,9 @@ pub trait BatchHandler: Send + 'static {
     /// offset store.
     ///
     /// Called before the first read, and after each error of the handler, because a commit may
-    /// succeed although its reply is lost. If this offset has changed, the consumer continues
-    /// there. Otherwise it repeats the batch.
+    /// succeed although its reply is lost, or may be rolled back. With
+    /// [`offsets_in_handler`](crate::ConsumerBuilder::offsets_in_handler), the consumer always
+    /// continues at this offset. With an offset store, it does so only if this offset has changed.
     fn stored_offset(
         &mut self,
     ) -> impl Future<Output = Result<Option<StreamOffset>, Self::Error>> + Send {
@@ -81,13 +82,29 @@ pub trait BatchHandler: Send + 'static {
         async { Ok(()) }
     }
 
+    /// Called if the consumer cannot read at its offset: the stream was replaced, or trimmed past
+    /// the offset, or the offset is invalid. With
+    /// [`wait_for_stream`](crate::ConsumerBuilder::wait_for_stream), also called after a deletion.
+    ///
+    /// Return the offset at which to continue. For example, clear your result and its offset, and
+    /// return [`StreamOffset::beginning`]. With the default `None`, the error goes to
+    /// [`handle_error`](Self::handle_error). A supervised consumer then waits, and asks again after
+    /// each [backoff](crate::ConsumerBuilder::backoff).
+    fn handle_lost_offset(
+        &mut self,
+        error: &ReadError,
+    ) -> impl Future<Output = Result<Option<StreamOffset>, Self::Error>> + Send {
+        let _ = error;
+        async { Ok(None) }
+    }
+
     /// Called after an error. By default the consumer tries again, unless that cannot help: the
     /// stream is gone, access is denied, or the handler [stores no
     /// offset](ConsumerError::NoStoredOffset).
     ///
     /// If the offset could not be stored, only the save is repeated, not the batch.
     fn handle_error(&mut self, error: &ConsumerError) -> impl Future<Output = OnError> + Send {
-        let decision = error.default_decision();
+        let decision = if error.is_final() { OnError::Stop } else { OnError::Reconnect };
         async move { decision }
     }
 }
@@ -118,7 +135,7 @@ pub trait BatchHandler: Send + 'static {
 pub enum OnError {
     /// Repeat the step that failed, after an increasing delay.
     Reconnect,
-    /// Stop the consumer.
+    /// Stop the consumer. Under a supervisor, it waits instead if a restart cannot help.
     Stop,
 }
 
@@ -153,11 +170,26 @@ pub enum ConsumerError {
 }
 
 impl ConsumerError {
-    fn default_decision(&self) -> OnError {
+    /// Whether neither a retry nor a restart can cure the error.
+    pub(super) fn is_final(&self) -> bool {
         match self {
-            Self::Read(error) if !error.is_retryable() => OnError::Stop,
-            Self::NoStoredOffset => OnError::Stop,
-            _ => OnError::Reconnect,
+            Self::Read(error) => !error.is_retryable(),
+            Self::NoStoredOffset => true,
+            Self::Handler(_) => false,
+            Self::Offsets(error) => error.is_end_of_system(),
+        }
+    }
+
+    pub(super) fn is_deletion(&self) -> bool {
+        matches!(self, Self::Read(ReadError::NotFound { .. } | ReadError::Deleted { .. }))
+    }
+
+    /// Whether a supervised consumer that exits with this error has nothing left to consume.
+    pub(super) fn ends_child(&self) -> bool {
+        match self {
+            Self::Read(ReadError::Request(RequestError::SystemEnded { .. })) => true,
+            Self::Offsets(error) => error.is_end_of_system(),
+            error => error.is_deletion(),
         }
     }
 }

@@ -9,13 +9,15 @@ use std::sync::Arc;
 pub use file::FileOffsets;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 pub use stream::StreamOffsets;
 
-use crate::StreamOffset;
 use crate::transport::BoxError;
+use crate::{AppendError, CreateError, ReadError, RequestError, StreamOffset};
 
 /// A store for the offset of one consumer.
+///
+/// An offset must live as long as the result that it describes. If that result is in memory, keep
+/// the offset [in the handler](crate::ConsumerBuilder::offsets_in_handler) instead.
 ///
 /// ```
 /// use futures::future::BoxFuture;
@@ -95,45 +97,14 @@ pub struct OffsetError {
     pub(super) source: BoxError,
 }
 
-/// Stores the offset in memory. It survives the restarts of a supervised consumer, but not those of
-/// the program.
-///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use streamkeeper_client::consumer::{MemoryOffsets, OffsetStore};
-///
-/// let offsets = MemoryOffsets::default();
-/// offsets.save("7".into()).await.unwrap();
-/// assert_eq!(offsets.load().await.unwrap(), Some("7".into()));
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Debug, Default)]
-pub struct MemoryOffsets(Mutex<Stored>);
+impl OffsetError {
+    /// Whether the store is a stream of an embedded system that has ended.
+    pub(super) fn is_end_of_system(&self) -> bool {
+        use RequestError::SystemEnded;
 
-#[derive(Debug, Default)]
-struct Stored {
-    offset: Option<StreamOffset>,
-    is_start: bool,
-}
-
-impl OffsetStore for MemoryOffsets {
-    fn load(&self) -> BoxFuture<'_, Result<Option<StreamOffset>, BoxError>> {
-        ready(Ok(self.0.lock().offset.clone())).boxed()
-    }
-
-    fn save(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
-        *self.0.lock() = Stored { offset: Some(offset), is_start: false };
-        ready(Ok(())).boxed()
-    }
-
-    fn save_start(&self, offset: StreamOffset) -> BoxFuture<'_, Result<(), BoxError>> {
-        *self.0.lock() = Stored { offset: Some(offset), is_start: true };
-        ready(Ok(())).boxed()
-    }
-
-    fn is_at_start(&self) -> BoxFuture<'_, Result<bool, BoxError>> {
-        ready(Ok(self.0.lock().is_start)).boxed()
+        let source = &self.source;
+        matches!(source.downcast_ref(), Some(AppendError::Request(SystemEnded { .. })))
+            || matches!(source.downcast_ref(), Some(CreateError::Request(SystemEnded { .. })))
+            || matches!(source.downcast_ref(), Some(ReadError::Request(SystemEnded { .. })))
     }
 }

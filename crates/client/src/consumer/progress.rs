@@ -4,6 +4,8 @@ use crate::{DataBatch, StreamOffset};
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
+    /// Whether the handler stores the offsets.
+    is_in_handler: bool,
     /// The offset of the next read; `None` until it is loaded.
     position: Option<StreamOffset>,
     /// Whether the offset store has yet to receive `position`.
@@ -11,6 +13,8 @@ pub(super) struct Progress {
     /// Whether a read has found the stream, so that `position` is no longer relative.
     has_found_stream: bool,
     origin: Origin,
+    /// The position at which a handler without an offset has begun.
+    start: Option<StreamOffset>,
     /// The end of the last handled batch.
     handled: Option<StreamOffset>,
     /// The last offset that the handler has returned.
@@ -33,6 +37,10 @@ pub(super) enum Origin {
 }
 
 impl Progress {
+    pub(super) fn new(is_in_handler: bool) -> Self {
+        Self { is_in_handler, ..Self::default() }
+    }
+
     pub(super) fn position(&self) -> Option<StreamOffset> {
         self.position.clone()
     }
@@ -63,15 +71,32 @@ impl Progress {
         self.has_asked_handler = false;
     }
 
-    /// Takes the handler's offset. An unchanged one is ignored, because a handler may always return
-    /// the offset with which it was created.
+    /// Takes the handler's offset. Beside an offset store, an unchanged one is ignored, because
+    /// such a handler may always return the offset with which it was created.
     pub(super) fn own_offset_is(&mut self, own: Option<StreamOffset>) {
         self.has_asked_handler = true;
-        if own.is_some() && own != self.own_offset {
+        if own.is_some() && (self.is_in_handler || own != self.own_offset) {
             self.position.clone_from(&own);
             self.own_offset = own;
             self.origin = Origin::Fixed;
+        } else if self.is_in_handler && self.own_offset.take().is_some() {
+            // The handler has rolled back all its batches.
+            self.position.clone_from(&self.start);
+            self.handled = None;
+            self.is_unsaved = true;
         }
+    }
+
+    /// Begins again at the offset that the handler has chosen in place of a lost one.
+    pub(super) fn replace_lost(&mut self, chosen: StreamOffset) {
+        *self = Self {
+            // A relative position is stored once a read has resolved it.
+            is_unsaved: !chosen.is_from_end(),
+            position: Some(chosen),
+            own_offset: self.own_offset.take().filter(|_| !self.is_in_handler),
+            has_asked_handler: true,
+            ..Self::new(self.is_in_handler)
+        };
     }
 
     /// Sets the position from the offset store or the builder.
@@ -97,11 +122,13 @@ impl Progress {
     pub(super) fn received(&mut self, batch: &DataBatch) {
         self.has_found_stream = true;
         if batch.data.is_empty() {
-            return self.move_to(batch.next_offset.clone());
-        }
-        if let Some(start) = batch.start_offset.as_ref().or(batch.earliest_offset.as_ref()) {
+            self.move_to(batch.next_offset.clone());
+        } else if let Some(start) = batch.start_offset.as_ref().or(batch.earliest_offset.as_ref()) {
             self.origin = Origin::ChosenStart;
             self.move_to(start.clone());
+        }
+        if self.handled.is_none() && self.own_offset.is_none() {
+            self.start.clone_from(&self.position);
         }
     }
 

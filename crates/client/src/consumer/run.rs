@@ -13,7 +13,8 @@ use tokio::time::sleep;
 
 use super::offsets::OffsetError;
 use super::progress::{Origin, Progress};
-use super::{BatchHandler, ConsumerError, ConsumerExit, OffsetStore, OnError};
+use super::state::{Status, StatusSender};
+use super::{BatchHandler, ConsumerError, ConsumerExit, ConsumerState, OffsetStore, OnError};
 use crate::retry::Backoff;
 use crate::transport::BoxError;
 use crate::{DataBatch, Live, ReadError, RetryPolicy, Stream, StreamOffset, hurry, task};
@@ -35,25 +36,32 @@ pub(super) struct Options {
     pub(super) backoff: RetryPolicy,
     pub(super) skip_ahead: bool,
     pub(super) waits_for_stream: bool,
+    /// Whether the consumer waits after an error that a restart would only repeat.
+    pub(super) is_supervised: bool,
 }
 
 /// Runs a consumer. A panic of the handler becomes its exit. Failures are logged, because nobody
 /// may be waiting for the exit.
-pub(super) async fn supervised<H: BatchHandler>(
+pub(super) async fn consume<H: BatchHandler>(
     options: Options,
     handler: H,
     stopping: watch::Receiver<bool>,
+    status: StatusSender,
 ) -> ConsumerExit {
     let mut run = Run {
         backoff: Backoff::new(options.backoff.clone()),
+        progress: Progress::new(options.offsets.is_none()),
         options,
         handler,
         stop: StopSignal(stopping),
-        progress: Progress::default(),
+        status,
     };
     let exit = task::catch(run.until_exit()).await.unwrap_or_else(ConsumerExit::Panicked);
     let stream = run.options.stream.url();
     match &exit {
+        ConsumerExit::Failed(error) if run.options.is_supervised && error.ends_child() => {
+            tracing::warn!(stream, %error, "consumer ends");
+        }
         ConsumerExit::Failed(error) => tracing::error!(stream, %error, "consumer failed"),
         ConsumerExit::Panicked(panic) => tracing::error!(stream, panic, "consumer panicked"),
         ConsumerExit::EndOfStream { .. } | ConsumerExit::Stopped { .. } => {}
@@ -68,6 +76,7 @@ struct Run<H> {
     /// Counts the errors since the last complete batch.
     backoff: Backoff,
     progress: Progress,
+    status: StatusSender,
 }
 
 /// The reason why a step did not complete.
@@ -93,24 +102,78 @@ impl<H: BatchHandler> Run<H> {
             if let ControlFlow::Break(exit) = self.recover(error).await {
                 return exit;
             }
+            // Also after a choice of the handler, because its offset may be lost too.
+            let pause = self.backoff.next_pause(&self.options.stream.client.0.random);
+            if self.stop.interrupts(sleep(pause)).await.is_err() {
+                return self.stopped().await;
+            }
         }
     }
 
-    /// Reports an error to the handler, and waits before the next attempt.
+    /// Reports an error to the handler, and decides whether another attempt follows.
     async fn recover(&mut self, error: ConsumerError) -> ControlFlow<ConsumerExit> {
+        let Err(error) = self.replace_lost_offset(error).await else {
+            return ControlFlow::Continue(());
+        };
         let is_last_save = self.stop.is_set() && self.progress.unsaved().is_some();
-        if self.handler.handle_error(&error).await == OnError::Stop || is_last_save {
+        let stops = self.handler.handle_error(&error).await == OnError::Stop;
+        let is_blocked = self.is_blocked_by(&error);
+        if (stops && !is_blocked) || is_last_save {
             return ControlFlow::Break(ConsumerExit::Failed(error));
         }
         if matches!(error, ConsumerError::Handler(_)) {
             self.progress.handler_failed();
         }
-        let pause = self.backoff.next_pause(&self.options.stream.client.0.random);
-        tracing::warn!(stream = self.options.stream.url(), %error, ?pause, "consumer tries again");
-        match self.stop.interrupts(sleep(pause)).await {
-            Ok(()) => ControlFlow::Continue(()),
-            Err(_) => ControlFlow::Break(self.stopped().await),
+        let stream = self.options.stream.url();
+        if is_blocked {
+            tracing::error!(stream, %error, "consumer is blocked, and waits");
+            self.publish(ConsumerState::Blocked(Arc::new(error)));
+        } else {
+            tracing::warn!(stream, %error, "consumer tries again");
+            self.publish(ConsumerState::Retrying(Arc::new(error)));
         }
+        ControlFlow::Continue(())
+    }
+
+    fn is_blocked_by(&self, error: &ConsumerError) -> bool {
+        let outlasts =
+            !error.ends_child() || (error.is_deletion() && self.options.waits_for_stream);
+        self.options.is_supervised && error.is_final() && outlasts
+    }
+
+    /// Lets the handler choose another offset if the current one is lost. Returns the error that
+    /// remains.
+    async fn replace_lost_offset(&mut self, error: ConsumerError) -> Result<(), ConsumerError> {
+        let ConsumerError::Read(lost) = &error else { return Err(error) };
+        let is_lost = matches!(
+            lost,
+            ReadError::Gone { .. } | ReadError::Replaced { .. } | ReadError::InvalidOffset { .. }
+        );
+        if !(is_lost || (error.is_deletion() && self.options.waits_for_stream)) {
+            return Err(error);
+        }
+        let chosen = self.handler.handle_lost_offset(lost).await.map_err(handler_error)?;
+        let Some(chosen) = chosen else { return Err(error) };
+        tracing::warn!(stream = self.options.stream.url(), %error, %chosen, "consumer begins again");
+        self.options.from = chosen.clone();
+        self.progress.replace_lost(chosen);
+        self.backoff.reset();
+        self.status.send_replace(Status::default());
+        Ok(())
+    }
+
+    fn publish(&self, state: ConsumerState) {
+        self.status.send_modify(|status| status.state = state);
+    }
+
+    /// Publishes that the position is stored. An error remains visible until its batch is handled.
+    fn mark_started(&self) {
+        self.status.send_modify(|status| {
+            if matches!(status.state, ConsumerState::Starting | ConsumerState::WaitingForStream) {
+                status.state = ConsumerState::Running;
+            }
+            status.has_started = true;
+        });
     }
 
     async fn stopped(&mut self) -> ConsumerExit {
@@ -141,6 +204,8 @@ impl<H: BatchHandler> Run<H> {
                 ReadError::NotFound { .. } if self.may_wait_for_stream() => {
                     self.progress.stream_is_missing();
                     self.save().await?;
+                    let state = ConsumerState::WaitingForStream;
+                    self.status.send_replace(Status { state, has_started: true });
                     let pause = creation_polls.next_pause(&self.options.stream.client.0.random);
                     self.stop.interrupts(sleep(pause)).await?;
                 }
@@ -198,7 +263,9 @@ impl<H: BatchHandler> Run<H> {
             let batch = batch?;
             self.progress.received(&batch);
             self.save().await?;
+            self.mark_started();
             self.handle(&batch).await?;
+            self.publish(ConsumerState::Running);
             position = batch.next_offset;
         }
         Ok(position)

@@ -116,6 +116,15 @@ pub enum RequestError {
         /// Whether the request may have been executed.
         outcome_unknown: bool,
     },
+    /// The system of streams behind `Client::embedded` has ended, and will not start again.
+    #[error("{context}: the embedded system has ended: {cause}")]
+    #[non_exhaustive]
+    SystemEnded {
+        /// The failed request.
+        context: RequestContext,
+        /// The reason, such as a shutdown.
+        cause: String,
+    },
     /// The response violates the protocol.
     #[error("{context}: the response violates the protocol: {reason}")]
     Protocol {
@@ -172,6 +181,7 @@ impl RequestError {
             Self::Protocol { .. } => true,
             Self::Unauthorized { context, .. }
             | Self::Forbidden { context, .. }
+            | Self::SystemEnded { context, .. }
             | Self::RateLimited { context, .. } => context.in_doubt,
             _ => false,
         }
@@ -216,7 +226,9 @@ impl RequestError {
             | Self::Server { context, outcome_unknown, .. } => {
                 (*context, *outcome_unknown) = (request, false);
             }
-            Self::RateLimited { context, .. } => *context = request,
+            Self::RateLimited { context, .. } | Self::SystemEnded { context, .. } => {
+                *context = request
+            }
             Self::Unauthorized { context, .. } | Self::Forbidden { context, .. } => {
                 context.in_doubt = false;
             }
@@ -233,6 +245,7 @@ impl RequestError {
             | Self::Server { outcome_unknown, .. } => *outcome_unknown |= doubt,
             Self::Unauthorized { context, .. }
             | Self::Forbidden { context, .. }
+            | Self::SystemEnded { context, .. }
             | Self::RateLimited { context, .. } => context.in_doubt |= doubt,
             _ => {}
         }

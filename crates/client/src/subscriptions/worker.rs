@@ -19,6 +19,8 @@ mod link;
 mod outputs;
 mod run;
 mod step;
+#[cfg(feature = "ractor")]
+mod supervised;
 mod wire;
 
 use std::num::NonZeroUsize;

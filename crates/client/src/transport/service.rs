@@ -8,10 +8,10 @@ use futures::{FutureExt, StreamExt};
 use http::HeaderValue;
 use http::header::HOST;
 use http_body_util::{BodyDataStream, Full};
-use streamkeeper_protocol::Trusted;
+use streamkeeper_protocol::{SystemEnded, Trusted};
 use tower::ServiceExt;
 
-use super::{BoxError, Transport, TransportBody, TransportError, chain};
+use super::{BoxError, Kind, Transport, TransportBody, TransportError, chain};
 
 /// A [`Transport`] over a tower service, such as the router of an embedded server.
 ///
@@ -81,6 +81,12 @@ where
         async move {
             let Ok(response) = service.oneshot(request.map(Full::new)).await;
             let (head, body) = response.into_parts();
+            if let Some(SystemEnded(cause)) = head.extensions.get() {
+                return Err(TransportError {
+                    kind: Kind::Ended,
+                    ..TransportError::not_sent(cause)
+                });
+            }
             let body = BodyDataStream::new(body).map(|chunk| {
                 chunk.map_err(|error| TransportError::interrupted(chain(error.into().as_ref())))
             });

@@ -229,8 +229,8 @@ impl WriterBuilder {
     /// [`WriterError::SupervisorEnded`] once all clones of the child spec are dropped.
     ///
     /// If the server refuses a batch, the writer fails as usual. Its child then ends with
-    /// `ExitReason::Failed`, and is not restarted, because that would not help. After a failure
-    /// that you can [resume](Writer::resume), the child ends only when it is asked to.
+    /// `ExitReason::Failed`, and no policy restarts it, because that would not help. After a
+    /// failure that you can [resume](Writer::resume), the child ends only when it is asked to.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -238,14 +238,13 @@ impl WriterBuilder {
     /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
     /// # let client =
     /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
-    /// use std::{sync::Arc, time::Duration};
-    /// use streamkeeper_client::supervisor::{NoObserver, Supervisor, SupervisorFlags};
+    /// use std::time::Duration;
+    /// use streamkeeper_client::supervisor::Supervisor;
     ///
     /// let events = client.stream("events");
     /// events.create().content_type("text/plain").await?;
     /// let (child, writer) = events.writer("importer").child_spec("writer")?;
-    /// let flags = SupervisorFlags::default();
-    /// let supervisor = Supervisor::start(flags, vec![child], Arc::new(NoObserver), None).await?;
+    /// let supervisor = Supervisor::start_children([child]).await?;
     ///
     /// writer.append("one").await?;
     /// supervisor.kill_child("writer").await;

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use streamkeeper_client::consumer::{
-    ConsumerError, ConsumerExit, FileOffsets, MemoryOffsets, OffsetStore, StreamOffsets,
-    WithoutOffsets,
+    ConsumerError, ConsumerExit, FileOffsets, OffsetStore, StreamOffsets, WithoutOffsets,
 };
 use streamkeeper_client::{
     BatchHandler, Consumer, ConsumerBuilder, DataBatch, ReadError, Stream, StreamOffset,
 };
 use streamkeeper_testkit::{eventually, spawn, within};
 
-use crate::kit::Bench;
+use crate::kit::{Bench, TestOffsets};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Start {
@@ -99,7 +98,7 @@ async fn after_a_trim(bench: &Bench, directory: &Path, name: &str, case: Case) -
         Start::Fixed => earliest,
     };
     let store: Arc<dyn OffsetStore> = match case.store {
-        Store::Memory => Arc::new(MemoryOffsets::default()),
+        Store::Memory => Arc::new(TestOffsets::default()),
         Store::File => Arc::new(FileOffsets::new(directory.join(name))),
         Store::Stream => Arc::new(StreamOffsets::new(bench.direct.stream(&format!("of/{name}")))),
     };

@@ -7,8 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use streamkeeper_client::consumer::{
-    ConsumerError, ConsumerExit, FileOffsets, MemoryOffsets, OffsetStore, StreamOffsets,
-    WithoutOffsets,
+    ConsumerError, ConsumerExit, FileOffsets, OffsetStore, StreamOffsets, WithoutOffsets,
 };
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{
@@ -17,7 +16,7 @@ use streamkeeper_client::{
 use streamkeeper_testkit::Log;
 use tokio::sync::Notify;
 
-use crate::kit::{Bench, Fault};
+use crate::kit::{Bench, Fault, TestOffsets};
 
 /// Collects text. Fails or panics on certain words.
 #[derive(Default)]
@@ -61,7 +60,7 @@ fn consumer(stream: Stream) -> ConsumerBuilder<WithoutOffsets> {
 }
 
 fn in_memory(stream: Stream) -> ConsumerBuilder {
-    consumer(stream).offsets(MemoryOffsets::default())
+    consumer(stream).offsets(TestOffsets::default())
 }
 
 #[tokio::test]

@@ -22,6 +22,8 @@ mod redirecting;
 mod replacing;
 mod resuming;
 mod retrying;
+#[cfg(all(feature = "ractor", feature = "tower"))]
+mod supervised_readers;
 #[cfg(feature = "ractor")]
 mod supervising;
 mod temporary;

@@ -8,16 +8,16 @@ use std::time::Duration;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 use streamkeeper_client::consumer::{
-    ConsumerError, ConsumerExit, FileOffsets, MemoryOffsets, OffsetStore, WithoutOffsets,
+    ConsumerError, ConsumerExit, FileOffsets, OffsetStore, WithoutOffsets,
 };
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{
     BatchHandler, Consumer, ConsumerBuilder, DataBatch, Live, ReadError, Stream, StreamOffset,
 };
 use streamkeeper_testkit::{Log, eventually, within};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
-use crate::kit::Bench;
+use crate::kit::{Bench, TestOffsets};
 
 /// Sends each number to the test.
 struct Forward {
@@ -74,13 +74,13 @@ async fn a_consumer_that_waited_from_now_handles_the_whole_stream_after_a_restar
 }
 
 #[tokio::test]
-async fn a_handler_that_always_returns_its_first_offset_is_not_sent_back_to_it() {
+async fn beside_a_store_a_handler_that_always_returns_its_first_offset_is_not_sent_back_to_it() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "application/json").await;
     let own_offset = stream.append("0").await.unwrap().next_offset;
     stream.append("1").await.unwrap();
     let (handler, mut numbers) = forward();
-    let running = consumer(&stream).offsets_in_handler().start(Forward {
+    let running = consumer(&stream).offsets(TestOffsets::default()).start(Forward {
         own_offset,
         fails_once_at: Some(2),
         ..handler
@@ -98,7 +98,7 @@ async fn an_invalid_message_is_reported_and_holds_the_consumer_until_it_is_erase
     let stream = bench.stream("a", "application/json").await;
     stream.append("[1,\"two\",3]").close().await.unwrap();
     let (handler, mut numbers) = forward();
-    let running = consumer(&stream).offsets(MemoryOffsets::default()).start(handler);
+    let running = consumer(&stream).offsets(TestOffsets::default()).start(handler);
     let reports = || log.messages().iter().filter(|line| line.contains("tries again")).count();
     eventually("two reports", async || reports() >= 2).await;
     assert!(numbers.is_empty());
@@ -113,6 +113,7 @@ async fn an_invalid_message_is_reported_and_holds_the_consumer_until_it_is_erase
 struct Sum {
     stored: Arc<Mutex<(u32, Option<StreamOffset>)>>,
     loses_a_reply: Arc<AtomicBool>,
+    is_up_to_date: Arc<Notify>,
 }
 
 impl BatchHandler for Sum {
@@ -135,14 +136,68 @@ async fn a_commit_whose_reply_is_lost_counts_once() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "application/json").await;
     stream.append("[10,\"skipped\",20]").close().await.unwrap();
-    let builders = [
-        consumer(&stream).offsets_in_handler(),
-        consumer(&stream).offsets(MemoryOffsets::default()),
-    ];
+    let builders =
+        [consumer(&stream).offsets_in_handler(), consumer(&stream).offsets(TestOffsets::default())];
     for builder in builders {
         let sum = Sum { loses_a_reply: Arc::new(true.into()), ..Sum::default() };
         assert_matches!(builder.run(sum.clone()).await, ConsumerExit::EndOfStream { .. });
         assert_eq!(sum.stored.lock().0, 30);
+    }
+}
+
+/// Commits two batches together. Its first commit fails, and loses the pending batch.
+#[derive(Default)]
+struct Pairs {
+    committed: Sum,
+    pending: Option<(u32, StreamOffset)>,
+    has_failed: bool,
+}
+
+impl BatchHandler for Pairs {
+    type Error = BoxError;
+
+    async fn stored_offset(&mut self) -> Result<Option<StreamOffset>, BoxError> {
+        let pending = self.pending.as_ref().map(|(_, offset)| offset.clone());
+        Ok(pending.or_else(|| self.committed.stored.lock().1.clone()))
+    }
+
+    async fn handle_batch(&mut self, batch: &DataBatch) -> Result<(), BoxError> {
+        let added: u32 = batch.items::<u32>()?.iter().sum();
+        let pending = self.pending.take();
+        if pending.is_none() && !batch.closed {
+            self.pending = Some((added, batch.next_offset.clone()));
+            return Ok(());
+        }
+        if !std::mem::replace(&mut self.has_failed, true) {
+            return Err("rolled back".into());
+        }
+        let mut stored = self.committed.stored.lock();
+        stored.0 += added + pending.map_or(0, |(sum, _)| sum);
+        stored.1 = Some(batch.next_offset.clone());
+        Ok(())
+    }
+
+    async fn handle_up_to_date(&mut self, _: &StreamOffset) -> Result<(), BoxError> {
+        self.committed.is_up_to_date.notify_one();
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_handler_that_rolls_back_receives_its_batches_again() {
+    let bench = Bench::start().await;
+    for (name, has_offset) in [("new", false), ("continued", true)] {
+        let stream = bench.stream(name, "application/json").await;
+        let sum = Sum::default();
+        let start = stream.head().await.unwrap().next_offset;
+        sum.stored.lock().1 = has_offset.then_some(start);
+        stream.append("20").await.unwrap();
+        let handler = Pairs { committed: sum.clone(), ..Pairs::default() };
+        let running = consumer(&stream).offsets_in_handler().start(handler);
+        sum.is_up_to_date.notified().await;
+        stream.append("40").close().await.unwrap();
+        assert_matches!(running.join().await, ConsumerExit::EndOfStream { .. });
+        assert_eq!(sum.stored.lock().0, 60, "{name}");
     }
 }
 

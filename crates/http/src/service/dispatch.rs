@@ -7,15 +7,15 @@
 use std::sync::Arc;
 
 use axum::extract::OriginalUri;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::FutureExt;
 use http::Method;
 use http::request::Parts;
 use http_body::Body;
 use http_body_util::BodyExt;
-use streamkeeper::StreamName;
-use streamkeeper_protocol::Trusted;
+use streamkeeper::{StreamName, Unavailable};
+use streamkeeper_protocol::{SystemEnded, Trusted};
 
 use super::mount::{self, Mount};
 use super::route::route;
@@ -46,7 +46,10 @@ impl StreamService {
         B: Body<Data = Bytes, Error: ToString + Send> + Send + Unpin + 'static,
     {
         if let Some(trusted) = self.api.trusted.as_ref().filter(|_| is_trusted(&request)) {
-            return serve(trusted.clone(), 0, request);
+            return match trusted.keeper.cause_of_end() {
+                None => serve(trusted.clone(), 0, request),
+                Some(cause) => ResponseFuture::later(system_ended(cause)),
+            };
         }
         let length = match &self.mount {
             Mount::Nested => Some(unnest(&mut request)),
@@ -64,6 +67,13 @@ impl StreamService {
 fn is_trusted<B>(request: &http::Request<B>) -> bool {
     let extensions = request.extensions();
     extensions.get::<Trusted>().is_some() && extensions.get::<OriginalUri>().is_none()
+}
+
+/// A remote client retries, because its server may start again. An embedded one must not.
+async fn system_ended(cause: String) -> Response {
+    let mut response = Problem::from(Unavailable::Stopped).into_response();
+    response.extensions_mut().insert(SystemEnded(cause));
+    response
 }
 
 /// Restores the full URL of a nested request. Returns the length of the mount path.

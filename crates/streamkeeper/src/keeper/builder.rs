@@ -186,7 +186,7 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Sets the restart policy, with its intensity and period, of the streams with a [`Prefix`].
+    /// Sets the restart policy of the streams with a [`Prefix`].
     /// The longest prefix wins; a second call with the same prefix replaces the policy.
     ///
     /// ```
@@ -194,12 +194,15 @@ impl<S> Builder<S> {
     /// # async fn main() -> Result<(), streamkeeper::StartError> {
     /// use std::time::Duration;
     /// use streamkeeper::Streamkeeper;
-    /// use streamkeeper::supervisor::StandardPolicy;
+    /// use streamkeeper::supervisor::{Incident, StandardPolicy, Verdict};
     ///
-    /// let tolerant = StandardPolicy::transient().intensity(100, Duration::from_secs(60));
+    /// const MINUTE: Duration = Duration::from_secs(60);
     /// let keeper = Streamkeeper::builder()
     ///     .memory()
-    ///     .policy_for("orders/", tolerant)
+    ///     .policy_for("orders/", |incident: &Incident| match incident.restarts_within(MINUTE) {
+    ///         0..3 => Verdict::Restart { after: Duration::from_millis(20) },
+    ///         _ => Verdict::Quarantine,
+    ///     })
     ///     .policy_for("scratch/", StandardPolicy::temporary())
     ///     .start()
     ///     .await?;
@@ -335,19 +338,18 @@ impl<S> Builder<S> {
     /// succeed.
     ///
     /// The child's policy and the supervisor's intensity each allow 5 restarts in 60 s by default,
-    /// and the supervisor ends when either is exceeded. To allow more, raise both: set the field
-    /// `policy` of the spec, and `SupervisorFlags::intensity`.
+    /// and the supervisor ends when either is exceeded. To allow more, raise both: call
+    /// `policy` on the spec, and set `SupervisorFlags::intensity`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use std::{sync::Arc, time::Duration};
+    /// use std::time::Duration;
     /// use streamkeeper::prelude::*;
-    /// use streamkeeper::supervisor::{NoObserver, Supervisor, SupervisorFlags};
+    /// use streamkeeper::supervisor::Supervisor;
     ///
     /// let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
-    /// let flags = SupervisorFlags::default();
-    /// let supervisor = Supervisor::start(flags, vec![streams], Arc::new(NoObserver), None).await?;
+    /// let supervisor = Supervisor::start_children([streams]).await?;
     /// keeper.create("chat/1", CreateRequest::text()).await?;
     /// supervisor.shutdown(Duration::from_secs(10)).await;
     /// # Ok(())

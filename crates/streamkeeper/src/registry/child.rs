@@ -3,15 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock};
-use streamkeeper_protocol::StreamName;
+use parking_lot::Mutex;
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::{
-    ChildRef, ChildSpec, ChildStartError, Incident, Intensity, Parent, RestartPolicy, Verdict,
+    ChildRef, ChildSpec, ChildStartError, Incident, Parent, RestartPolicy, Verdict,
 };
 
-use super::Policies;
 use super::claim::Claim;
 use crate::runtime::SupervisionEvent;
 use crate::stream::{self, Host, Message, Start};
@@ -19,7 +17,7 @@ use crate::stream::{self, Host, Message, Start};
 /// Creates the child spec. The first start uses the state that was loaded to check that the stream
 /// exists. Each restart loads it again.
 pub(super) fn spec(claim: Arc<Claim>, loaded: Option<StreamState>) -> ChildSpec {
-    let policy = StreamPolicy::of(&claim);
+    let policy = StreamPolicy(claim.clone());
     // Boxed, because the closure keeps this space as long as the stream is active.
     let first = Mutex::new(Some(Box::new(loaded)));
     ChildSpec::with_parent(claim.key.to_string(), policy, move |supervisor| {
@@ -34,7 +32,8 @@ pub(super) fn spec(claim: Arc<Claim>, loaded: Option<StreamState>) -> ChildSpec 
     })
 }
 
-/// Starts the successor of a crashed actor. It stays active for the period of its policy.
+/// Starts the successor of a crashed actor. It stays active for as long as its policy counts the
+/// restart, because a dormant stream has no history.
 async fn restart(claim: &Arc<Claim>, supervisor: &Parent) -> Result<ChildRef, ChildStartError> {
     let _turn = claim.turn.lock().await;
     if !claim.registry.slots.contains(&claim.key) {
@@ -42,7 +41,7 @@ async fn restart(claim: &Arc<Claim>, supervisor: &Parent) -> Result<ChildRef, Ch
         return Err(ChildStartError::Ignored);
     }
     let state = load_again(claim).await?;
-    launch(claim, state, claim.registry.restart_period(&claim.key.name), supervisor)
+    launch(claim, state, claim.registry.slots.restart_period(&claim.key), supervisor)
 }
 
 /// Loads a stream whose actor has crashed. Waits during a storage outage, which does not count as a
@@ -100,27 +99,17 @@ fn launch(
 
 /// The stream's present policy for abnormal exits. After a normal exit the stream is gone, so it is
 /// never restarted.
-struct StreamPolicy {
-    policies: Arc<RwLock<Policies>>,
-    name: StreamName,
-}
-
-impl StreamPolicy {
-    fn of(claim: &Claim) -> Self {
-        Self { policies: claim.registry.policies.clone(), name: claim.key.name.clone() }
-    }
-
-    fn present(&self) -> Arc<dyn RestartPolicy> {
-        self.policies.read().of(&self.name)
-    }
-}
+struct StreamPolicy(Arc<Claim>);
 
 impl RestartPolicy for StreamPolicy {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        if incident.exit.is_abnormal() { self.present().decide(incident) } else { Verdict::Stop }
-    }
-
-    fn intensity(&self) -> Intensity {
-        self.present().intensity()
+        if !incident.exit.is_abnormal() {
+            return Verdict::Stop;
+        }
+        let Claim { registry, key, .. } = &*self.0;
+        let policy = registry.policies.read().of(&key.name);
+        let verdict = policy.decide(incident);
+        registry.slots.set_restart_period(key, incident.longest_period());
+        verdict
     }
 }

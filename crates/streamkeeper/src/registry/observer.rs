@@ -50,8 +50,7 @@ impl Registry {
                 }
             }
             ChildEvent::Quarantined { reason, .. } => {
-                let period = self.restart_period(&name);
-                let earlier = self.slots.quarantined(key, &reason.to_string(), period);
+                let earlier = self.slots.quarantined(key, &reason.to_string());
                 self.release_later(key.clone(), earlier);
                 let event = SupervisionEvent::Quarantined { name, reason: reason.clone() };
                 self.decided(key, CrashVerdict::Quarantine, event);

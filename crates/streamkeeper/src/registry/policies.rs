@@ -98,12 +98,6 @@ impl Registry {
         }
     }
 
-    /// The period in which the policy of a stream counts its restarts.
-    pub(super) fn restart_period(&self, name: &StreamName) -> Duration {
-        let policy = self.policies.read().of(name);
-        Intensity::of(&*policy).period
-    }
-
     /// The length of a stream's first quarantine; zero if it lasts until it is lifted.
     pub(super) fn quarantine_time(&self, name: &StreamName) -> Duration {
         self.policies.read().quarantine_time(name).unwrap_or(self.runtime.config.quarantine_time)
@@ -121,7 +115,8 @@ mod tests {
     use super::*;
 
     fn restarts(policies: &Policies, name: &str) -> u32 {
-        policies.of(&StreamName::new(name).unwrap()).intensity().max_restarts
+        let description = policies.of(&StreamName::new(name).unwrap()).describe();
+        description.split(' ').next().unwrap().parse().unwrap()
     }
 
     #[test]
@@ -139,7 +134,7 @@ mod tests {
     #[test]
     fn the_empty_prefix_is_everybodys() {
         let mut policies = Policies::default();
-        policies.set("", StandardPolicy::temporary().intensity(7, Duration::from_secs(1)));
+        policies.set("", StandardPolicy::transient().intensity(7, Duration::from_secs(1)));
         assert_eq!(restarts(&policies, "x"), 7);
     }
 }

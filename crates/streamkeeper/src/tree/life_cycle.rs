@@ -77,6 +77,11 @@ impl LifeCycle {
         self.top.read().as_ref().map(|(_, began)| *began)
     }
 
+    /// Returns the reason of the system's end, once it has released its storage.
+    pub(crate) fn reason_of_end(&self) -> Option<ExitReason> {
+        self.end.borrow().as_ref().map(|end| end.reason.clone())
+    }
+
     /// Waits until the system has ended for good and has released its storage. Cancel safe.
     pub(crate) async fn ended(&self) -> End {
         when_set(&self.end).await

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use streamkeeper::server::RunningServer;
-use streamkeeper::supervisor::{
-    Backoff, Incident, Intensity, RestartPolicy, StandardPolicy, Verdict,
-};
-use streamkeeper::{AppendError, StreamName, Streamkeeper, Unavailable};
+use streamkeeper::supervisor::{Backoff, Incident, RestartPolicy, StandardPolicy, Verdict};
+use streamkeeper::{AppendError, StreamName, Streamkeeper, SystemConfig, Unavailable};
 
 use crate::kit::*;
 
@@ -75,16 +73,12 @@ async fn a_quarantine_is_listed_with_its_reason_until_it_is_lifted() {
     keeper.append(name("bad/1"), message("x")).await.unwrap();
 }
 
-/// Returns a verdict, or panics in both methods.
+/// Returns a verdict, or panics.
 struct Fixed(Option<Verdict>);
 
 impl RestartPolicy for Fixed {
     fn decide(&self, _: &Incident<'_>) -> Verdict {
         self.0.expect("no verdict")
-    }
-
-    fn intensity(&self) -> Intensity {
-        self.0.map(|_| Intensity::default()).expect("no intensity")
     }
 }
 
@@ -135,4 +129,39 @@ async fn a_quarantine_also_ends_after_live_reads_have_ended() {
     RunningServer::new(&keeper).finish();
     tokio::time::sleep(2 * MINUTE).await;
     keeper.append("s", message("x")).await.unwrap();
+}
+
+/// Kills a stream after each of these pauses. Returns whether it is then quarantined.
+async fn is_quarantined_after(policy: impl RestartPolicy, pauses: &[Duration]) -> bool {
+    let config = SystemConfig::default().dormant_after(Duration::from_secs(10));
+    let builder = Streamkeeper::builder().memory().config(config).policy(policy);
+    let keeper = builder.start().await.unwrap();
+    keeper.create("s", stream()).await.unwrap();
+    for pause in pauses {
+        tokio::time::sleep(*pause).await;
+        keeper.append("s", message("x")).await.unwrap();
+        kill(&keeper).await;
+    }
+    !keeper.quarantined().is_empty()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_delegates_counts_in_the_period_of_the_inner_one() {
+    let second = Duration::from_secs(1);
+    for (pause, is_quarantined) in [(second * 3 / 2, false), (second / 10, true)] {
+        let inner: Box<dyn RestartPolicy> =
+            Box::new(StandardPolicy::transient().intensity(2, second));
+        let outer = move |incident: &Incident<'_>| inner.decide(incident);
+        assert_eq!(is_quarantined_after(outer, &[pause; 3]).await, is_quarantined);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_stream_keeps_its_restarts_for_the_period_that_its_policy_asks_about() {
+    let policy = |incident: &Incident<'_>| match incident.restarts_within(60 * MINUTE) {
+        0..2 => Verdict::Restart { after: Duration::ZERO },
+        _ => Verdict::Quarantine,
+    };
+    assert!(is_quarantined_after(policy, &[20 * MINUTE; 3]).await);
+    assert!(!is_quarantined_after(policy, &[40 * MINUTE; 3]).await);
 }

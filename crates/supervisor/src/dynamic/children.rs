@@ -100,7 +100,7 @@ impl<K: Key> Children<K> {
         if let Some(error) = refusal {
             return Purpose::Start(reply).answer(Err(error));
         }
-        let history = History::new(&*spec.policy);
+        let history = History::default();
         let child = Child { spec, generation: 0, phase: Phase::Restarting, history };
         self.by_key.insert(key.clone(), Box::new(child));
         self.launch(&key, Purpose::Start(reply));

@@ -41,7 +41,7 @@ pub(super) enum Due {
 
 impl Slot {
     pub(super) fn new(spec: ChildSpec) -> Self {
-        let history = History::new(&*spec.policy);
+        let history = History::default();
         Self { spec, phase: Phase::Down, generation: 0, due: None, busy: false, history }
     }
 

@@ -55,6 +55,8 @@ struct TaskCell {
     ended: AtomicBool,
     /// See [`TaskRef::fit_restart_delays`].
     fits_delays: AtomicBool,
+    /// See [`TaskRef::finish_for_good`].
+    is_final: AtomicBool,
     end: Notify,
     abort: OnceLock<AbortHandle>,
 }
@@ -71,6 +73,7 @@ impl TaskRef {
             killed: AtomicBool::new(false),
             ended: AtomicBool::new(false),
             fits_delays: AtomicBool::new(false),
+            is_final: AtomicBool::new(false),
             end: Notify::new(),
             abort: OnceLock::new(),
         }))
@@ -86,6 +89,17 @@ impl TaskRef {
 
     pub(crate) fn fits_restart_delays(&self) -> bool {
         self.0.fits_delays.load(Ordering::Relaxed)
+    }
+
+    /// Makes the supervisor remove this child at its exit without asking its policy, which the
+    /// application may have replaced. For an end that a restart would only repeat.
+    #[doc(hidden)]
+    pub fn finish_for_good(&self) {
+        self.0.is_final.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_finished_for_good(&self) -> bool {
+        self.0.is_final.load(Ordering::Acquire)
     }
 
     /// Spawns the task. `report` is called exactly once, after `work` was dropped: with its output,

@@ -101,10 +101,6 @@ impl RestartPolicy for Reckless {
     fn decide(&self, _: &Incident<'_>) -> Verdict {
         panic!("no idea")
     }
-
-    fn intensity(&self) -> streamkeeper_supervisor::Intensity {
-        panic!("no idea either")
-    }
 }
 
 #[tokio::test(start_paused = true)]

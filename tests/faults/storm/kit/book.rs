@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use streamkeeper::supervisor::{
-    Backoff, Incident, Intensity, RestartPolicy, StandardPolicy, Verdict,
-};
+use streamkeeper::supervisor::{Backoff, Incident, RestartPolicy, StandardPolicy, Verdict};
 
 use super::{Fate, INJECTED};
 
@@ -45,14 +43,10 @@ impl RestartPolicy for Book {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
         let fate = Fate::of_text(incident.child);
         let verdict = (fate != Fate::Cursed).then(|| self.policy(fate).decide(incident));
-        let restarts = incident.restarts_in_period;
+        let restarts = incident.restarts_within(self.period);
         let line = Line { exit: incident.exit.kind(), restarts, verdict };
         self.lines.lock().entry(incident.child.to_owned()).or_default().push(line);
         verdict.unwrap_or_else(|| panic!("{INJECTED}: the policy panics"))
-    }
-
-    fn intensity(&self) -> Intensity {
-        Intensity::new(1_000_000, self.period)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::serve::ListenerExt;
 use streamkeeper::storage::Storage;
-use streamkeeper::supervisor::{Incident, Intensity, RestartPolicy, StandardPolicy, Verdict};
+use streamkeeper::supervisor::{Incident, RestartPolicy, StandardPolicy, Verdict};
 use streamkeeper::{CreateRequest, StreamName, Streamkeeper, SystemConfig};
 use streamkeeper_http::{HttpConfig, StreamService};
 use streamkeeper_testkit::stream::MOUNT;
@@ -36,18 +36,15 @@ struct AnyVerdict;
 
 impl RestartPolicy for AnyVerdict {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
+        // A short period lets restarted streams become dormant.
+        let standard = StandardPolicy::transient().intensity(RESTARTS, Duration::from_millis(5));
+        let with_default_delays = standard.decide(incident);
         match incident.chance {
             ..0.03 => Verdict::Escalate,
             ..0.2 => Verdict::Stop,
             ..0.4 => Verdict::Restart { after: Duration::from_millis(3) },
-            // With the default delays.
-            _ => StandardPolicy::transient().intensity(RESTARTS, MINUTE).decide(incident),
+            _ => with_default_delays,
         }
-    }
-
-    /// A short period lets restarted streams become dormant.
-    fn intensity(&self) -> Intensity {
-        Intensity::new(1, Duration::from_millis(5))
     }
 }
 

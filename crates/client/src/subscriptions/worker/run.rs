@@ -26,7 +26,7 @@ use crate::{DataBatch, RetryPolicy, StreamOffset};
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// Maximum time that a stopped worker spends on returning its holds.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The least time between two reports of failed requests.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

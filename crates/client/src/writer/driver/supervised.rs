@@ -8,10 +8,7 @@
 
 use std::sync::Arc;
 
-use streamkeeper_supervisor::{
-    ChildFailure, ChildSpec, ExitReason, FittedDelays, Incident, Intensity, RestartPolicy,
-    StandardPolicy, TaskContext, Verdict,
-};
+use streamkeeper_supervisor::{ChildFailure, ChildSpec, FittedDelays, StandardPolicy, TaskContext};
 use tokio::sync::Semaphore;
 
 use super::{Options, Shared, new_shared, task};
@@ -30,33 +27,19 @@ impl Drop for Child {
     }
 }
 
-/// Restarts a child after a crash, but not after the failure of its writer.
-struct OnlyCrashes(StandardPolicy);
-
-impl RestartPolicy for OnlyCrashes {
-    fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        match incident.exit {
-            ExitReason::Failed(_) => Verdict::Stop,
-            _ => self.0.decide(incident),
-        }
-    }
-
-    fn intensity(&self) -> Intensity {
-        RestartPolicy::intensity(&self.0)
-    }
-
-    fn describe(&self) -> String {
-        format!("{}, unless the writer has failed", self.0.describe())
-    }
-}
-
 pub(in crate::writer) fn child_spec(id: String, options: Options) -> (ChildSpec, Writer) {
     let shared = new_shared(options);
     let child = Arc::new(Child { shared: shared.clone(), turn: Semaphore::new(1) });
-    let policy = FittedDelays::new(OnlyCrashes(StandardPolicy::transient()));
+    let policy = FittedDelays::new(StandardPolicy::transient());
     let spec = ChildSpec::task(id, policy, move |context| {
         let child = child.clone();
-        async move { child.run(&context).await.map_err(ChildFailure::new) }
+        async move {
+            let result = child.run(&context).await;
+            if child.shared.core.lock().is_abandoned {
+                context.task().finish_for_good();
+            }
+            result.map_err(ChildFailure::new)
+        }
     });
     (spec, Writer::new(shared))
 }

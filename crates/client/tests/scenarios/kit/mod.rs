@@ -1,5 +1,6 @@
 //! A server in this process, behind a proxy that injects faults.
 
+mod offsets;
 mod proxy;
 pub(crate) mod queue;
 
@@ -8,6 +9,7 @@ use std::time::Duration;
 use streamkeeper_client::{Client, RetryPolicy, Stream};
 use streamkeeper_testkit_http::{InProcess, Setup};
 
+pub(crate) use offsets::TestOffsets;
 pub(crate) use proxy::{Fault, Proxy};
 
 /// A server, a proxy, and a client that uses the proxy.

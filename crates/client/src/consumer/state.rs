@@ -1,0 +1,80 @@
+//! The state of a consumer, as the application sees it.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::ConsumerError;
+
+/// What a consumer is doing. See [`ConsumerMonitor`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub enum ConsumerState {
+    /// It has not read its stream yet.
+    #[default]
+    Starting,
+    /// It handles batches, or waits for the next one.
+    Running,
+    /// Its stream [does not exist yet](super::ConsumerBuilder::wait_for_stream).
+    WaitingForStream,
+    /// A step has failed, and is repeated after a delay.
+    Retrying(Arc<ConsumerError>),
+    /// It has met an error that no restart can cure: for example, its stream was replaced, or
+    /// trimmed past its offset. It keeps checking whether it can continue.
+    Blocked(Arc<ConsumerError>),
+    /// It has crashed or was stopped, and its supervisor may start it again.
+    Down,
+    /// It will not run again.
+    Ended,
+}
+
+/// The sender of a consumer's status.
+pub(super) type StatusSender = watch::Sender<Status>;
+
+#[derive(Debug, Default)]
+pub(super) struct Status {
+    pub(super) state: ConsumerState,
+    /// Whether the latest start has fixed its position.
+    pub(super) has_started: bool,
+}
+
+/// A view of the consumer of a `Consumer::child_spec`. It remains valid across restarts. Cheap to
+/// clone, and dropping it stops nothing.
+#[derive(Debug, Clone)]
+pub struct ConsumerMonitor(watch::Receiver<Status>);
+
+impl ConsumerMonitor {
+    pub(super) fn new() -> (StatusSender, Self) {
+        let (sender, status) = watch::channel(Status::default());
+        (sender, Self(status))
+    }
+
+    /// Returns the current state.
+    pub fn state(&self) -> ConsumerState {
+        let has_sender = self.0.has_changed().is_ok();
+        if has_sender { self.0.borrow().state.clone() } else { ConsumerState::Ended }
+    }
+
+    /// Waits for a state that `is_wanted` accepts, or for [`Ended`](ConsumerState::Ended), and
+    /// returns it. It can miss a state that lasts only briefly. Cancellation safe.
+    pub async fn wait_for(
+        &self,
+        mut is_wanted: impl FnMut(&ConsumerState) -> bool,
+    ) -> ConsumerState {
+        let mut status = self.0.clone();
+        let found = status.wait_for(|Status { state, .. }| {
+            is_wanted(state) || matches!(state, ConsumerState::Ended)
+        });
+        found.await.map_or(ConsumerState::Ended, |status| status.state.clone())
+    }
+
+    /// Like [`Consumer::started`](super::Consumer::started). It also returns `false` if the
+    /// consumer is [blocked](ConsumerState::Blocked) first.
+    pub async fn started(&self) -> bool {
+        let mut status = self.0.clone();
+        let decided = status.wait_for(|Status { state, has_started }| {
+            *has_started || matches!(state, ConsumerState::Blocked(_) | ConsumerState::Ended)
+        });
+        decided.await.is_ok_and(|status| status.has_started)
+    }
+}
