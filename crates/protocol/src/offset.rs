@@ -24,9 +24,9 @@ pub(crate) const MAX_EPOCH: u64 = (1 << 53) - 1;
 
 /// The first half of an offset, with its origin, which tokens do not contain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Epoch(u64);
+pub(crate) struct OffsetEpoch(u64);
 
-impl Epoch {
+impl OffsetEpoch {
     /// The bit of an epoch that a run has begun.
     const OF_RUN: u64 = 1 << 63;
     /// Stands for any epoch. No token parses to it.
@@ -58,7 +58,7 @@ impl Epoch {
 /// Comparison only considers positions. Use [`names`](Self::names) to check the incarnation.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Offset {
-    epoch: Epoch,
+    epoch: OffsetEpoch,
     position: u64,
 }
 
@@ -76,16 +76,17 @@ impl Offset {
     /// The offset of a position in bytes, in any incarnation. Its token has no epoch, so a server
     /// accepts that only for position zero.
     pub const fn new(position: u64) -> Self {
-        Self { epoch: Epoch::ANY, position }
+        Self { epoch: OffsetEpoch::ANY, position }
     }
 
-    pub(crate) const fn in_epoch(epoch: Epoch, position: u64) -> Self {
+    pub(crate) const fn in_epoch(epoch: OffsetEpoch, position: u64) -> Self {
         Self { epoch, position }
     }
 
     /// The number of the epoch; `None` if the offset is valid in any. The token of only zeros is.
     pub(crate) const fn epoch(self) -> Option<u64> {
-        let is_any = self.epoch.0 == Epoch::ANY.0 || (self.epoch.0 == 0 && self.position == 0);
+        let is_any =
+            self.epoch.0 == OffsetEpoch::ANY.0 || (self.epoch.0 == 0 && self.position == 0);
         if is_any { None } else { Some(self.epoch.number()) }
     }
 
@@ -191,7 +192,7 @@ impl FromStr for Offset {
         let number = |digits: &[u8]| {
             digits.iter().fold(0, |number: u64, digit| number * 10 + u64::from(*digit - b'0'))
         };
-        Ok(Self::in_epoch(Epoch(number(&bytes[..HALF])), number(&bytes[HALF + 1..])))
+        Ok(Self::in_epoch(OffsetEpoch(number(&bytes[..HALF])), number(&bytes[HALF + 1..])))
     }
 }
 
@@ -297,8 +298,8 @@ mod tests {
     #[test]
     fn a_number_of_messages_leads_back_from_a_place() {
         assert_eq!("now-50".parse(), Ok(ReadFrom::Last(50)));
-        let token = Offset::in_epoch(Epoch(7), 42).to_string();
-        let before = ReadFrom::Before(Offset::in_epoch(Epoch(7), 42), 3);
+        let token = Offset::in_epoch(OffsetEpoch(7), 42).to_string();
+        let before = ReadFrom::Before(Offset::in_epoch(OffsetEpoch(7), 42), 3);
         assert_eq!(format!("{token}-3").parse(), Ok(before));
         assert_eq!("now-99999999999999999999".parse(), Ok(ReadFrom::Last(u32::MAX)));
         for bad in ["now-", "now--1", "now-+1", "now-1.5", "-1-3", "-3", "-", "now-3-3"] {
@@ -329,7 +330,7 @@ mod tests {
 
     #[test]
     fn a_token_names_only_its_own_epoch() {
-        let place = Offset::in_epoch(Epoch(7), 42);
+        let place = Offset::in_epoch(OffsetEpoch(7), 42);
         assert_eq!(place.to_string(), "0000000000000007_0000000000000042");
         let named = |token: &str| token.parse::<Offset>().unwrap().names(place);
         assert!(named("0000000000000007_0000000000000042"));

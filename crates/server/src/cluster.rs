@@ -8,7 +8,7 @@
 
 #[cfg_attr(not(feature = "cluster"), path = "cluster/unsupported.rs")]
 mod jetstream;
-mod notes;
+mod memos;
 pub(crate) mod revoked;
 
 use std::net::SocketAddr;
@@ -37,7 +37,7 @@ use crate::config::{ServerConfig, StreamQuota};
     reason = "a build without the cluster has no public items here"
 )]
 pub use self::jetstream::*;
-pub(crate) use self::notes::SharedNotes;
+pub(crate) use self::memos::SharedMemos;
 
 /// The name of the shared value with the signing keys of webhooks.
 pub(crate) const WEBHOOK_KEYS: &str = "webhook-keys";

@@ -99,13 +99,13 @@ impl Server {
         let mut opened = storage::open(config).await?;
         let (webhooks, shared_keys) = webhooks::open(config, opened.shared.clone()).await?;
         let rules = retention_rule::all(&config.operation.retention_rule).collect();
-        let notes = opened.notes(&config.storage);
+        let memos = opened.memos(&config.storage);
         // Before any stream writes: another server may have the archive.
         let archive = match opened.archived.take() {
             Some(log) => Some(Arc::new(Archive::start(config, log).await?)),
             None => None,
         };
-        let guard = RuleGuard::open(notes, &rules, origin).await;
+        let guard = RuleGuard::open(memos, &rules, origin).await;
         let streams = system_builder(config, &guard.in_effect());
         let clock = config.storage.directory().and_then(ClockStart::of).unwrap_or_default();
         let streams = opened.configure(streams, clock);

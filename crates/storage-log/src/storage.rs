@@ -418,7 +418,7 @@ impl Storage for LogStorage {
         self.engine.set_idle(id);
     }
 
-    fn keeps_notes(&self) -> bool {
+    fn keeps_memos(&self) -> bool {
         true
     }
 

@@ -366,7 +366,7 @@ impl Storage for MemoryStorage {
         forks::unread(id, |id| self.stream(id)?.lock().state.as_ref().map(ForkFacts::from))
     }
 
-    fn keeps_notes(&self) -> bool {
+    fn keeps_memos(&self) -> bool {
         true
     }
 

@@ -36,8 +36,8 @@ mod io_failure;
 mod load_gate;
 #[doc(hidden)]
 pub mod memory;
+mod memos;
 mod name_pages;
-mod notes;
 mod size;
 mod stats;
 mod storage;
@@ -57,9 +57,9 @@ pub use io_failure::IoFailure;
 #[doc(hidden)]
 pub use load_gate::LoadGate;
 #[doc(hidden)]
-pub use name_pages::NamePages;
+pub use memos::{CLOCK_MEMO, MEMOS_PREFIX, RULES_MEMO, Totals, is_memo};
 #[doc(hidden)]
-pub use notes::{CLOCK_NOTE, NOTES_PREFIX, RULES_NOTE, Totals, is_note};
+pub use name_pages::NamePages;
 pub use size::StreamSize;
 pub use stats::{CacheStats, DataSizes, FileStats, StorageStats};
 pub use storage::{Entry, Range, Storage};

@@ -2,9 +2,9 @@
 
 use streamkeeper_protocol::StreamName;
 
-use crate::{Storage, StorageError, is_note};
+use crate::{Storage, StorageError, is_memo};
 
-/// The sorted names of a storage's streams, a page at a time, without the server's notes. A page
+/// The sorted names of a storage's streams, a page at a time, without the server's memos. A page
 /// may be shorter than its limit, so only an empty one is the end.
 #[doc(hidden)]
 pub struct NamePages<'a> {
@@ -35,7 +35,7 @@ impl<'a> NamePages<'a> {
             };
             let Some(last) = names.last() else { return Ok(None) };
             self.after = Some(last.clone());
-            names.retain(|name| !is_note(name.as_str()));
+            names.retain(|name| !is_memo(name.as_str()));
             if !names.is_empty() {
                 return Ok(Some(names));
             }

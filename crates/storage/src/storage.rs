@@ -276,16 +276,16 @@ pub trait Storage: Send + Sync + 'static {
     }
 
     /// Whether a stream exists, if the backend knows this without blocking; otherwise `false`. A
-    /// system that starts asks this about its notes, so that it need not wait for a `load`.
+    /// system that starts asks this about its memos, so that it need not wait for a `load`.
     #[doc(hidden)]
     fn has_stream(&self, name: &StreamName) -> bool {
         self.wrapped().is_some_and(|wrapped| wrapped.has_stream(name))
     }
 
-    /// Whether [`has_stream`](Self::has_stream) finds the system's notes. If not, it writes none.
+    /// Whether [`has_stream`](Self::has_stream) finds the system's memos. If not, it writes none.
     #[doc(hidden)]
-    fn keeps_notes(&self) -> bool {
-        self.wrapped().is_some_and(Storage::keeps_notes)
+    fn keeps_memos(&self) -> bool {
+        self.wrapped().is_some_and(Storage::keeps_memos)
     }
 
     /// Whether the backend must not get records that need a feature, because older releases may

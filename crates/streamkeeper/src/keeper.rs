@@ -56,7 +56,7 @@ pub use self::write::live_append::{LiveAppend, LiveAppendError, LiveWriter};
 pub use self::write::submit::PendingAppend;
 
 use crate::runtime::{Events, Permit};
-use crate::tree::{Run, System};
+use crate::tree::{Activation, System};
 use crate::{IntoStreamName, SystemConfig, Unavailable};
 
 /// A system of streams. Cheap to clone; every clone is the same system.
@@ -100,8 +100,8 @@ use crate::{IntoStreamName, SystemConfig, Unavailable};
 #[must_use = "the system shuts down when its last handle is dropped"]
 pub struct Streamkeeper {
     system: Arc<System>,
-    /// The run of a system that belongs to its handles. It stops with the last of them.
-    _run: Option<Arc<Run>>,
+    /// The activation of a system that belongs to its handles. It stops with the last of them.
+    _activation: Option<Arc<Activation>>,
     /// The only incarnation that this handle sees; see [`Self::bound_to`].
     bound: Option<StreamId>,
     /// The memory for the large pages that this handle returns; see [`Self::charged_to`].

@@ -10,7 +10,7 @@
 //! slots          the slot table: the state of each name, and the queue for its next actor
 //! call, find     the entry points for requests and for readers
 //! start, child   the first start of an actor, and its restarts
-//! claim          keeps a slot alive, and receives what a crashed actor leaves behind
+//! guard          keeps a slot alive, and receives what a crashed actor leaves behind
 //! policies       the restart policy of each prefix
 //! observer       applies the supervisor's verdicts, and fills crash_reports
 //! quarantine     ends a quarantine, on request or after its time
@@ -25,14 +25,14 @@
 //!
 //! # A crash
 //!
-//! 1. The actor panics or is killed. Its drop calls `Claim::actor_ended`, which moves the unread
+//! 1. The actor panics or is killed. Its drop calls `SlotGuard::actor_ended`, which moves the unread
 //!    requests from the mailbox to the slot's queue. A task answers the commits in flight.
 //! 2. New requests and readers join that queue (`slots/visits.rs`).
 //! 3. The supervisor asks the restart policy, and `observer.rs` applies the verdict.
 //! 4. `child.rs` loads the stream and starts the next actor. `Slots::actor_started` moves the queue
 //!    to its mailbox.
 //!
-//! If the policy stops the actor, or the supervisor itself ends, the claim is dropped. The queue
+//! If the policy stops the actor, or the supervisor itself ends, the guard is dropped. The queue
 //! then passes to a new slot, which `start.rs` starts like a dormant stream.
 //!
 //! # Invariants
@@ -45,11 +45,11 @@
 mod active_limit;
 mod call;
 mod child;
-mod claim;
 mod crash_reports;
 mod expiry;
 mod find;
 mod forks;
+mod guard;
 mod handover;
 mod observer;
 mod passivation;

@@ -10,7 +10,7 @@ pub use crate::keeper::{
 };
 pub use crate::reservation::Reservation;
 pub use crate::runtime::{
-    ClockDoubt, ClockOptions, ClockStatus, MessageCache, Notes, Permit, SETTING_EVENT, StoredNotes,
+    ClockDoubt, ClockOptions, ClockStatus, Memos, MessageCache, Permit, SETTING_EVENT, StoredMemos,
     log_ended_protections,
 };
 pub use crate::subscription::{

@@ -35,7 +35,7 @@ use tokio::sync::watch;
 
 use self::life_cycle::LifeCycle;
 use self::node_events::NodeEvents;
-pub(crate) use self::owner::{Owner, Run, Starter};
+pub(crate) use self::owner::{Activation, Owner, Starter};
 pub(crate) use self::storages::StorageSource;
 use crate::registry::{Policies, Registry};
 use crate::retention::{CompactionSchedule, RetentionSystem, ScheduleHook};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::server::StoredNotes;
+use streamkeeper::server::StoredMemos;
 use streamkeeper::{CreateRequest, RetentionRule, Streamkeeper};
 use streamkeeper_server::protection::{RuleGuard, RuleOrigin};
 use streamkeeper_storage_log::{LogOptions, LogStorage, SimEnv};
@@ -47,7 +47,7 @@ impl FullServer {
 }
 
 async fn open_guard(log: &Arc<LogStorage>) -> RuleGuard {
-    let notes = Arc::new(StoredNotes(log.clone()));
+    let notes = Arc::new(StoredMemos(log.clone()));
     RuleGuard::open(Some(notes), &RetentionRules::default(), &RuleOrigin::default()).await
 }
 

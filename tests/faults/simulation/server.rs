@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use rand::RngExt;
-use streamkeeper::server::StoredNotes;
+use streamkeeper::server::StoredMemos;
 use streamkeeper::storage::Storage;
 use streamkeeper::{Builder, SteadyClock, StreamName, Streamkeeper};
 use streamkeeper_http::{HttpConfig, StreamService};
@@ -52,7 +52,7 @@ impl Server {
         let config = FaultConfig { odds: 25, grace: 8, slowest: 30, journaled: is_in_storm };
         let faults = FaultScript::install(&storage, config, seed);
         let rules = sim.operator.borrow().configuration();
-        let notes = Arc::new(StoredNotes(log.clone()));
+        let notes = Arc::new(StoredMemos(log.clone()));
         let guard = RuleGuard::open(Some(notes), &rules, &RuleOrigin::default()).await;
         let mut builder = Streamkeeper::builder()
             .shared_storage(storage.clone())

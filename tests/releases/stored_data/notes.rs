@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use streamkeeper::Streamkeeper;
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::server::StoredNotes;
+use streamkeeper::server::StoredMemos;
 use streamkeeper_server::protection::{RuleGuard, RuleOrigin};
 use streamkeeper_server::{Server, ServerConfig};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
@@ -57,7 +57,7 @@ async fn data_of_a_release_keeps_its_age_after_a_step_in_either_direction() {
 #[tokio::test]
 async fn a_rule_that_a_release_has_lost_remains_protected() {
     for stored in SAMPLES.map(Stored::unpack) {
-        let notes = Arc::new(StoredNotes(Arc::new(open(&stored.dir.join("forward")))));
+        let notes = Arc::new(StoredMemos(Arc::new(open(&stored.dir.join("forward")))));
         let rules = RetentionRules::default();
         let guard = RuleGuard::open(Some(notes), &rules, &RuleOrigin::default()).await;
         let lost: Vec<String> = guard.lost().iter().map(|lost| lost.rule().to_string()).collect();

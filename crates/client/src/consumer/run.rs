@@ -48,7 +48,7 @@ pub(super) async fn consume<H: BatchHandler>(
     stopping: watch::Receiver<bool>,
     status: StatusSender,
 ) -> ConsumerExit {
-    let mut run = Run {
+    let mut consumer = ConsumerLoop {
         backoff: Backoff::new(options.backoff.clone()),
         progress: Progress::new(options.offsets.is_none()),
         options,
@@ -56,10 +56,10 @@ pub(super) async fn consume<H: BatchHandler>(
         stop: StopSignal(stopping),
         status,
     };
-    let exit = task::catch(run.until_exit()).await.unwrap_or_else(ConsumerExit::Panicked);
-    let stream = run.options.stream.url();
+    let exit = task::catch(consumer.until_exit()).await.unwrap_or_else(ConsumerExit::Panicked);
+    let stream = consumer.options.stream.url();
     match &exit {
-        ConsumerExit::Failed(error) if run.options.is_supervised && error.ends_child() => {
+        ConsumerExit::Failed(error) if consumer.options.is_supervised && error.ends_child() => {
             tracing::warn!(stream, %error, "consumer ends");
         }
         ConsumerExit::Failed(error) => tracing::error!(stream, %error, "consumer failed"),
@@ -69,7 +69,7 @@ pub(super) async fn consume<H: BatchHandler>(
     exit
 }
 
-struct Run<H> {
+struct ConsumerLoop<H> {
     options: Options,
     handler: H,
     stop: StopSignal,
@@ -91,7 +91,7 @@ impl<E: Into<ConsumerError>> From<E> for Interruption {
     }
 }
 
-impl<H: BatchHandler> Run<H> {
+impl<H: BatchHandler> ConsumerLoop<H> {
     async fn until_exit(&mut self) -> ConsumerExit {
         loop {
             let error = match self.consume().await {

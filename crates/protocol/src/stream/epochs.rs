@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{Ancestor, StreamId};
 use crate::Offset;
-use crate::offset::{Epoch, MAX_EPOCH};
+use crate::offset::{MAX_EPOCH, OffsetEpoch};
 
 /// The start of the epoch clock, in milliseconds since 1970: the year 2020. Its 41 bits last until
 /// 2089.
@@ -33,20 +33,20 @@ pub struct Epochs {
     /// Most streams have none.
     #[serde(serialize_with = "write_spans", deserialize_with = "read_spans")]
     earlier: Option<Arc<Vec<Span>>>,
-    last: Epoch,
+    last: OffsetEpoch,
 }
 
 /// An epoch with its last position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Span {
-    epoch: Epoch,
+    epoch: OffsetEpoch,
     until: u64,
 }
 
 impl Epochs {
     /// The epochs of a new stream that is no fork.
     pub fn of(id: StreamId) -> Self {
-        Self { earlier: None, last: Epoch::of_stream(epoch_of(id)) }
+        Self { earlier: None, last: OffsetEpoch::of_stream(epoch_of(id)) }
     }
 
     /// The epochs of a stored stream, from its ancestors and its [`points`](Self::points). `None`
@@ -60,7 +60,7 @@ impl Epochs {
             while let Some(point) = points.next_if(is_before) {
                 epochs.add_point(point);
             }
-            epochs.begin(*until, Epoch::of_stream(epochs.at_least(epoch_of(successor))));
+            epochs.begin(*until, OffsetEpoch::of_stream(epochs.at_least(epoch_of(successor))));
         }
         points.all(|point| epochs.add_point(point)).then_some(epochs)
     }
@@ -140,20 +140,20 @@ impl Epochs {
     pub(super) fn add_point(&mut self, id: StreamId) -> bool {
         let Some(position) = position_of(id) else { return false };
         if self.last_run() != Some((position, epoch_of(id))) {
-            self.begin(position, Epoch::of_run(self.at_least(epoch_of(id))));
+            self.begin(position, OffsetEpoch::of_run(self.at_least(epoch_of(id))));
         }
         true
     }
 
     /// Begins an epoch after a position, a step beyond the last one.
     pub(super) fn step(&mut self, position: u64, step: u64) {
-        self.begin(position, Epoch::of_run(stepped(self.last, step)));
+        self.begin(position, OffsetEpoch::of_run(stepped(self.last, step)));
     }
 
     /// Whether the last epoch began with this [`step`](Self::step).
     pub(super) fn ends_with(&self, step: u64) -> bool {
         let before = self.earlier().last();
-        before.is_some_and(|before| self.last == Epoch::of_run(stepped(before.epoch, step)))
+        before.is_some_and(|before| self.last == OffsetEpoch::of_run(stepped(before.epoch, step)))
     }
 
     /// The last point, if its epoch begins after this position.
@@ -166,7 +166,7 @@ impl Epochs {
         self.last.number() == epoch_of(id)
     }
 
-    fn begin(&mut self, after: u64, epoch: Epoch) {
+    fn begin(&mut self, after: u64, epoch: OffsetEpoch) {
         let earlier = Arc::make_mut(self.earlier.get_or_insert_default());
         let until = after.max(earlier.last().map_or(0, |span| span.until));
         earlier.push(Span { epoch: std::mem::replace(&mut self.last, epoch), until });
@@ -189,7 +189,7 @@ impl Epochs {
     }
 
     /// The epochs that runs have begun, each with the position before it.
-    fn runs(&self) -> impl DoubleEndedIterator<Item = (u64, Epoch)> {
+    fn runs(&self) -> impl DoubleEndedIterator<Item = (u64, OffsetEpoch)> {
         let starts = self.earlier().iter().enumerate();
         let all = starts.map(|(at, before)| (before.until, self.span(at + 1).epoch));
         all.filter(|(_, epoch)| epoch.is_of_run())
@@ -214,7 +214,7 @@ impl Epochs {
     }
 }
 
-fn stepped(epoch: Epoch, step: u64) -> u64 {
+fn stepped(epoch: OffsetEpoch, step: u64) -> u64 {
     (epoch.number() + 1 + step).min(MAX_EPOCH)
 }
 
@@ -227,16 +227,16 @@ fn epoch_of(id: StreamId) -> u64 {
 }
 
 /// The first half of a point: the inverse of [`epoch_of`].
-fn high_half(epoch: Epoch) -> u64 {
+fn high_half(epoch: OffsetEpoch) -> u64 {
     let millis = (epoch.number() >> SERIAL_BITS) + FIRST_MILLIS;
     millis << 16 | POINT_VERSION << SERIAL_BITS | epoch.number() & SERIAL
 }
 
-fn point(epoch: Epoch, position: u64) -> StreamId {
+fn point(epoch: OffsetEpoch, position: u64) -> StreamId {
     StreamId::new(Uuid::from_u64_pair(high_half(epoch), POINT_TAG << POSITION_BITS | position))
 }
 
-fn branch(id: StreamId, epoch: Epoch) -> StreamId {
+fn branch(id: StreamId, epoch: OffsetEpoch) -> StreamId {
     StreamId::new(Uuid::from_u128(id.as_uuid().as_u128() ^ u128::from(high_half(epoch))))
 }
 

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use streamkeeper::server::{ClockOptions, Notes, StoredNotes};
+use streamkeeper::server::{ClockOptions, Memos, StoredMemos};
 use streamkeeper::{Builder, MemoryStorage, NoStorage};
 use streamkeeper_storage::Storage;
 use streamkeeper_storage_log::{LogOptions, LogStorage, OpenError, OpenReport, check_complete};
 
 use crate::ServerStartError;
 use crate::backend::archive::{self, ArchivedLog};
-use crate::cluster::{self, SharedNotes, SharedStorage};
+use crate::cluster::{self, SharedMemos, SharedStorage};
 use crate::config::{ServerConfig, StorageConfig, StorageKind};
 use crate::platform::descriptors;
 use crate::retention::clock::ClockStart;
@@ -28,7 +28,7 @@ impl Opened {
     /// Configures a stream system to keep its streams in this storage.
     pub(crate) fn configure(&self, streams: Builder<NoStorage>, clock: ClockStart) -> Builder {
         let mut options = ClockOptions::default();
-        options.shared = self.shared_notes();
+        options.shared = self.shared_memos();
         options.previous = clock.previous;
         let streams = streams.clock_options(options);
         match &self.shared {
@@ -37,17 +37,17 @@ impl Opened {
         }
     }
 
-    /// The place for notes to the next process; `None` if the streams end with this one.
-    pub(crate) fn notes(&self, config: &StorageConfig) -> Option<Arc<dyn Notes>> {
+    /// The place for memos to the next process; `None` if the streams end with this one.
+    pub(crate) fn memos(&self, config: &StorageConfig) -> Option<Arc<dyn Memos>> {
         match config.storage {
             StorageKind::Memory => None,
-            StorageKind::Log => Some(Arc::new(StoredNotes(self.storage.clone()))),
-            StorageKind::JetStream => self.shared_notes(),
+            StorageKind::Log => Some(Arc::new(StoredMemos(self.storage.clone()))),
+            StorageKind::JetStream => self.shared_memos(),
         }
     }
 
-    fn shared_notes(&self) -> Option<Arc<dyn Notes>> {
-        Some(Arc::new(SharedNotes(self.shared.clone()?)))
+    fn shared_memos(&self) -> Option<Arc<dyn Memos>> {
+        Some(Arc::new(SharedMemos(self.shared.clone()?)))
     }
 }
 

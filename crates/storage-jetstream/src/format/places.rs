@@ -2,7 +2,7 @@
 //!
 //! JetStream finds a message by its sequence number at once, but searches the next message of a
 //! subject block by block. So the owner of a shard knows where each group is. A long list of places
-//! is *folded*: a run of them is stored as an *index page*, and replaced by the place of that page.
+//! is *folded*: a stretch of them is stored as an *index page*, and replaced by the place of that page.
 
 use std::ops::RangeInclusive;
 
@@ -205,29 +205,29 @@ impl Places {
         true
     }
 
-    /// The runs of places that are long enough for an index page. The last group is in none.
-    pub(crate) fn runs(&self) -> impl Iterator<Item = Run> {
+    /// The stretches of places that are long enough for an index page. The last group is in none.
+    pub(crate) fn stretches(&self) -> impl Iterator<Item = Stretch> {
         let mut rest = self.iter().zip(self.iter().skip(1)).map(|(place, _)| place).peekable();
-        let runs = std::iter::from_fn(move || {
+        let stretches = std::iter::from_fn(move || {
             let level = rest.peek()?.level();
-            let run = std::iter::from_fn(|| rest.next_if(|place| place.level() == level));
-            Some(Run(run.take(*PAGE.end()).collect()))
+            let stretch = std::iter::from_fn(|| rest.next_if(|place| place.level() == level));
+            Some(Stretch(stretch.take(*PAGE.end()).collect()))
         });
-        runs.filter(|run| PAGE.contains(&run.0.len()))
+        stretches.filter(|stretch| PAGE.contains(&stretch.0.len()))
     }
 }
 
 /// Consecutive places of one level, which become an index page.
 #[derive(Debug)]
-pub(crate) struct Run(Vec<Place>);
+pub(crate) struct Stretch(Vec<Place>);
 
-impl Run {
+impl Stretch {
     /// The body of the page.
     pub(crate) fn encode(&self) -> Vec<u8> {
         self.0.iter().copied().collect::<Places>().bytes
     }
 
-    /// Replaces the run by its stored page. Returns `false` if a trim has changed it meanwhile.
+    /// Replaces the stretch by its stored page. Returns `false` if a trim has changed it meanwhile.
     pub(crate) fn fold(&self, places: &mut Places, stored_at: u64) -> bool {
         let first = self.0[0];
         let target = Target::Page { level: first.level() + 1, stored_at };
@@ -258,11 +258,11 @@ mod tests {
             let groups: Vec<Place> = (0..20_000).map(group).collect();
             for written in groups.chunks(between_folds) {
                 written.iter().for_each(|group| places.push(*group));
-                for run in places.runs().collect::<Vec<_>>() {
+                for stretch in places.stretches().collect::<Vec<_>>() {
                     let stored_at = pages.len() as u64;
-                    assert!(run.encode().len() <= 8 << 10);
-                    pages.insert(stored_at, Places::decode(&run.encode()).unwrap());
-                    assert!(run.fold(&mut places, stored_at));
+                    assert!(stretch.encode().len() <= 8 << 10);
+                    pages.insert(stored_at, Places::decode(&stretch.encode()).unwrap());
+                    assert!(stretch.fold(&mut places, stored_at));
                 }
             }
             assert!(places.iter().count() < 3 * PAGE.start(), "{between_folds}");

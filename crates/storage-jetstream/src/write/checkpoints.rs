@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::format::checkpoint::Summary;
 use crate::format::limits::reading_cost;
-use crate::format::places::Run;
+use crate::format::places::Stretch;
 use crate::format::{UNVERIFIED, VERIFIED};
 use crate::streams::index::Incarnation;
 use crate::streams::listing::{Listing, StoredCheckpoint};
@@ -90,7 +90,7 @@ pub(crate) enum Step {
     Wait,
     Begin,
     /// Stores index pages, of which there may be none.
-    Fold(Vec<(Arc<Incarnation>, Run)>),
+    Fold(Vec<(Arc<Incarnation>, Stretch)>),
     /// Stores the next message of its body, which follows the message `previous`.
     Write {
         body: Bytes,
@@ -209,7 +209,7 @@ impl Checkpoints {
             return Step::Wait;
         };
         if context.max_pages > 0 && draft.folded < draft.unlisted.len() {
-            return Step::Fold(draft.next_runs(context.max_pages));
+            return Step::Fold(draft.next_stretches(context.max_pages));
         }
         while draft.body.len() < context.max_bytes
             && let Some(incarnation) = draft.unlisted.pop()
@@ -233,13 +233,18 @@ impl Checkpoints {
         Step::Write { body, previous: draft.written.last(), is_last }
     }
 
-    /// Records a stored index page, which replaces a run of places.
+    /// Records a stored index page, which replaces a stretch of places.
     ///
-    /// If the sweeper has changed the run meanwhile, nothing refers to the page. This checkpoint
+    /// If the sweeper has changed the stretch meanwhile, nothing refers to the page. This checkpoint
     /// must then list it as garbage, because a new owner does not look for unused pages that
     /// precede a checkpoint.
-    pub(crate) fn page_written(&mut self, incarnation: &Incarnation, run: &Run, sequence: u64) {
-        let is_used = run.fold(&mut incarnation.layout().places, sequence);
+    pub(crate) fn page_written(
+        &mut self,
+        incarnation: &Incarnation,
+        stretch: &Stretch,
+        sequence: u64,
+    ) {
+        let is_used = stretch.fold(&mut incarnation.layout().places, sequence);
         if !is_used && let Some(draft) = &mut self.draft {
             draft.garbage.push(sequence);
         }
@@ -270,22 +275,22 @@ impl Checkpoints {
 }
 
 impl Draft {
-    /// Finds up to `count` runs of places that become index pages.
-    fn next_runs(&mut self, count: usize) -> Vec<(Arc<Incarnation>, Run)> {
-        let mut runs = Vec::new();
+    /// Finds up to `count` stretches of places that become index pages.
+    fn next_stretches(&mut self, count: usize) -> Vec<(Arc<Incarnation>, Stretch)> {
+        let mut stretches = Vec::new();
         let mut is_folded = true;
         for incarnation in self.unlisted[self.folded..].iter().take(STEP_STREAMS) {
             let layout = incarnation.layout();
-            let found = layout.places.runs().take(count - runs.len());
-            runs.extend(found.map(|run| (incarnation.clone(), run)));
-            // The new pages of a stream may form a run themselves, so it is looked at again.
-            is_folded &= runs.is_empty();
+            let found = layout.places.stretches().take(count - stretches.len());
+            stretches.extend(found.map(|stretch| (incarnation.clone(), stretch)));
+            // The new pages of a stream may form a stretch themselves, so it is looked at again.
+            is_folded &= stretches.is_empty();
             self.folded += usize::from(is_folded);
-            if runs.len() >= count {
+            if stretches.len() >= count {
                 break;
             }
         }
-        runs
+        stretches
     }
 
     /// Adds a stream to the body. Returns `false` if nothing remains of it after this checkpoint.

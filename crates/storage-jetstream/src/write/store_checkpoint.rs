@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::format::limits::SMALL_BYTES;
-use crate::format::places::Run;
+use crate::format::places::Stretch;
 use crate::streams::index::Incarnation;
 use crate::streams::stalls::Job;
 use crate::write::batch::{checkpoint_message, journal_message};
@@ -36,7 +36,7 @@ impl Writer {
         let outcome = match step {
             Step::Wait => Ok(()),
             Step::Begin => self.begin_checkpoint(&mut writing).await,
-            Step::Fold(runs) => self.fold(runs, &mut writing).await,
+            Step::Fold(stretches) => self.fold(stretches, &mut writing).await,
             Step::Write { body, previous, is_last } => {
                 self.write_part(body, previous, is_last, &mut writing).await
             }
@@ -68,21 +68,21 @@ impl Writer {
 
     async fn fold(
         &mut self,
-        runs: Vec<(Arc<Incarnation>, Run)>,
+        stretches: Vec<(Arc<Incarnation>, Stretch)>,
         writing: &mut Writing,
     ) -> Result<(), Failure> {
-        if runs.is_empty() {
+        if stretches.is_empty() {
             tokio::task::yield_now().await;
             return Ok(());
         }
-        let page = |(_, run): &(_, Run)| {
+        let page = |(_, stretch): &(_, Stretch)| {
             let name = self.checkpoints.label_name();
-            checkpoint_message(name, self.term, 0, self.checkpoints.last(), run.encode().into())
+            checkpoint_message(name, self.term, 0, self.checkpoints.last(), stretch.encode().into())
         };
-        let pages: Vec<_> = runs.iter().map(page).collect();
+        let pages: Vec<_> = stretches.iter().map(page).collect();
         let first = self.write_own(|_, _| pages.clone(), writing).await?;
-        for (stored_at, (incarnation, run)) in (first..).zip(runs) {
-            self.checkpoints.page_written(&incarnation, &run, stored_at);
+        for (stored_at, (incarnation, stretch)) in (first..).zip(stretches) {
+            self.checkpoints.page_written(&incarnation, &stretch, stored_at);
         }
         Ok(())
     }

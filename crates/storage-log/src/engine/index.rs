@@ -21,7 +21,7 @@ use hashbrown::HashTable;
 use parking_lot::{Mutex, RwLock};
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_storage::NOTES_PREFIX;
+use streamkeeper_storage::MEMOS_PREFIX;
 
 use self::slot::Slot;
 use self::stream::Stream;
@@ -72,10 +72,10 @@ impl Index {
         self.names.read().get(name.as_str()).map(|named| named.0.clone())
     }
 
-    /// Number of streams, without the server's notes.
+    /// Number of streams, without the server's memos.
     pub(crate) fn len(&self) -> usize {
         let all: usize = self.ids.iter().map(|shard| shard.read().len()).sum();
-        all.saturating_sub(self.list(NOTES_PREFIX, None, usize::MAX).len())
+        all.saturating_sub(self.list(MEMOS_PREFIX, None, usize::MAX).len())
     }
 
     pub(crate) fn insert(&self, stream: Arc<Stream>) {

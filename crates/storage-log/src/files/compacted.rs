@@ -5,11 +5,11 @@
 //! header   magic and format (8), first journal segment covered (8), last (8), generation (8)
 //! salt     twice: salt (8), CRC-32C of the header and the salt (4), zeros (4)
 //! blocks   stream after stream; frames with messages (see `block`)
-//! indexes  for each run of several blocks: frame of (varint: count, (position, offset, size) each,
+//! indexes  for each stretch of several blocks: frame of (varint: count, (position, offset, size) each,
 //!          number of messages in each)
 //! copies   behind each stream:
 //!          salted frame of (tag, varint: ordinal, the stream's entry of the footer)
-//! footer   frame of the streams: id, state or tombstone, runs
+//! footer   frame of the streams: id, state or tombstone, stretches
 //! trailer  offset of the footer (8), CRC-32C of those bytes and the header (4), zeros (4)
 //! ```
 //!
@@ -98,9 +98,9 @@ impl Cover {
     }
 }
 
-/// Consecutive messages of one stream in a compacted segment. A run without blocks is a [`Gap`].
+/// Consecutive messages of one stream in a compacted segment. A stretch without blocks is a [`Gap`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Run {
+pub(crate) struct Stretch {
     /// The position of the first message.
     pub(crate) first: u64,
     /// The position after the last message.
@@ -132,7 +132,7 @@ impl CompactedState {
     }
 }
 
-impl Run {
+impl Stretch {
     /// Number of its bytes that belong to messages before a position. An estimate, because messages
     /// differ in their overhead.
     pub(crate) fn bytes_before(&self, position: u64) -> u64 {

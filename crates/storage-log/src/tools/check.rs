@@ -21,7 +21,7 @@ mod coverage;
 mod fold;
 mod format;
 mod journal_segment;
-mod notes;
+mod memos;
 mod outcome;
 mod ranges;
 mod repair;
@@ -91,10 +91,10 @@ pub fn check_in(
     let mut coverage = coverage::measure(&mut catalog);
     let mut report = report(&catalog);
     let chooses = matches!(repair, Repair::Truncate | Repair::Drop) && !report.marked.is_empty();
-    // Repairs of 0.1.6 have marked notes, which the server cannot replace.
-    let has_marked_note =
-        catalog.fold.streams.values().any(|it| it.is_note() && it.marked().is_some());
-    if repair == Repair::Nothing || (report.is_clean() && !chooses && !has_marked_note) {
+    // Repairs of 0.1.6 have marked memos, which the server cannot replace.
+    let has_marked_memo =
+        catalog.fold.streams.values().any(|it| it.is_memo() && it.marked().is_some());
+    if repair == Repair::Nothing || (report.is_clean() && !chooses && !has_marked_memo) {
         return Ok(report);
     }
     let mut repaired = Repaired::default();
@@ -129,7 +129,7 @@ fn report(catalog: &Catalog) -> CheckReport {
         if let Some(reason) = stream.marked() {
             totals.marked.push(format!("`{}`: {reason}", stream.label(*id)));
         }
-        if stream.is_note() {
+        if stream.is_memo() {
             continue;
         }
         totals.streams += 1;
@@ -143,7 +143,7 @@ fn report(catalog: &Catalog) -> CheckReport {
         journal_segments: catalog.journals.len() as u64,
         filed_segments: (catalog.compacted.len()) as u64,
         file_bytes: catalog.file_bytes,
-        garbage_bytes: catalog.run_bytes.saturating_sub(used) + catalog.fold.dead_entry_bytes,
+        garbage_bytes: catalog.stretch_bytes.saturating_sub(used) + catalog.fold.dead_entry_bytes,
         findings: catalog.fold.findings.clone(),
         notes: catalog.notes.clone(),
         ..totals

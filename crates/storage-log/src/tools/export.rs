@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The first line contains the version of the format, the number of streams, and the number of
-//! message bytes, both including the server's notes, because an import verifies them. The last line
+//! message bytes, both including the server's memos, because an import verifies them. The last line
 //! repeats the number of streams and adds the CRC-32C (eight hexadecimal digits) of all bytes
 //! before it, so that a truncated or changed file is detected. `FORMAT.md` lists the versions.
 //!
@@ -62,14 +62,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
-use streamkeeper_storage::{CLOCK_NOTE, NOTES_PREFIX, StorageError, Totals};
+use streamkeeper_storage::{CLOCK_MEMO, MEMOS_PREFIX, StorageError, Totals};
 
 use crate::OpenError;
 use crate::env::{Env, RealEnv};
 use crate::tools::check::{Catalog, Depth, Stream, check_loaded, holes, intact, start};
 use crate::tools::lines::{ExportWriter, Exported, Gap};
 
-/// The totals of an export, without the server's notes.
+/// The totals of an export, without the server's memos.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExportReport {
     /// Number of streams.
@@ -207,9 +207,9 @@ fn size(catalog: &Catalog, stream: &Stream, state: &StreamState) -> u64 {
 /// Selects the streams to export. Also returns the names of those that are only included as
 /// ancestors.
 fn choose(catalog: &Catalog, prefix: &str) -> (BTreeSet<StreamId>, Vec<String>) {
-    // The ages of all streams depend on this note. The note with the rules would reveal the names
+    // The ages of all streams depend on this memo. The memo with the rules would reveal the names
     // of other prefixes.
-    let clock = format!("{NOTES_PREFIX}{CLOCK_NOTE}");
+    let clock = format!("{MEMOS_PREFIX}{CLOCK_MEMO}");
     let named = catalog.fold.streams.iter().filter(|(_, stream)| {
         let named = stream.name.as_ref().filter(|_| stream.outline().is_some());
         named.is_some_and(|name| name.as_str().starts_with(prefix) || name.as_str() == clock)

@@ -306,11 +306,11 @@ impl<S> Builder<S> {
         let parent = self.settings.parent.take();
         let owner = if parent.is_some() { Owner::Parent } else { Owner::Handles };
         let (keeper, starter) = self.build(owner);
-        let run = starter.start().await?;
+        let activation = starter.start().await?;
         let Some(parent) = parent else {
-            return Ok(Streamkeeper { _run: Some(Arc::new(run)), ..keeper });
+            return Ok(Streamkeeper { _activation: Some(Arc::new(activation)), ..keeper });
         };
-        if let Err(error) = run.link(parent).await {
+        if let Err(error) = activation.link(parent).await {
             // The caller may open the storage again at once.
             keeper.stopped().await;
             return Err(error.into());
@@ -393,7 +393,7 @@ impl<S> Builder<S> {
         (
             Streamkeeper {
                 system,
-                _run: None,
+                _activation: None,
                 bound: None,
                 account: None,
                 is_within_epochs: false,

@@ -23,7 +23,7 @@ use super::Streamkeeper;
 use crate::runtime::timers;
 use crate::subscription::message::{Conflict, Refusal, Reply, Request, Token};
 use crate::subscription::{FindError, SubscriptionSystem};
-use crate::tree::Run;
+use crate::tree::Activation;
 use crate::{
     TOKEN_LIFETIME, TokenError, TokenPurpose, TokenScope, Unavailable, WebhookFailure, Webhooks,
 };
@@ -34,7 +34,10 @@ const RESTART_POLL: Duration = Duration::from_millis(10);
 impl Streamkeeper {
     /// Returns the handle to the system's subscriptions.
     pub fn subscriptions(&self) -> Subscriptions {
-        Subscriptions { system: self.system.subscriptions.clone(), _run: self._run.clone() }
+        Subscriptions {
+            system: self.system.subscriptions.clone(),
+            _activation: self._activation.clone(),
+        }
     }
 }
 
@@ -83,7 +86,7 @@ impl Streamkeeper {
 #[derive(Clone)]
 pub struct Subscriptions {
     pub(super) system: Arc<SubscriptionSystem>,
-    _run: Option<Arc<Run>>,
+    _activation: Option<Arc<Activation>>,
 }
 
 /// The result of [`Subscriptions::create`].

@@ -10,23 +10,23 @@ use streamkeeper_supervisor::{
     ChildRef, ChildSpec, ChildStartError, Incident, Parent, RestartPolicy, Verdict,
 };
 
-use super::claim::Claim;
+use super::guard::SlotGuard;
 use crate::runtime::SupervisionEvent;
 use crate::stream::{self, Host, Message, Start};
 
 /// Creates the child spec. The first start uses the state that was loaded to check that the stream
 /// exists. Each restart loads it again.
-pub(super) fn spec(claim: Arc<Claim>, loaded: Option<StreamState>) -> ChildSpec {
-    let policy = StreamPolicy(claim.clone());
+pub(super) fn spec(guard: Arc<SlotGuard>, loaded: Option<StreamState>) -> ChildSpec {
+    let policy = StreamPolicy(guard.clone());
     // Boxed, because the closure keeps this space as long as the stream is active.
     let first = Mutex::new(Some(Box::new(loaded)));
-    ChildSpec::with_parent(claim.key.to_string(), policy, move |supervisor| {
-        let claim = claim.clone();
+    ChildSpec::with_parent(guard.key.to_string(), policy, move |supervisor| {
+        let guard = guard.clone();
         let first = first.lock().take();
         async move {
             match first {
-                Some(state) => launch(&claim, *state, Duration::ZERO, &supervisor),
-                None => restart(&claim, &supervisor).await,
+                Some(state) => launch(&guard, *state, Duration::ZERO, &supervisor),
+                None => restart(&guard, &supervisor).await,
             }
         }
     })
@@ -34,24 +34,24 @@ pub(super) fn spec(claim: Arc<Claim>, loaded: Option<StreamState>) -> ChildSpec 
 
 /// Starts the successor of a crashed actor. It stays active for as long as its policy counts the
 /// restart, because a dormant stream has no history.
-async fn restart(claim: &Arc<Claim>, supervisor: &Parent) -> Result<ChildRef, ChildStartError> {
-    let _turn = claim.turn.lock().await;
-    if !claim.registry.slots.contains(&claim.key) {
+async fn restart(guard: &Arc<SlotGuard>, supervisor: &Parent) -> Result<ChildRef, ChildStartError> {
+    let _turn = guard.turn.lock().await;
+    if !guard.registry.slots.contains(&guard.key) {
         // The stream was deleted while it was suspended.
         return Err(ChildStartError::Ignored);
     }
-    let state = load_again(claim).await?;
-    launch(claim, state, claim.registry.slots.restart_period(&claim.key), supervisor)
+    let state = load_again(guard).await?;
+    launch(guard, state, guard.registry.slots.restart_period(&guard.key), supervisor)
 }
 
 /// Loads a stream whose actor has crashed. Waits during a storage outage, which does not count as a
 /// crash of the stream or towards its quarantine.
-async fn load_again(claim: &Claim) -> Result<Option<StreamState>, ChildStartError> {
-    let runtime = &claim.registry.runtime;
-    let name = &claim.key.name;
+async fn load_again(guard: &SlotGuard) -> Result<Option<StreamState>, ChildStartError> {
+    let runtime = &guard.registry.runtime;
+    let name = &guard.key.name;
     let mut attempt = 0;
     loop {
-        match claim.registry.load(&claim.key).await {
+        match guard.registry.load(&guard.key).await {
             Ok(state) => return Ok(state),
             Err(error) if stream::is_passing(&error) && !runtime.ending.has_begun() => {
                 attempt += 1;
@@ -71,25 +71,25 @@ async fn load_again(claim: &Claim) -> Result<Option<StreamState>, ChildStartErro
 }
 
 fn launch(
-    claim: &Arc<Claim>,
+    guard: &Arc<SlotGuard>,
     state: Option<StreamState>,
     min_uptime: Duration,
     supervisor: &Parent,
 ) -> Result<ChildRef, ChildStartError> {
-    let Claim { registry, key, .. } = &**claim;
+    let SlotGuard { registry, key, .. } = &**guard;
     let exists = state.is_some();
     if let Some(state) = &state {
-        claim.check_forks(state);
+        guard.check_forks(state);
     }
     registry.note_waiting_uses(key);
     let start = Start { state, notifier: registry.notifier.clone(), min_uptime };
-    let (task, handle) = stream::start(claim.environment(), start, supervisor)?;
+    let (task, handle) = stream::start(guard.environment(), start, supervisor)?;
     let handle = Arc::new(handle);
     // The actor has its own timer.
     registry.deadlines.forget(&key.name);
     // Published before the actor can be found, so that it precedes all other events of the actor.
     registry.runtime.events.publish(SupervisionEvent::Started { name: key.name.clone() });
-    registry.slots.actor_started(key, &handle, Arc::downgrade(claim));
+    registry.slots.actor_started(key, &handle, Arc::downgrade(guard));
     if !exists {
         // Ends the actor, unless one of the waiting requests has created the stream by then.
         handle.cast(Message::Expire);
@@ -99,14 +99,14 @@ fn launch(
 
 /// The stream's present policy for abnormal exits. After a normal exit the stream is gone, so it is
 /// never restarted.
-struct StreamPolicy(Arc<Claim>);
+struct StreamPolicy(Arc<SlotGuard>);
 
 impl RestartPolicy for StreamPolicy {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
         if !incident.exit.is_abnormal() {
             return Verdict::Stop;
         }
-        let Claim { registry, key, .. } = &*self.0;
+        let SlotGuard { registry, key, .. } = &*self.0;
         let policy = registry.policies.read().of(&key.name);
         let verdict = policy.decide(incident);
         registry.slots.set_restart_period(key, incident.longest_period());

@@ -82,8 +82,8 @@ impl Registry {
             return Ok(View::of(None, None));
         };
         storage.run(name).inspect(|run| state.enter(*run));
-        let claim = suspension.claim.upgrade();
-        let access = claim.map_or_else(Arc::default, |it| it.last_access.of_incarnation(state.id));
+        let guard = suspension.guard.upgrade();
+        let access = guard.map_or_else(Arc::default, |it| it.last_access.of_incarnation(state.id));
         access.recover(&state, &self.runtime);
         Ok(View::of(Some(&state), Some(&Incarnation::of(&state, TailCache::none(), access))))
     }

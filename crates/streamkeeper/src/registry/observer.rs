@@ -56,7 +56,7 @@ impl Registry {
                 self.decided(key, CrashVerdict::Quarantine, event);
                 self.suspend(key);
             }
-            // The slot ends with its claim, when the supervisor drops the child spec.
+            // The slot ends with its guard, when the supervisor drops the child spec.
             ChildEvent::Stopped { .. } if self.slots.leave(key) => {
                 // The stream still expires without an actor, and retention still applies.
                 // After an escalation, the startup scan finds all streams.

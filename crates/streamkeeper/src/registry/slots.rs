@@ -37,7 +37,7 @@ pub(super) use self::queue::{Visitor, WaitQueue};
 pub(crate) use self::snapshot::{SlotActivity, SlotSnapshot};
 pub(super) use self::visits::Route;
 use super::active_limit::ActiveLimit;
-use super::claim::Claim;
+use super::guard::SlotGuard;
 use crate::runtime::Seeded;
 use crate::stream::{CrashContext, Handle, Message, StreamKey};
 
@@ -60,7 +60,7 @@ struct Slot {
     /// Whether the stream needed this slot soon after an eviction. See [`ActiveLimit`].
     is_busy: bool,
     /// Set with the first actor. Never upgraded under the lock, because its drop takes the lock.
-    claim: Weak<Claim>,
+    guard: Weak<SlotGuard>,
     queue: Option<Box<WaitQueue>>,
     /// Fires at the next change of the slot. Exists only while someone waits for that.
     changed: Option<Signal>,
@@ -121,7 +121,7 @@ impl Slots {
             state: SlotState::Starting,
             has_run: false,
             is_busy: self.active.begin_busy(self.slots.hash_usize(name)),
-            claim: Weak::new(),
+            guard: Weak::new(),
             queue: Some(queue),
             changed: None,
             kill_load: None,
@@ -140,7 +140,12 @@ impl Slots {
     }
 
     /// Passes the waiting requests and readers to a new actor.
-    pub(super) fn actor_started(&self, key: &StreamKey, handle: &Arc<Handle>, claim: Weak<Claim>) {
+    pub(super) fn actor_started(
+        &self,
+        key: &StreamKey,
+        handle: &Arc<Handle>,
+        guard: Weak<SlotGuard>,
+    ) {
         handle.use_at(self.active.now());
         self.change(key, |slot| {
             // An actor whose start was abandoned receives nothing.
@@ -148,7 +153,7 @@ impl Slots {
                 return;
             }
             slot.has_run = true;
-            slot.claim = claim;
+            slot.guard = guard;
             slot.kill_load = None;
             if let Some(crashes) = &mut slot.crashes {
                 crashes.actor_started();

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::claim::Claim;
+use super::guard::SlotGuard;
 use super::{CurrentSupervisor, Registry, child};
 use crate::error::Unavailable;
 use crate::runtime::SupervisionEvent;
@@ -27,7 +27,7 @@ impl Registry {
     pub(super) fn start_stream(&self, key: StreamKey) {
         // Without the registry, its slots are dropped too, which answers their requests.
         let Some(registry) = self.myself.upgrade() else { return };
-        self.runtime.tasks.spawn("stream_start", start(Claim::new(registry, key)));
+        self.runtime.tasks.spawn("stream_start", start(SlotGuard::new(registry, key)));
     }
 
     /// Rejects all who wait for the restart of a stream, once the first of them has waited for
@@ -85,37 +85,37 @@ impl Registry {
     }
 }
 
-async fn start(claim: Arc<Claim>) {
-    let registry = claim.registry.clone();
-    let key = claim.key.clone();
+async fn start(guard: Arc<SlotGuard>) {
+    let registry = guard.registry.clone();
+    let key = guard.key.clone();
     let (queue, why) = match registry.load(&key).await {
         Ok(None) if !registry.slots.awaits_creation(&key) => {
             (registry.slots.take_queue_until_creation(&key), CallError::NotFound)
         }
-        Ok(state) => match supervise(&claim, state).await {
-            Ok(()) => return claim.started(),
+        Ok(state) => match supervise(&guard, state).await {
+            Ok(()) => return guard.started(),
             Err(why) => (registry.slots.take_queue(&key), why.into()),
         },
         Err(error) => (registry.slots.take_queue(&key), Unavailable::from(error).into()),
     };
-    claim.started();
+    guard.started();
     // Frees the name before the callers learn the result.
-    drop(claim);
+    drop(guard);
     registry.turn_away(&key.name, queue, &why);
 }
 
 /// Passes the stream to the stream supervisor. If that supervisor has ended, this waits for the
-/// next one and succeeds: the end of the claim then starts the stream again.
-async fn supervise(claim: &Arc<Claim>, state: Option<StreamState>) -> Result<(), Unavailable> {
-    let Claim { registry, key, .. } = &**claim;
+/// next one and succeeds: the end of the guard then starts the stream again.
+async fn supervise(guard: &Arc<SlotGuard>, state: Option<StreamState>) -> Result<(), Unavailable> {
+    let SlotGuard { registry, key, .. } = &**guard;
     let runtime = &registry.runtime;
     let CurrentSupervisor { handle, replaced } = registry.supervisor.read().clone();
     let supervisor = handle.ok_or_else(|| runtime.refusal())?;
     if let Some(state) = &state {
-        recall(claim, state);
+        recall(guard, state);
         runtime.events.publish(SupervisionEvent::Woken { name: key.name.clone() });
     }
-    match supervisor.start_child(key.clone(), child::spec(claim.clone(), state)).await {
+    match supervisor.start_child(key.clone(), child::spec(guard.clone(), state)).await {
         Ok(_) => return Ok(()),
         Err(ChildStartError::ShuttingDown) => drop(supervisor),
         Err(_) => return Err(runtime.refusal()),
@@ -129,18 +129,18 @@ async fn supervise(claim: &Arc<Claim>, state: Option<StreamState>) -> Result<(),
             }
         }
     }
-    // The mailbox of the dead supervisor may still hold the child spec, and with it the claim.
+    // The mailbox of the dead supervisor may still hold the child spec, and with it the guard.
     if registry.slots.abandon_start(key) {
-        claim.vacate(VecDeque::new());
+        guard.vacate(VecDeque::new());
     }
     Ok(())
 }
 
 /// Restores what the registry knows of a stream from before it became dormant.
-fn recall(claim: &Claim, state: &StreamState) {
-    let Claim { registry, key, .. } = claim;
+fn recall(guard: &SlotGuard, state: &StreamState) {
+    let SlotGuard { registry, key, .. } = guard;
     if let Some(access) = registry.deadlines.last_access(&key.name, state.id) {
-        claim.last_access.set(state.id, access);
+        guard.last_access.set(state.id, access);
     }
     // An older report belongs to a deleted stream of the same name.
     let report = registry.crash_reports.latest(&key.name);

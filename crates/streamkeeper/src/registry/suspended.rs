@@ -12,7 +12,7 @@ use streamkeeper_protocol::StreamName;
 use tokio::time::timeout;
 
 use super::Registry;
-use super::claim::Claim;
+use super::guard::SlotGuard;
 use super::slots::{Source, Suspension, Visitor};
 use crate::error::Unavailable;
 use crate::stream::{self, Host, Message, Start, StreamKey};
@@ -41,20 +41,20 @@ impl Registry {
             Visitor::Reader(reply, _) => return reply.send(Ok(Source::Storage(suspension))),
             Visitor::Request(message) => message,
         };
-        match (&message, suspension.claim.upgrade()) {
+        match (&message, suspension.guard.upgrade()) {
             (Message::Append { .. } | Message::Fork { .. }, _) | (_, None) => {
                 message.reject(&suspension.refusal.into());
             }
-            (_, Some(claim)) => {
-                self.runtime.tasks.spawn("suspended_request", serve(claim, message));
+            (_, Some(guard)) => {
+                self.runtime.tasks.spawn("suspended_request", serve(guard, message));
             }
         }
     }
 }
 
-async fn serve(claim: Arc<Claim>, message: Message) {
-    let Claim { registry, key, .. } = &*claim;
-    let Ok(turn) = timeout(registry.runtime.config.restart_patience, claim.turn.lock()).await
+async fn serve(guard: Arc<SlotGuard>, message: Message) {
+    let SlotGuard { registry, key, .. } = &*guard;
+    let Ok(turn) = timeout(registry.runtime.config.restart_patience, guard.turn.lock()).await
     else {
         return message.reject(&Unavailable::Restarting.into());
     };
@@ -66,9 +66,9 @@ async fn serve(claim: Arc<Claim>, message: Message) {
     if matches!(message, Message::Create { .. }) {
         return message.reject(&refusal.into());
     }
-    if remove_data(&claim, message).await {
+    if remove_data(&guard, message).await {
         // The suspension ends with the stream.
-        claim.vacate(VecDeque::new());
+        guard.vacate(VecDeque::new());
         drop(turn);
         if let Ok(supervisor) = registry.supervisor() {
             // Fails only if the supervisor has forgotten the stream already.
@@ -78,8 +78,8 @@ async fn serve(claim: Arc<Claim>, message: Message) {
 }
 
 /// Processes a message in a temporary actor. Returns whether the stream is gone afterwards.
-async fn remove_data(claim: &Arc<Claim>, message: Message) -> bool {
-    let Claim { registry, key, .. } = &**claim;
+async fn remove_data(guard: &Arc<SlotGuard>, message: Message) -> bool {
+    let SlotGuard { registry, key, .. } = &**guard;
     let state = match registry.load(key).await {
         Ok(state) => state,
         Err(error) => {
@@ -88,10 +88,10 @@ async fn remove_data(claim: &Arc<Claim>, message: Message) -> bool {
         }
     };
     if let Some(state) = &state {
-        claim.keep_deadline(state, &claim.last_access.of_incarnation(state.id));
+        guard.keep_deadline(state, &guard.last_access.of_incarnation(state.id));
     }
     let start = Start { state, notifier: registry.notifier.clone(), min_uptime: Duration::ZERO };
-    match stream::serve_once(claim.environment(), start, message).await {
+    match stream::serve_once(guard.environment(), start, message).await {
         Ok(is_readable) => !is_readable,
         Err(error) => {
             tracing::warn!(stream = %key.name, %error, "request of a suspended stream failed");

@@ -270,8 +270,8 @@ impl Storage for AttachedStorage {
         self.ask("is_unscheduled", |storage| storage.is_unscheduled(name)).unwrap_or(false)
     }
 
-    fn keeps_notes(&self) -> bool {
-        self.ask("keeps_notes", |storage| storage.keeps_notes()).unwrap_or(false)
+    fn keeps_memos(&self) -> bool {
+        self.ask("keeps_memos", |storage| storage.keeps_memos()).unwrap_or(false)
     }
 
     fn refuses(&self, feature: Feature) -> bool {

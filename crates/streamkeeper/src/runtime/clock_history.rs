@@ -1,5 +1,5 @@
-//! Keeps the note about steps of the clock (`steps.rs`), and corrects the times that the system
-//! loads (`timeline.rs`). Without a step, no note is written.
+//! Keeps the memo about steps of the clock (`steps.rs`), and corrects the times that the system
+//! loads (`timeline.rs`). Without a step, no memo is written.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -8,27 +8,27 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use streamkeeper_protocol::stream::{Expiry, StreamState};
 use streamkeeper_protocol::{StreamName, Timestamp};
-use streamkeeper_storage::{CLOCK_NOTE, StorageError, is_note};
+use streamkeeper_storage::{CLOCK_MEMO, StorageError, is_memo};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-use super::notes::{Notes, StoredNotes};
+use super::memos::{Memos, StoredMemos};
 use super::steps::{DAY, MIN_STEP, Process, Steps};
 use super::timeline::{ClockDoubt, Timeline};
 use super::{Clock, Runtime};
 
-/// Interval at which the lag is checked, and at which a cluster's note is read.
+/// Interval at which the lag is checked, and at which a cluster's memo is read.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time limit for reading and writing the note.
+/// Time limit for reading and writing the memo.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// A server's knowledge about the clocks of other processes.
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct ClockOptions {
-    /// The notes of a cluster. Default: those in the storage.
-    pub shared: Option<Arc<dyn Notes>>,
+    /// The memos of a cluster. Default: those in the storage.
+    pub shared: Option<Arc<dyn Memos>>,
     /// The [start](ClockStatus::began) of the previous process, and the earliest time that its
     /// clock would show now.
     pub previous: Option<(Timestamp, Timestamp)>,
@@ -62,7 +62,7 @@ pub(crate) struct Corrections {
     /// Most systems never have a step, and need not share the lock between their cores.
     has_steps: AtomicBool,
     /// The latest stored time that lay in the future although no known step explains it. It waits
-    /// here until it is added to the note.
+    /// here until it is added to the memo.
     found: RwLock<Option<i64>>,
 }
 
@@ -73,7 +73,7 @@ impl Corrections {
         self.has_steps.store(has_steps, Ordering::Release);
     }
 
-    /// Corrects a stored time of use. One in the future counts as now, without a note.
+    /// Corrects a stored time of use. One in the future counts as now, without a memo.
     pub(super) fn of_use(&self, mut stored: Timestamp) -> Timestamp {
         if let Some(clock) = self.clock.get() {
             self.timeline.read().correct(&mut stored, clock.now().as_millis(), false);
@@ -87,8 +87,8 @@ impl Corrections {
         name: &StreamName,
         state: Option<StreamState>,
     ) -> Option<StreamState> {
-        // Do not correct the times of a note's own stream. It is loaded before the steps are known.
-        let clock = self.clock.get().filter(|_| !is_note(name.as_str()));
+        // Do not correct the times of a memo's own stream. It is loaded before the steps are known.
+        let clock = self.clock.get().filter(|_| !is_memo(name.as_str()));
         let Some(clock) = clock else { return state };
         let mut state = state?;
         let now = clock.now().as_millis();
@@ -108,19 +108,19 @@ impl Corrections {
     }
 }
 
-/// This process's view of the note.
+/// This process's view of the memo.
 #[derive(Default)]
 pub(crate) struct ClockHistory {
     options: ClockOptions,
-    /// `None` before the first start, and if the storage keeps no notes.
-    note: Mutex<Option<Note>>,
-    /// The start of this process, once the note contains all that is known about earlier ones.
+    /// `None` before the first start, and if the storage keeps no memos.
+    memo: Mutex<Option<Memo>>,
+    /// The start of this process, once the memo contains all that is known about earlier ones.
     settled: RwLock<Option<Timestamp>>,
 }
 
-struct Note {
+struct Memo {
     process: Process,
-    /// Whether the storage has answered the read of the note. Until then, it must not be replaced.
+    /// Whether the storage has answered the read of the memo. Until then, it must not be replaced.
     is_read: bool,
     stored: Steps,
     /// The steps that should be stored.
@@ -167,53 +167,53 @@ impl Runtime {
 
     /// Reads the steps of earlier processes. Call it before any stream is loaded.
     pub(crate) async fn load_clock_history(&self) {
-        let mut note = self.clock_history.note.lock().await;
+        let mut memo = self.clock_history.memo.lock().await;
         // A restart of the tree continues with the same clock.
-        if note.is_some() {
+        if memo.is_some() {
             return;
         }
         self.attached.corrections.clock.get_or_init(|| self.clock.clone());
         let began = self.clock.now().as_millis();
         let process = Process { began, is_shared: self.clock_history.options.shared.is_some() };
-        if !process.is_shared && !self.storage.keeps_notes() {
+        if !process.is_shared && !self.storage.keeps_memos() {
             // Other systems may be using this storage with their own clocks.
             return self.attached.corrections.set(Timeline::new(&[], true));
         }
         let wanted = Steps::unknown(began);
-        let first = note.insert(Note { process, is_read: false, stored: Steps::default(), wanted });
+        let first = memo.insert(Memo { process, is_read: false, stored: Steps::default(), wanted });
         if let Err(error) = within_limit(self.inherit(first)).await {
             tracing::error!(%error, "cannot read the note about earlier steps of the clock; ages count from now until it is read");
             return self.publish(first);
         }
-        drop(note);
+        drop(memo);
         self.store_steps().await;
     }
 
-    /// Reads the note, and corrects stored times by its steps.
-    async fn inherit(&self, note: &mut Note) -> Result<(), StorageError> {
-        match self.notes().load(CLOCK_NOTE).await {
+    /// Reads the memo, and corrects stored times by its steps.
+    async fn inherit(&self, memo: &mut Memo) -> Result<(), StorageError> {
+        match self.memos().load(CLOCK_MEMO).await {
             Err(error @ StorageError::Corrupt(_)) => {
                 tracing::error!(%error, "the note about earlier steps of the clock is unreadable; all ages count from now");
             }
             stored => {
-                note.stored = stored?;
-                note.wanted = note.stored.clone();
+                memo.stored = stored?;
+                memo.wanted = memo.stored.clone();
                 let previous = self.clock_history.options.previous;
                 let previous = previous.map(|(began, time)| (began.as_millis(), time.as_millis()));
-                note.wanted.start(note.process, previous);
+                memo.wanted.start(memo.process, previous);
             }
         }
-        note.is_read = true;
-        self.publish(note);
+        memo.is_read = true;
+        self.publish(memo);
         Ok(())
     }
 
-    fn publish(&self, note: &Note) {
-        let steps = note.wanted.before(note.process, self.clock.now().as_millis());
-        self.attached.corrections.set(Timeline::new(&steps, note.process.is_shared));
+    fn publish(&self, memo: &Memo) {
+        let steps = memo.wanted.before(memo.process, self.clock.now().as_millis());
+        self.attached.corrections.set(Timeline::new(&steps, memo.process.is_shared));
     }
 
-    /// Keeps the note up to date until the future is dropped.
+    /// Keeps the memo up to date until the future is dropped.
     pub(crate) async fn keep_clock_history(&self) {
         loop {
             sleep(INTERVAL).await;
@@ -233,46 +233,46 @@ impl Runtime {
 
     /// Stores the steps, if they have changed. In a cluster, also reads those of other nodes.
     async fn store_steps(&self) {
-        let mut note = self.clock_history.note.lock().await;
-        let Some(note) = note.as_mut() else { return };
-        let began = Timestamp::from_millis(note.process.began);
-        match within_limit(self.update(note)).await {
+        let mut memo = self.clock_history.memo.lock().await;
+        let Some(memo) = memo.as_mut() else { return };
+        let began = Timestamp::from_millis(memo.process.began);
+        match within_limit(self.update(memo)).await {
             Ok(()) => *self.clock_history.settled.write() = Some(began),
             Err(error) => tracing::debug!(%error, "steps of the clock not saved; retrying"),
         }
     }
 
-    async fn update(&self, note: &mut Note) -> Result<(), StorageError> {
-        if !note.is_read {
-            self.inherit(note).await?;
+    async fn update(&self, memo: &mut Memo) -> Result<(), StorageError> {
+        if !memo.is_read {
+            self.inherit(memo).await?;
         }
-        let notes = self.notes();
+        let memos = self.memos();
         let corrections = &self.attached.corrections;
-        if note.process.is_shared {
+        if memo.process.is_shared {
             if self.clock_history.settled.read().is_some() {
-                note.stored = notes.load(CLOCK_NOTE).await?;
-                note.wanted = note.stored.clone();
-                self.publish(note);
+                memo.stored = memos.load(CLOCK_MEMO).await?;
+                memo.wanted = memo.stored.clone();
+                self.publish(memo);
             }
         } else if let Some(latest) = corrections.found() {
-            note.wanted.find(latest, self.clock.now().as_millis());
-            self.publish(note);
+            memo.wanted.find(latest, self.clock.now().as_millis());
+            self.publish(memo);
             // This may drop a time that was found meanwhile. The next load of its stream finds it
             // again.
             *corrections.found.write() = None;
         }
         let now = self.clock.now();
-        note.wanted.note(note.process, now.as_millis(), self.clock.lag_millis());
-        if note.wanted != note.stored {
-            notes.store(CLOCK_NOTE, &note.wanted, now).await?;
-            note.stored = note.wanted.clone();
+        memo.wanted.note(memo.process, now.as_millis(), self.clock.lag_millis());
+        if memo.wanted != memo.stored {
+            memos.store(CLOCK_MEMO, &memo.wanted, now).await?;
+            memo.stored = memo.wanted.clone();
         }
         Ok(())
     }
 
-    fn notes(&self) -> Arc<dyn Notes> {
+    fn memos(&self) -> Arc<dyn Memos> {
         let shared = self.clock_history.options.shared.clone();
-        shared.unwrap_or_else(|| Arc::new(StoredNotes(self.storage.clone())))
+        shared.unwrap_or_else(|| Arc::new(StoredMemos(self.storage.clone())))
     }
 }
 

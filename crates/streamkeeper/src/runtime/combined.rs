@@ -232,9 +232,9 @@ impl Storage for CombinedStorage {
         self.of(name).is_unscheduled(name)
     }
 
-    fn keeps_notes(&self) -> bool {
-        super::notes::stream_of(streamkeeper_storage::CLOCK_NOTE)
-            .is_ok_and(|name| self.of(&name).keeps_notes())
+    fn keeps_memos(&self) -> bool {
+        super::memos::stream_of(streamkeeper_storage::CLOCK_MEMO)
+            .is_ok_and(|name| self.of(&name).keeps_memos())
     }
 
     fn has_stream(&self, name: &StreamName) -> bool {

@@ -1,8 +1,8 @@
-//! The life cycle of a system: the runs of its tree, and its end.
+//! The life cycle of a system: the activations of its tree, and its end.
 //!
-//! A *run* lasts from the start of the tree until its storage is released. One task outside of the
-//! tree performs all runs, so each end takes the same steps, on the system's runtime, even if its
-//! caller is dropped. The system's [`Owner`] starts runs and stops them.
+//! An *activation* lasts from the start of the tree until its storage is released. One task outside of the
+//! tree performs all activations, so each end takes the same steps, on the system's runtime, even if its
+//! caller is dropped. The system's [`Owner`] starts activations and stops them.
 //!
 //! ```text
 //!           start                 stop, shutdown or failure
@@ -12,7 +12,7 @@
 //!   +----------------------------------------------------------------------+
 //! ```
 //!
-//! Handles refer to the system, not to a run, so they remain valid across restarts. If the runtime
+//! Handles refer to the system, not to an activation, so they remain valid across restarts. If the runtime
 //! ends first, it drops the task, which ends the system without waiting.
 
 use std::panic::AssertUnwindSafe;
@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use super::System;
-use super::owner::{Owner, RunRequest, STOP_DEADLINE, Starter};
+use super::owner::{ActivationRequest, Owner, STOP_DEADLINE, Starter};
 use super::storages::{StorageSource, Storages};
 use crate::error::{StartError, Unavailable};
 use crate::runtime::{PrefixStorages, StorageLayout};
@@ -40,7 +40,7 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The state that the handles share with the task.
 #[derive(Default)]
 pub(crate) struct LifeCycle {
-    /// The top supervisor of the latest run, and the time of its start.
+    /// The top supervisor of the latest activation, and the time of its start.
     top: RwLock<Option<(Supervisor, Instant)>>,
     /// The deadline of the first call of `shutdown`.
     shutdown: watch::Sender<Option<Duration>>,
@@ -48,7 +48,7 @@ pub(crate) struct LifeCycle {
     layout: OnceLock<StorageLayout>,
 }
 
-/// The result of a run, or of a system's last run.
+/// The result of an activation, or of a system's last activation.
 #[derive(Clone)]
 pub(crate) struct End {
     pub(crate) reason: ExitReason,
@@ -62,7 +62,7 @@ impl End {
 }
 
 impl LifeCycle {
-    /// Returns the top supervisor, which may have ended; `None` before the first run.
+    /// Returns the top supervisor, which may have ended; `None` before the first activation.
     pub(crate) fn top(&self) -> Option<Supervisor> {
         self.top.read().as_ref().map(|(top, _)| top.clone())
     }
@@ -72,7 +72,7 @@ impl LifeCycle {
         self.layout.get()
     }
 
-    /// Returns the time at which the latest run began.
+    /// Returns the time at which the latest activation began.
     pub(crate) fn began(&self) -> Option<Instant> {
         self.top.read().as_ref().map(|(_, began)| *began)
     }
@@ -100,7 +100,7 @@ async fn when_set<T: Clone>(value: &watch::Sender<Option<T>>) -> T {
 }
 
 impl System {
-    /// Spawns the task that performs the runs. The system ends after its starter is dropped.
+    /// Spawns the task that performs the activations. The system ends after its starter is dropped.
     pub(crate) fn begin_life_cycle(
         self: &Arc<Self>,
         owner: Owner,
@@ -171,7 +171,7 @@ impl System {
     }
 }
 
-/// The way in which a run ends.
+/// The way in which an activation ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ending {
     /// The owner has asked for the end, and waits for it.
@@ -190,10 +190,10 @@ struct Runner {
 }
 
 impl Runner {
-    async fn live(mut self, mut requests: mpsc::Receiver<RunRequest>) -> End {
+    async fn live(mut self, mut requests: mpsc::Receiver<ActivationRequest>) -> End {
         let mut end = End::of(ExitReason::Shutdown);
         while let Some(request) = self.next(&mut requests).await {
-            let RunRequest { started, stop, ended } = request;
+            let ActivationRequest { started, stop, ended } = request;
             // The owner may have dropped its receivers.
             match self.start().await {
                 Ok(top) => {
@@ -214,7 +214,10 @@ impl Runner {
     }
 
     /// Waits for the next request to start; `None` if the system is to end.
-    async fn next(&self, requests: &mut mpsc::Receiver<RunRequest>) -> Option<RunRequest> {
+    async fn next(
+        &self,
+        requests: &mut mpsc::Receiver<ActivationRequest>,
+    ) -> Option<ActivationRequest> {
         tokio::select! {
             biased;
             _ = when_set(&self.system.life_cycle.shutdown) => None,
@@ -237,7 +240,7 @@ impl Runner {
         Ok(top)
     }
 
-    /// Waits until the tree fails or is to stop, and ends the run.
+    /// Waits until the tree fails or is to stop, and ends the activation.
     async fn run(&self, top: &Supervisor, stop: oneshot::Receiver<()>) -> End {
         let system = &self.system;
         let (mut report, ending) = tokio::select! {
@@ -256,7 +259,7 @@ impl Runner {
         End { reason, report }
     }
 
-    /// Waits for a shutdown, or for the owner to stop the run. Returns the deadline.
+    /// Waits for a shutdown, or for the owner to stop the activation. Returns the deadline.
     async fn stop_requested(&self, stop: oneshot::Receiver<()>) -> (Duration, Ending) {
         let shutdown = &self.system.life_cycle.shutdown;
         tokio::select! {
@@ -272,7 +275,7 @@ impl Runner {
         }
     }
 
-    /// Frees the tasks of a tree that has ended, and the storage unless the next run needs it.
+    /// Frees the tasks of a tree that has ended, and the storage unless the next activation needs it.
     async fn release(&self, ending: Ending, report: &mut ShutdownReport) {
         let System { runtime, registry, .. } = &*self.system;
         self.system.begin_end(self.owner.error_after_failure());
@@ -287,7 +290,7 @@ impl Runner {
             } else {
                 self.storages.close_for_restart().await;
             }
-            // Only the supervisor knows whether another run follows, or the program's exit.
+            // Only the supervisor knows whether another activation follows, or the program's exit.
             if ending == Ending::Orderly {
                 runtime.storage.flush().await;
             }

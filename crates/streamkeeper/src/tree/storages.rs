@@ -1,4 +1,4 @@
-//! The storages of a system across its runs: those that stay open, and a log that each run opens.
+//! The storages of a system across its activations: those that stay open, and a log that each activation opens.
 
 use std::sync::{Arc, Weak};
 
@@ -18,7 +18,7 @@ type OpenStorage = dyn Fn() -> Opening + Send + Sync;
 pub(crate) enum StorageSource {
     /// A storage that remains open until the system ends.
     Given(Arc<dyn Storage>),
-    /// A storage that each run opens and closes.
+    /// A storage that each activation opens and closes.
     #[cfg_attr(not(feature = "log"), expect(dead_code, reason = "only a log is opened again"))]
     Reopened(Box<OpenStorage>),
 }
@@ -57,7 +57,7 @@ impl Storages {
         self.unchecked.upgrade().map(|combined| combined.layout())
     }
 
-    /// Prepares the storages for a run.
+    /// Prepares the storages for an activation.
     pub(super) async fn open(&mut self) -> Result<(), StartError> {
         if let Some(open) = &self.open {
             self.default.attach(open().await?);
@@ -74,7 +74,7 @@ impl Storages {
         Ok(())
     }
 
-    /// Closes the storage that the next run opens again, if there is one.
+    /// Closes the storage that the next activation opens again, if there is one.
     pub(super) async fn close_for_restart(&self) {
         if self.open.is_some() {
             self.default.close_for_restart().await;

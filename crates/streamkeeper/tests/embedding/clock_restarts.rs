@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use streamkeeper::protocol::stream::StreamState;
-use streamkeeper::server::{ClockOptions, Notes, ServerExt, StoredNotes};
+use streamkeeper::server::{ClockOptions, Memos, ServerExt, StoredMemos};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper::{
     AppendRequest, CreateRequest, MemoryStorage, Retention, RetentionRule, SteadyClock, StreamName,
@@ -166,7 +166,7 @@ impl Storage for OwnStorage {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_storage_whose_notes_would_never_be_read_receives_none() {
+async fn a_storage_whose_memos_would_never_be_read_receives_none() {
     let machine = Machine::new();
     let builder = Streamkeeper::builder().storage(OwnStorage(machine.storage.clone()));
     let keeper = builder.clock(SteadyClock::new(machine.clock.clone())).start().await.unwrap();
@@ -178,8 +178,8 @@ async fn a_storage_whose_notes_would_never_be_read_receives_none() {
 #[tokio::test(start_paused = true)]
 async fn a_running_node_takes_over_the_streams_of_one_whose_clock_has_stepped() {
     let mut first = Machine::new();
-    let notes: Arc<dyn Notes> = Arc::new(StoredNotes(Arc::new(MemoryStorage::new())));
-    first.options.shared = Some(notes);
+    let memos: Arc<dyn Memos> = Arc::new(StoredMemos(Arc::new(MemoryStorage::new())));
+    first.options.shared = Some(memos);
     let clock = TestClock::following_tokio(BEGIN + 10 * DAY);
     let second = Machine { clock, storage: first.storage.clone(), options: first.options.clone() };
     let successor = second.start().await;
@@ -226,16 +226,16 @@ async fn a_date_that_the_clock_has_skipped_leaves_time_to_correct_the_clock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_stored_form_of_the_note_remains_readable() {
-    let note = r#"{"version":1,"content":[
+async fn the_stored_form_of_the_memo_remains_readable() {
+    let memo = r#"{"version":1,"content":[
         {"process":1700000000000,"millis":864000000,"until":1800864000000,"is_open":true}]}"#;
     for (version, doubts) in [("1,", 1), ("2,", 0)] {
         let machine = Machine::new();
         let keeper = machine.start().await;
         create(&keeper, "").await;
         keeper.shutdown(LIMIT).await;
-        let note = note.replacen("1,", version, 1).into();
-        StoredNotes(machine.storage.clone()).write("clock", note, keeper.now()).await.unwrap();
+        let memo = memo.replacen("1,", version, 1).into();
+        StoredMemos(machine.storage.clone()).write("clock", memo, keeper.now()).await.unwrap();
         machine.clock.step(10 * DAY);
         let keeper = machine.start().await;
         assert_eq!(keeper.clock_status().doubts.len(), doubts);

@@ -12,7 +12,7 @@ mod clock_jumps;
 mod clock_restarts;
 mod crash_reports;
 mod crashes;
-mod damaged_notes;
+mod damaged_memos;
 mod dormancy;
 mod draining;
 mod dropped_calls;

@@ -120,8 +120,8 @@ impl Storage for Spy {
         self.called("is_unscheduled")
     }
 
-    fn keeps_notes(&self) -> bool {
-        self.called("keeps_notes")
+    fn keeps_memos(&self) -> bool {
+        self.called("keeps_memos")
     }
 
     fn refuses(&self, _: Feature) -> bool {

@@ -43,37 +43,37 @@ where
     F: AsyncFnMut(&WorkItem, &DataBatch) -> Result<(), BoxError>,
 {
     let (confirmations, mut questions) = mpsc::unbounded_channel();
-    let mut run = Run::new(worker, handlers.len(), confirmations);
+    let mut state = WorkerLoop::new(worker, handlers.len(), confirmations);
     let mut steps = FuturesUnordered::new();
     let mut stop = pin!(stop.fuse());
     let mut grace = pin!(grace.fuse());
     loop {
         // Before any step is polled, because the process may have been suspended.
-        if !run.advance(Instant::now()) {
+        if !state.advance(Instant::now()) {
             return WorkerExit::Stopped;
         }
-        while let Some(step) = run.next_step() {
+        while let Some(step) = state.next_step() {
             steps.extend(handlers.pop().map(|handle| step.run(handle)));
         }
-        let deadline = run.deadline();
-        let is_due = run.link.is_due(&run.holds);
+        let deadline = state.deadline();
+        let is_due = state.link.is_due(&state.holds);
         tokio::select! {
             biased;
-            () = &mut stop => run.stop(),
-            () = &mut grace, if run.holds.is_stopping() => run.holds.abort_running(),
+            () = &mut stop => state.stop(),
+            () = &mut grace, if state.holds.is_stopping() => state.holds.abort_running(),
             () = until(deadline) => {}
-            (sent, answer) = run.link.answer() => {
-                if let Err(exit) = run.receive(sent, answer) {
+            (sent, answer) = state.link.answer() => {
+                if let Err(exit) = state.receive(sent, answer) {
                     return exit;
                 }
             }
             Some((handle, grant, ending)) = steps.next() => {
                 handlers.push(handle);
-                run.finish(grant, ending);
+                state.finish(grant, ending);
             }
-            Some(question) = questions.recv() => run.ask([question]),
+            Some(question) = questions.recv() => state.ask([question]),
             // Last, so that the steps that end together share a request.
-            () = ready(()), if is_due => run.link.send(&mut run.holds),
+            () = ready(()), if is_due => state.link.send(&mut state.holds),
         }
     }
 }
@@ -86,7 +86,7 @@ async fn until(deadline: Option<Instant>) {
 }
 
 /// The state of a running worker, apart from its handlers.
-struct Run {
+struct WorkerLoop {
     worker: Worker,
     surroundings: Arc<Surroundings>,
     holds: Holds,
@@ -97,7 +97,7 @@ struct Run {
     reported_at: Option<Instant>,
 }
 
-impl Run {
+impl WorkerLoop {
     fn new(worker: Worker, concurrency: usize, confirmations: Confirmations) -> Self {
         let subscription = worker.subscription.without_retries();
         let settings = worker.settings();

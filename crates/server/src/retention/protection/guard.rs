@@ -7,23 +7,23 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use streamkeeper::protocol::stream::RetentionRules;
-use streamkeeper::server::{Notes, log_ended_protections};
-use streamkeeper::storage::{RULES_NOTE, StorageError};
+use streamkeeper::server::{Memos, log_ended_protections};
+use streamkeeper::storage::{RULES_MEMO, StorageError};
 use streamkeeper::{RetentionRule, Streamkeeper, Timestamp};
 use tokio::time::{Instant, timeout};
 
 use super::RuleOrigin;
 use super::memory::{Lost, Memory};
 
-/// Time limit for reading or storing the note. It is tried again at the next check.
-const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for reading or storing the memo. It is tried again at the next check.
+const MEMO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bounds of the interval at which the remaining times of protections are stored. Within them, the
 /// interval is an eighth of the uptime, so a kill forgets only a small part of a short run.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// The warning while the note cannot be stored.
+/// The warning while the memo cannot be stored.
 const UNSTORED: &str = "the retention rules are not stored yet, so a restart may lose the \
     protection of rules that are new or missing; the server keeps trying. Free some space if the \
     disk is full, and check the rules in your configuration before you restart";
@@ -31,15 +31,15 @@ const UNSTORED: &str = "the retention rules are not stored yet, so a restart may
 /// The owner of a server's retention rules.
 pub struct RuleGuard {
     /// `None` if the streams end with the process.
-    notes: Option<Arc<dyn Notes>>,
+    memos: Option<Arc<dyn Memos>>,
     state: Mutex<GuardState>,
     stored: tokio::sync::Mutex<Stored>,
     began: Instant,
-    /// Whether the note is outdated because the last attempt to store it has failed.
+    /// Whether the memo is outdated because the last attempt to store it has failed.
     is_unstored: AtomicBool,
 }
 
-/// The last read or write of the note.
+/// The last read or write of the memo.
 struct Stored {
     /// The memory that this process has read or written, or the reason why it could not read one.
     memory: Result<Memory, StorageError>,
@@ -57,12 +57,12 @@ impl RuleGuard {
     /// Compares the rules of a server that starts with those that it had. Start its system with
     /// [`in_effect`](Self::in_effect), and then call [`check`](Self::check) regularly.
     pub async fn open(
-        notes: Option<Arc<dyn Notes>>,
+        memos: Option<Arc<dyn Memos>>,
         rules: &RetentionRules,
         origin: &RuleOrigin,
     ) -> Self {
-        let stored = match &notes {
-            Some(notes) => within_limit(notes.load::<Memory>(RULES_NOTE)).await,
+        let stored = match &memos {
+            Some(memos) => within_limit(memos.load::<Memory>(RULES_MEMO)).await,
             None => Ok(Memory::default()),
         };
         let earlier = stored.clone().unwrap_or_else(|error| {
@@ -74,7 +74,7 @@ impl RuleGuard {
         let began = Instant::now();
         let state = Mutex::new(GuardState { memory, origin: origin.clone(), counted: began });
         let stored = tokio::sync::Mutex::new(Stored { memory: stored, at: began });
-        Self { notes, state, stored, began, is_unstored: AtomicBool::new(false) }
+        Self { memos, state, stored, began, is_unstored: AtomicBool::new(false) }
     }
 
     /// The configured rules, with a protection for each lost one.
@@ -125,40 +125,40 @@ impl RuleGuard {
         released
     }
 
-    /// Ends the protections whose time has passed, and stores any change. If the note is still
+    /// Ends the protections whose time has passed, and stores any change. If the memo is still
     /// unread, reads it instead.
     pub async fn check(&self, keeper: &Streamkeeper) {
         self.end(keeper, |lost| lost.left.is_zero());
         let interval = (self.began.elapsed() / 8).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        self.update_note(keeper, interval).await;
+        self.update_memo(keeper, interval).await;
     }
 
     /// Stores the rules and the remaining times for the last time.
     pub async fn finish(&self, keeper: &Streamkeeper) {
-        self.update_note(keeper, Duration::ZERO).await;
+        self.update_memo(keeper, Duration::ZERO).await;
     }
 
     /// Stores any change of the rules, and remaining times that are older than `interval`.
-    async fn update_note(&self, keeper: &Streamkeeper, interval: Duration) {
-        let Some(notes) = &self.notes else { return };
+    async fn update_memo(&self, keeper: &Streamkeeper, interval: Duration) {
+        let Some(memos) = &self.memos else { return };
         let mut stored = self.stored.lock().await;
         let memory = self.state().memory.clone();
         let is_due = match &stored.memory {
             Ok(before) if stored.at.elapsed() < interval => before.timeless() != memory.timeless(),
             Ok(before) => *before != memory,
-            // The note was unreadable but is not damaged, so read it again instead of replacing it.
+            // The memo was unreadable but is not damaged, so read it again instead of replacing it.
             Err(error) if memory.is_unknown() && !matches!(error, StorageError::Corrupt(_)) => {
-                stored.memory = within_limit(notes.load(RULES_NOTE)).await;
+                stored.memory = within_limit(memos.load(RULES_MEMO)).await;
                 return stored.memory.iter().for_each(|stored| self.learn(stored, keeper));
             }
             Err(_) => true,
         };
         let before = stored.memory.clone().unwrap_or_default();
-        let attempt = || write(notes, &memory, &before, is_due, keeper.now());
+        let attempt = || write(memos, &memory, &before, is_due, keeper.now());
         let written = async {
             match attempt().await {
-                // Another node may have stored the note at the same moment.
-                Err(_) if notes.is_shared() => attempt().await,
+                // Another node may have stored the memo at the same moment.
+                Err(_) if memos.is_shared() => attempt().await,
                 written => written,
             }
         };
@@ -178,7 +178,7 @@ impl RuleGuard {
         }
     }
 
-    /// Continues from a note that could not be read at the start.
+    /// Continues from a memo that could not be read at the start.
     fn learn(&self, stored: &Memory, keeper: &Streamkeeper) {
         let mut state = self.state();
         // An operator may have ended the wait during the read.
@@ -225,32 +225,32 @@ impl GuardState {
     }
 }
 
-/// Writes the note if `is_due`. In a cluster, the note keeps the rules of other nodes. It is then
+/// Writes the memo if `is_due`. In a cluster, the memo keeps the rules of other nodes. It is then
 /// also written if it lacks one of this node's rules.
 async fn write(
-    notes: &Arc<dyn Notes>,
+    memos: &Arc<dyn Memos>,
     memory: &Memory,
     before: &Memory,
     mut is_due: bool,
     now: Timestamp,
 ) -> Result<(), StorageError> {
     let mut wanted = memory.clone();
-    if notes.is_shared() && (is_due || *memory != Memory::default()) {
-        let shared = match notes.load(RULES_NOTE).await {
+    if memos.is_shared() && (is_due || *memory != Memory::default()) {
+        let shared = match memos.load(RULES_MEMO).await {
             Err(StorageError::Corrupt(_)) => Memory::default(),
             shared => shared?,
         };
         is_due |= !shared.includes(memory);
         wanted.adopt(&shared, before);
     }
-    if is_due { notes.store(RULES_NOTE, &wanted, now).await } else { Ok(()) }
+    if is_due { memos.store(RULES_MEMO, &wanted, now).await } else { Ok(()) }
 }
 
 async fn within_limit<T>(
     call: impl Future<Output = Result<T, StorageError>>,
 ) -> Result<T, StorageError> {
-    let timed_out = |_| Err(StorageError::NotReady(format!("no answer within {NOTE_TIMEOUT:?}")));
-    timeout(NOTE_TIMEOUT, call).await.unwrap_or_else(timed_out)
+    let timed_out = |_| Err(StorageError::NotReady(format!("no answer within {MEMO_TIMEOUT:?}")));
+    timeout(MEMO_TIMEOUT, call).await.unwrap_or_else(timed_out)
 }
 
 #[cfg(test)]
@@ -267,16 +267,16 @@ mod tests {
     const HOLD: &str = "own-limits=replace:cases/";
     const EVERYTHING: &str = "own-limits=replace:*";
 
-    /// A single note, and the error with which reads fail.
+    /// A single memo, and the error with which reads fail.
     #[derive(Default)]
-    struct Note {
+    struct Memo {
         content: Mutex<Option<Bytes>>,
         failure: Mutex<Option<StorageError>>,
         is_shared: bool,
     }
 
     #[async_trait]
-    impl Notes for Note {
+    impl Memos for Memo {
         fn is_shared(&self) -> bool {
             self.is_shared
         }
@@ -285,8 +285,8 @@ mod tests {
             self.failure.lock().clone().map_or_else(|| Ok(self.content.lock().clone()), Err)
         }
 
-        async fn write(&self, _: &str, note: Bytes, _: Timestamp) -> Result<(), StorageError> {
-            *self.content.lock() = Some(note);
+        async fn write(&self, _: &str, memo: Bytes, _: Timestamp) -> Result<(), StorageError> {
+            *self.content.lock() = Some(memo);
             Ok(())
         }
     }
@@ -298,10 +298,10 @@ mod tests {
 
     impl Process {
         /// Starts with these rules.
-        async fn start(note: &Arc<Note>, rules: &str) -> Self {
+        async fn start(memo: &Arc<Memo>, rules: &str) -> Self {
             let rules = all(&[rules.parse().expect("rules")]).collect();
             let origin = RuleOrigin::default();
-            let guard = RuleGuard::open(Some(note.clone()), &rules, &origin).await;
+            let guard = RuleGuard::open(Some(memo.clone()), &rules, &origin).await;
             let rules = guard.in_effect();
             let builder = rules
                 .iter()
@@ -323,10 +323,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn all_running_time_counts_and_no_downtime() {
         for (runs, is_killed) in [(2, false), (30, true), (200, false), (200, true)] {
-            let note = Arc::default();
-            Process::start(&note, HOLD).await;
+            let memo = Arc::default();
+            Process::start(&memo, HOLD).await;
             for run in 1..=runs {
-                let process = Process::start(&note, "").await;
+                let process = Process::start(&memo, "").await;
                 let uptime = (HOUR * 24).div_f64(f64::from(runs) - 0.5);
                 if is_killed {
                     process.rules_after(uptime).await;
@@ -334,7 +334,7 @@ mod tests {
                     advance(uptime).await;
                     process.guard.finish(&process.keeper).await;
                 }
-                let rules = Process::start(&note, "").await.rules_after(Duration::ZERO).await;
+                let rules = Process::start(&memo, "").await.rules_after(Duration::ZERO).await;
                 assert_eq!(rules, if run < runs { HOLD } else { "" }, "run {run} of {runs}");
                 advance(HOUR * 100).await;
             }
@@ -344,18 +344,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_node_erases_the_memory_of_another() {
         let other = "own-limits=replace:other/";
-        let note = Arc::new(Note { is_shared: true, ..Note::default() });
-        let first = Process::start(&note, HOLD).await;
-        let second = Process::start(&note, other).await;
+        let memo = Arc::new(Memo { is_shared: true, ..Memo::default() });
+        let first = Process::start(&memo, HOLD).await;
+        let second = Process::start(&memo, other).await;
         assert_eq!(
             second.guard.release(&second.keeper).await.len(),
             1,
             "it lacks the first's rule"
         );
         first.rules_after(HOUR).await;
-        let agreed = note.content.lock().clone();
+        let agreed = memo.content.lock().clone();
         second.rules_after(HOUR).await;
-        assert_eq!(*note.content.lock(), agreed, "the nodes do not take turns");
+        assert_eq!(*memo.content.lock(), agreed, "the nodes do not take turns");
 
         // The second node removes its rule on purpose, while the first one is down.
         let limit = "max-age=1d:logs/";
@@ -363,29 +363,29 @@ mod tests {
         second.guard.reload(&second.keeper, &rules, &RuleOrigin::default());
         second.guard.release(&second.keeper).await;
         assert_eq!(second.rules_after(HOUR).await, limit);
-        assert_eq!(Process::start(&note, "").await.rules_after(HOUR).await, HOLD);
+        assert_eq!(Process::start(&memo, "").await.rules_after(HOUR).await, HOLD);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_removed_until_the_note_is_read() {
-        let note: Arc<Note> = Arc::default();
-        Process::start(&note, HOLD).await;
-        *note.failure.lock() = Some(StorageError::NotReady("an outage".into()));
-        let process = Process::start(&note, "").await;
+    async fn nothing_is_removed_until_the_memo_is_read() {
+        let memo: Arc<Memo> = Arc::default();
+        Process::start(&memo, HOLD).await;
+        *memo.failure.lock() = Some(StorageError::NotReady("an outage".into()));
+        let process = Process::start(&memo, "").await;
         assert_eq!(process.rules_after(HOUR).await, EVERYTHING);
-        *note.failure.lock() = None;
+        *memo.failure.lock() = None;
         assert_eq!(process.rules_after(HOUR).await, HOLD);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unreadable_note_keeps_everything_for_a_day_and_is_then_replaced() {
+    async fn an_unreadable_memo_keeps_everything_for_a_day_and_is_then_replaced() {
         let rule = "max-age=1d:logs/";
         for content in ["not JSON", r#"{"version":2}"#, r#"{"version":1,"content":7}"#] {
-            let note: Arc<Note> = Arc::default();
-            *note.content.lock() = Some(content.into());
-            assert_eq!(Process::start(&note, rule).await.rules_after(HOUR * 23).await, EVERYTHING);
-            assert_eq!(Process::start(&note, rule).await.rules_after(HOUR).await, rule);
-            assert_eq!(Process::start(&note, rule).await.guard.lost(), []);
+            let memo: Arc<Memo> = Arc::default();
+            *memo.content.lock() = Some(content.into());
+            assert_eq!(Process::start(&memo, rule).await.rules_after(HOUR * 23).await, EVERYTHING);
+            assert_eq!(Process::start(&memo, rule).await.rules_after(HOUR).await, rule);
+            assert_eq!(Process::start(&memo, rule).await.guard.lost(), []);
         }
     }
 }

@@ -33,7 +33,7 @@ pub struct Lost {
     pub(super) is_assumed: bool,
 }
 
-/// The stored form of [`Lost`]. The oldest notes have only the rule and the hours.
+/// The stored form of [`Lost`]. The oldest memos have only the rule and the hours.
 #[derive(Serialize, Deserialize)]
 struct StoredLost {
     rule: Written,
@@ -151,7 +151,7 @@ impl Memory {
             && other.lost.iter().all(|lost| self.knows(lost))
     }
 
-    /// Adds the rules that other nodes have put into the `shared` note. The rules that this node
+    /// Adds the rules that other nodes have put into the `shared` memo. The rules that this node
     /// has had `before` are left out, because it has removed them.
     pub(super) fn adopt(&mut self, shared: &Self, before: &Self) {
         for rule in shared.rules.iter().filter(|rule| !before.has_rule(&rule.0)) {
@@ -228,7 +228,7 @@ fn has_vanished(rule: &RetentionRule, rules: &RetentionRules) -> bool {
     })
 }
 
-/// Whether the `stored` rule makes it unnecessary to store `other`. A note has only one rule for
+/// Whether the `stored` rule makes it unnecessary to store `other`. A memo has only one rule for
 /// each prefix, and prefers one that suspends the streams' own limits.
 fn stands_for(stored: &RetentionRule, other: &RetentionRule) -> bool {
     stored.prefix() == other.prefix() && (stored.replaces_own_limits || !other.replaces_own_limits)

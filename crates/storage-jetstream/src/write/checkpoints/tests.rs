@@ -35,10 +35,10 @@ fn garbage_after_takeover(meanwhile: impl Fn(&Incarnation)) -> Vec<u64> {
     checkpoints.add_stream(stream.clone());
     checkpoints.begin(PAGE);
 
-    let Step::Fold(runs) = next_step(&mut checkpoints) else { panic!("no index page") };
+    let Step::Fold(stretches) = next_step(&mut checkpoints) else { panic!("no index page") };
     meanwhile(&stream);
-    checkpoints.page_written(&stream, &runs[0].1, PAGE);
-    assert!(matches!(next_step(&mut checkpoints), Step::Fold(runs) if runs.is_empty()));
+    checkpoints.page_written(&stream, &stretches[0].1, PAGE);
+    assert!(matches!(next_step(&mut checkpoints), Step::Fold(stretches) if stretches.is_empty()));
     let Step::Write { body, .. } = next_step(&mut checkpoints) else { panic!("no body") };
     Listing::of(0, vec![PAGE + 1], &body).unwrap().summary.garbage
 }

@@ -13,7 +13,7 @@ use streamkeeper_protocol::stream::{StreamConfig, StreamId, StreamState};
 use streamkeeper_storage::{Chunk, IoFailure, StorageError};
 
 use crate::engine::{CompactedSegment, Engine};
-use crate::files::compacted::{CompactedReader, Cover, FooterEntry, Run};
+use crate::files::compacted::{CompactedReader, Cover, FooterEntry, Stretch};
 
 /// The messages to erase in one pass.
 #[derive(Default)]
@@ -82,9 +82,12 @@ impl Erasure {
     }
 }
 
-/// Whether runs store a message that begins before a position.
-fn begins_before(runs: &[Run], position: u64) -> bool {
-    runs.iter().find(|run| !run.is_gap()).is_some_and(|run| run.first < position)
+/// Whether stretches store a message that begins before a position.
+fn begins_before(stretches: &[Stretch], position: u64) -> bool {
+    stretches
+        .iter()
+        .find(|stretch| !stretch.is_gap())
+        .is_some_and(|stretch| stretch.first < position)
 }
 
 impl Engine {
@@ -175,11 +178,10 @@ impl Engine {
         for (id, erasure) in &erasures.streams {
             let Some(stream) = self.index.get(*id) else { continue };
             stream.peek(|slot| {
-                let runs = slot
-                    .compacted
-                    .iter()
-                    .filter(|(_, run)| !run.is_gap() && erasure.touches(run.first, run.end));
-                covers.extend(runs.map(|(cover, _)| *cover));
+                let stretches = slot.compacted.iter().filter(|(_, stretch)| {
+                    !stretch.is_gap() && erasure.touches(stretch.first, stretch.end)
+                });
+                covers.extend(stretches.map(|(cover, _)| *cover));
             });
         }
         covers
@@ -194,7 +196,7 @@ impl Engine {
         }
         let is_thorough = erasures.is_thorough();
         let has_garbage =
-            |segment: &&CompactedSegment| is_thorough || self.garbage_of(segment).runs > 0;
+            |segment: &&CompactedSegment| is_thorough || self.garbage_of(segment).stretches > 0;
         let readers: Vec<CompactedReader> = self
             .compacted
             .read()
@@ -203,9 +205,9 @@ impl Engine {
             .map(|segment| segment.reader.clone())
             .collect();
         let has_dropped = |FooterEntry { id, live }: FooterEntry| {
-            let Some((name, _, runs)) = live else { return false };
+            let Some((name, _, stretches)) = live else { return false };
             let kept = erasures.of(id).map_or(0, |erasure| erasure.kept);
-            begins_before(&runs, kept)
+            begins_before(&stretches, kept)
                 || (erasures.ended.contains(&name) && self.index.get(id).is_none())
         };
         for reader in readers {
@@ -225,10 +227,10 @@ impl Engine {
     ) -> Result<Vec<(Cover, u64)>, StorageError> {
         let is_deleted = |FooterEntry { id, live }: FooterEntry| {
             let live = live.filter(|(name, ..)| name.as_str().starts_with(prefix));
-            let Some((_, _, runs)) = live else { return false };
+            let Some((_, _, stretches)) = live else { return false };
             let Some(stream) = self.index.get(id) else { return true };
             let kept = stream.peek(|slot| slot.state().map_or(0, |state| state.kept()));
-            begins_before(&runs, kept)
+            begins_before(&stretches, kept)
         };
         let segments: Vec<(CompactedReader, u64)> = self
             .compacted

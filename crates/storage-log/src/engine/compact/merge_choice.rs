@@ -7,10 +7,10 @@ use crate::files::compacted::Cover;
 
 /// Segments have a similar size if none is this many times smaller than another.
 const LIKE_SIZE_FACTOR: u64 = 8;
-/// If runs have this average size in bytes, a merge makes no read faster; it only reduces the
+/// If stretches have this average size in bytes, a merge makes no read faster; it only reduces the
 /// number of files.
-const LONG_RUN_BYTES: u64 = 1 << 20;
-/// A merge of segments with such long runs takes this many times more segments.
+const LONG_STRETCH_BYTES: u64 = 1 << 20;
+/// A merge of segments with such long stretches takes this many times more segments.
 const LONG_WIDTH_FACTOR: usize = 4;
 /// This many segments are never too many, however little data they contain.
 const FREE_SEGMENTS: usize = 8;
@@ -43,7 +43,7 @@ impl CompactedSegment {
 /// The garbage in a segment, in bytes.
 pub(crate) struct Garbage {
     /// Messages that no stream can read.
-    pub(crate) runs: u64,
+    pub(crate) stretches: u64,
     /// Entries of ended streams, and tombstones that are not needed.
     pub(crate) entries: u64,
 }
@@ -51,8 +51,8 @@ pub(crate) struct Garbage {
 impl Engine {
     pub(crate) fn garbage_of(&self, segment: &CompactedSegment) -> Garbage {
         let balance = self.ledger.balance(segment.reader.cover);
-        let runs = segment.runs.bytes.saturating_sub(balance.needed_runs);
-        Garbage { runs, entries: balance.dead_entries }
+        let stretches = segment.stretches.bytes.saturating_sub(balance.needed_stretches);
+        Garbage { stretches, entries: balance.dead_entries }
     }
 
     /// Number of bytes that a rewrite of a segment alone would save.
@@ -63,15 +63,16 @@ impl Engine {
 
     /// Number of bytes of garbage that a merge of a segment would leave out.
     fn droppable(&self, segment: &CompactedSegment) -> u64 {
-        let Garbage { runs, entries } = self.garbage_of(segment);
-        let uncut = if runs < segment.runs.bytes { segment.runs.uncut } else { 0 };
-        runs.saturating_sub(uncut) + entries
+        let Garbage { stretches, entries } = self.garbage_of(segment);
+        let uncut = if stretches < segment.stretches.bytes { segment.stretches.uncut } else { 0 };
+        stretches.saturating_sub(uncut) + entries
     }
 
     /// Whether more than half of a segment, or of its messages, is garbage.
     fn is_mostly_garbage(&self, segment: &CompactedSegment) -> bool {
-        let Garbage { runs, entries } = self.garbage_of(segment);
-        let is_most = runs > segment.runs.bytes / 2 || runs + entries > segment.size / 2;
+        let Garbage { stretches, entries } = self.garbage_of(segment);
+        let is_most =
+            stretches > segment.stretches.bytes / 2 || stretches + entries > segment.size / 2;
         is_most && !segment.is_damaged() && self.frees(segment) > self.small_bytes()
     }
 
@@ -101,7 +102,7 @@ impl Engine {
         let alike = |width: usize| {
             all.windows(width).filter(|group| self.are_alike(group) && self.fits(group, room))
         };
-        let group = alike(width).find(|group| !has_long_runs(group));
+        let group = alike(width).find(|group| !has_long_stretches(group));
         let group = group.or_else(|| alike(width * LONG_WIDTH_FACTOR).next());
         let group = group.or_else(|| self.repeated_states(&all, width, room));
         let group = group.or_else(|| self.cheapest_of_too_many(&all, width, room));
@@ -239,8 +240,8 @@ impl Engine {
     }
 }
 
-fn has_long_runs(group: &Group<'_>) -> bool {
-    let bytes: u64 = group.iter().map(|(_, segment)| segment.runs.bytes).sum();
-    let runs: u64 = group.iter().map(|(_, segment)| segment.runs.count).sum();
-    runs > 0 && bytes >= runs * LONG_RUN_BYTES
+fn has_long_stretches(group: &Group<'_>) -> bool {
+    let bytes: u64 = group.iter().map(|(_, segment)| segment.stretches.bytes).sum();
+    let stretches: u64 = group.iter().map(|(_, segment)| segment.stretches.count).sum();
+    stretches > 0 && bytes >= stretches * LONG_STRETCH_BYTES
 }

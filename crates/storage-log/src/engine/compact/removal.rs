@@ -62,7 +62,7 @@ impl Engine {
             let cover = segment.reader.cover;
             let freed = self.frees(segment);
             Some(cover) != last_erased
-                && self.ledger.balance(cover).needed_runs == 0
+                && self.ledger.balance(cover).needed_stretches == 0
                 && freed > 0
                 && segment.can_be_rewritten(freed, u64::MAX)
         };

@@ -1,6 +1,6 @@
 //! Writes a compacted segment and makes reads use it, for compaction, merging and erasing.
 //!
-//! The messages of a stream are its runs in the replaced segments, followed by its chunks from the
+//! The messages of a stream are its stretches in the replaced segments, followed by its chunks from the
 //! journal. Compaction replaces no segments, and a merge has no chunks.
 
 use std::io;
@@ -18,20 +18,20 @@ use crate::engine::index::large_state::StateToCompact;
 use crate::engine::index::slot::Slot;
 use crate::engine::index::stream::Stream;
 use crate::engine::index::usage::{containing, needed_bytes};
-use crate::engine::{CompactedSegment, Engine, Runs};
+use crate::engine::{CompactedSegment, Engine, Stretches};
 use crate::env::File;
 use crate::files::compacted::{
-    BlockCache, BlockPlace, CompactedReader, CompactedState, CompactedWriter, Cover, Gap, Run,
+    BlockCache, BlockPlace, CompactedReader, CompactedState, CompactedWriter, Cover, Gap, Stretch,
     entry_bytes,
 };
 
-/// Number of bytes of a run that are copied at once.
+/// Number of bytes of a stretch that are copied at once.
 const COPY_BYTES: u64 = 1 << 20;
 
 /// The data of a living stream in the new segment.
 struct Part {
     id: StreamId,
-    runs: Vec<Run>,
+    stretches: Vec<Stretch>,
     /// The space of its entry.
     entry_bytes: u32,
     /// The location of the state if it is large, and the producers that memory held then.
@@ -61,7 +61,7 @@ impl Engine {
         let mut writer = writer.map_err(failed)?;
         let mut parts = Vec::new();
         let mut tombstones = Vec::new();
-        let mut all_runs = Runs::default();
+        let mut all_stretches = Stretches::default();
         for (id, may_have_entries, chunks) in streams {
             let Some(stream) = self.index.get(id) else {
                 if may_have_entries && self.ledger.needs_tombstone(cover, id) {
@@ -70,8 +70,8 @@ impl Engine {
                 }
                 continue;
             };
-            // The runs come first: those that are dropped in between end before the kept position.
-            let runs = runs_in(replaced, &stream);
+            // The stretches come first: those that are dropped in between end before the kept position.
+            let stretches = stretches_in(replaced, &stream);
             let StateToCompact { encoded, kept, unread, producers } =
                 self.state_to_compact(&stream)?;
             let chunks: Vec<Chunk> = chunks.into_iter().collect();
@@ -79,19 +79,26 @@ impl Engine {
                 segment: &mut writer,
                 kept,
                 unread: &unread,
-                left_out: &self.left_out(&encoded, &runs, &chunks)?,
+                left_out: &self.left_out(&encoded, &stretches, &chunks)?,
                 erasure: erasures.of(id),
             };
-            for (reader, run) in runs {
-                self.copy_run(reader, &run, &mut messages)?;
+            for (reader, stretch) in stretches {
+                self.copy_stretch(reader, &stretch, &mut messages)?;
             }
             chunks.iter().try_for_each(|chunk| messages.add(chunk)).map_err(failed)?;
-            let (runs, state) = writer.end_stream(id, &stream.name, &encoded).map_err(failed)?;
-            debug_assert!(runs.is_sorted_by(|a, b| a.end <= b.first), "runs do not overlap");
-            all_runs.add(&runs, runs.iter().map(|run| needed_bytes(run, kept, &unread)).sum());
-            let entry_bytes = entry_bytes(&stream.name, &encoded, &runs);
+            let (stretches, state) =
+                writer.end_stream(id, &stream.name, &encoded).map_err(failed)?;
+            debug_assert!(
+                stretches.is_sorted_by(|a, b| a.end <= b.first),
+                "stretches do not overlap"
+            );
+            all_stretches.add(
+                &stretches,
+                stretches.iter().map(|stretch| needed_bytes(stretch, kept, &unread)).sum(),
+            );
+            let entry_bytes = entry_bytes(&stream.name, &encoded, &stretches);
             let state = producers.map(|producers| (state, producers));
-            parts.push(Part { id, runs, entry_bytes, state });
+            parts.push(Part { id, stretches, entry_bytes, state });
         }
         debug_assert!(parts.is_sorted_by(|a, b| a.id < b.id), "a footer is sorted by stream id");
         let is_damaged =
@@ -113,33 +120,36 @@ impl Engine {
         })?;
         let size = file.len().unwrap_or(0);
         self.ledger.open(cover, tombstones);
-        self.compacted
-            .write()
-            .insert(cover, CompactedSegment::new(CompactedReader { cover, file }, size, all_runs));
+        self.compacted.write().insert(
+            cover,
+            CompactedSegment::new(CompactedReader { cover, file }, size, all_stretches),
+        );
         parts.into_iter().for_each(|part| self.install(cover, replaced, part));
         self.ledger.set_incomplete(was_incomplete);
         Ok(())
     }
 
-    /// Copies a run of a replaced segment. Does not read one that becomes a gap.
-    fn copy_run(
+    /// Copies a stretch of a replaced segment. Does not read one that becomes a gap.
+    fn copy_stretch(
         &self,
         reader: &CompactedReader,
-        run: &Run,
+        stretch: &Stretch,
         to: &mut StreamWriter<'_, '_>,
     ) -> Result<(), StorageError> {
         let failed = |error: io::Error| self.compaction_failed(&error);
         let damaged = |error: &StorageError| self.mark_damaged(reader.cover, error);
-        if run.is_gap() || containing(to.unread, run.first..run.end).is_some() {
-            let messages = self.counts.before(reader, run, run.end, &BlockCache::NONE);
+        if stretch.is_gap() || containing(to.unread, stretch.first..stretch.end).is_some() {
+            let messages = self.counts.before(reader, stretch, stretch.end, &BlockCache::NONE);
             let messages = messages.inspect_err(damaged)?;
-            return to.add_gap(Gap { from: run.first, until: run.end, messages }).map_err(failed);
+            return to
+                .add_gap(Gap { from: stretch.first, until: stretch.end, messages })
+                .map_err(failed);
         }
-        let mut from = run.first.max(to.kept);
-        while from < run.end {
+        let mut from = stretch.first.max(to.kept);
+        while from < stretch.end {
             let read =
-                reader.read(run, from, COPY_BYTES, &BlockCache::NONE).inspect_err(damaged)?;
-            from = read.last().map_or(run.end, Chunk::end);
+                reader.read(stretch, from, COPY_BYTES, &BlockCache::NONE).inspect_err(damaged)?;
+            from = read.last().map_or(stretch.end, Chunk::end);
             read.iter().try_for_each(|chunk| to.add(chunk)).map_err(failed)?;
         }
         Ok(())
@@ -149,14 +159,14 @@ impl Engine {
     fn left_out(
         &self,
         state: &[u8],
-        runs: &[(&CompactedReader, Run)],
+        stretches: &[(&CompactedReader, Stretch)],
         chunks: &[Chunk],
     ) -> Result<Vec<Range<u64>>, StorageError> {
         let Some(mut folding) = Folding::of(state) else { return Ok(Vec::new()) };
         chunks.iter().rev().for_each(|chunk| folding.examine(chunk));
-        for (reader, run) in runs.iter().rev().filter(|(_, run)| !run.is_gap()) {
+        for (reader, stretch) in stretches.iter().rev().filter(|(_, stretch)| !stretch.is_gap()) {
             let damaged = |error: &StorageError| self.mark_damaged(reader.cover, error);
-            let blocks = reader.blocks_from(run, run.first, u64::MAX, &BlockCache::NONE);
+            let blocks = reader.blocks_from(stretch, stretch.first, u64::MAX, &BlockCache::NONE);
             for BlockPlace { offset, size, .. } in blocks.inspect_err(damaged)?.into_iter().rev() {
                 folding.examine(&reader.read_block(offset, size).inspect_err(damaged)?);
                 self.throttle_reading(size.into())
@@ -168,8 +178,8 @@ impl Engine {
 
     /// Makes the reads of a stream use the new segment.
     fn install(&self, cover: Cover, replaced: &[CompactedReader], part: Part) {
-        let Part { id, runs, entry_bytes, state } = part;
-        // An interrupted compaction has left runs with the same cover.
+        let Part { id, stretches, entry_bytes, state } = part;
+        // An interrupted compaction has left stretches with the same cover.
         let is_replaced =
             |at: &Cover| *at == cover || replaced.iter().any(|reader| reader.cover == *at);
         let install = |slot: &mut Slot| {
@@ -181,7 +191,7 @@ impl Engine {
             }
             let at = slot.compacted.iter().position(|(at, _)| is_replaced(at));
             slot.compacted.retain(|(at, _)| !is_replaced(at));
-            slot.insert_runs(at.unwrap_or(slot.compacted.len()), cover, &runs);
+            slot.insert_stretches(at.unwrap_or(slot.compacted.len()), cover, &stretches);
             slot.entries.retain(|(at, _)| !is_replaced(at));
             slot.entries.reserve_exact(1);
             slot.entries.push((cover, entry_bytes));
@@ -196,17 +206,17 @@ impl Engine {
     }
 }
 
-/// The runs of a stream in some segments.
-fn runs_in<'a>(
+/// The stretches of a stream in some segments.
+fn stretches_in<'a>(
     segments: &'a [CompactedReader],
     stream: &Stream,
-) -> Vec<(&'a CompactedReader, Run)> {
+) -> Vec<(&'a CompactedReader, Stretch)> {
     if segments.is_empty() {
         // Looking at a stream that is inactive decodes it.
         return Vec::new();
     }
     let reader_of = |cover: &Cover| segments.iter().find(|reader| reader.cover == *cover);
     stream.peek(|slot| {
-        slot.compacted.iter().filter_map(|(at, run)| Some((reader_of(at)?, *run))).collect()
+        slot.compacted.iter().filter_map(|(at, stretch)| Some((reader_of(at)?, *stretch))).collect()
     })
 }

@@ -48,8 +48,8 @@ struct Account {
 /// Sizes in one segment, in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Balance {
-    /// The needed parts of its runs.
-    pub(crate) needed_runs: u64,
+    /// The needed parts of its stretches.
+    pub(crate) needed_stretches: u64,
     /// Entries of ended streams, and tombstones that are not needed.
     pub(crate) dead_entries: u64,
     /// Entries that a merge with later segments would drop, because those have newer ones.
@@ -101,7 +101,9 @@ impl Ledger {
         if !after.sources.is_empty() {
             self.changed_sources.lock().extend(after.sources);
         }
-        self.move_bytes(&before.runs, &after.runs, |balance| &mut balance.needed_runs);
+        self.move_bytes(&before.stretches, &after.stretches, |balance| {
+            &mut balance.needed_stretches
+        });
         self.move_bytes(&before.outdated, &after.outdated, |balance| &mut balance.outdated_entries);
         self.move_bytes(&before.growth, &after.growth, |balance| &mut balance.entry_growth);
     }
@@ -138,7 +140,7 @@ impl Ledger {
         if let Record::Appended { .. } | Record::Touched { .. } = record
             && slot.state().is_ok_and(|state| !state.soft_deleted)
         {
-            // The path of every append. It changes no run.
+            // The path of every append. It changes no stretch.
             self.readable.fetch_add(record.batch().map_or(0, |batch| batch.size()), Relaxed);
             return slot.apply(record);
         }

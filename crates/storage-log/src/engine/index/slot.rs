@@ -10,7 +10,7 @@ use streamkeeper_storage::StorageError;
 
 pub(crate) use self::journal_index::{Group, JournalIndex, JournalRef, LARGE_BYTES};
 use crate::codec::{self, Extent};
-use crate::files::compacted::{CompactedState, Cover, Run};
+use crate::files::compacted::{CompactedState, Cover, Stretch};
 
 /// The distance between the numbers that a replay notes for a compacted state grows up to this many
 /// times [`LARGE_BYTES`], because each record changes all of them.
@@ -18,7 +18,7 @@ const REPLAYED_STEPS: u64 = 16;
 
 /// The in-memory data of a stream that is active.
 ///
-/// Change its state, its runs and its entries only through the [`Ledger`](super::ledger::Ledger),
+/// Change its state, its stretches and its entries only through the [`Ledger`](super::ledger::Ledger),
 /// which counts the garbage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Slot {
@@ -26,8 +26,8 @@ pub(crate) struct Slot {
     /// The compacted state with the producers that `state` lacks: all that have not appended since.
     /// Only large states are split like this.
     pub(crate) producers: Option<(Cover, CompactedState)>,
-    /// The runs of its messages in compacted segments, in order.
-    pub(crate) compacted: Vec<(Cover, Run)>,
+    /// The stretches of its messages in compacted segments, in order.
+    pub(crate) compacted: Vec<(Cover, Stretch)>,
     /// The compacted segments whose footers name the stream, each with the space of that entry.
     pub(crate) entries: Vec<(Cover, u32)>,
     /// Kept positions that no fork can read, as far as is known. Sorted.
@@ -116,7 +116,7 @@ impl Slot {
         self.numbers.shrink_to_fit();
     }
 
-    /// Adds the state and the runs of a later segment.
+    /// Adds the state and the stretches of a later segment.
     pub(crate) fn merge_newer(&mut self, mut newer: Self) {
         let before = self.kept_when_compacted();
         let kept = newer.kept_when_compacted();
@@ -266,26 +266,29 @@ impl Slot {
     /// Forgets the locations of the messages before the earliest kept position.
     fn truncate(&mut self, kept: u64) {
         self.journal.truncate(kept);
-        let compacted = self.compacted.partition_point(|(_, run)| run.end <= kept);
+        let compacted = self.compacted.partition_point(|(_, stretch)| stretch.end <= kept);
         self.compacted.drain(..compacted);
     }
 
-    /// Inserts the runs of a segment that was just written at index `at`.
-    pub(crate) fn insert_runs(&mut self, at: usize, cover: Cover, runs: &[Run]) {
+    /// Inserts the stretches of a segment that was just written at index `at`.
+    pub(crate) fn insert_stretches(&mut self, at: usize, cover: Cover, stretches: &[Stretch]) {
         let kept = self.kept();
-        let needed = runs.iter().filter(|run| run.end > kept).map(|run| (cover, *run));
+        let needed =
+            stretches.iter().filter(|stretch| stretch.end > kept).map(|stretch| (cover, *stretch));
         self.compacted.splice(at..at, needed);
         debug_assert!(
-            self.corrupt.is_some() || self.compacted.is_sorted_by_key(|(_, run)| run.end),
-            "runs are sorted by position: {:?}",
+            self.corrupt.is_some() || self.compacted.is_sorted_by_key(|(_, stretch)| stretch.end),
+            "stretches are sorted by position: {:?}",
             self.compacted
         );
     }
 
     /// Whether a position lies between two messages of a gap, or inside of one.
     pub(crate) fn is_in_gap(&self, position: u64) -> bool {
-        let at = self.compacted.partition_point(|(_, run)| run.end <= position);
-        self.compacted.get(at).is_some_and(|(_, run)| run.is_gap() && run.first < position)
+        let at = self.compacted.partition_point(|(_, stretch)| stretch.end <= position);
+        self.compacted
+            .get(at)
+            .is_some_and(|(_, stretch)| stretch.is_gap() && stretch.first < position)
     }
 
     /// Ends the stream for all threads that still hold it.

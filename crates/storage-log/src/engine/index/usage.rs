@@ -6,7 +6,7 @@ use streamkeeper_protocol::stream::StreamId;
 
 use super::slot::Slot;
 use crate::codec::Extent;
-use crate::files::compacted::{Cover, Run};
+use crate::files::compacted::{Cover, Stretch};
 
 /// The space that one or more streams need, in bytes.
 #[derive(Debug, Default)]
@@ -15,8 +15,8 @@ pub(crate) struct Usage {
     pub(crate) readable: u64,
     /// Messages that are kept only for forks.
     pub(crate) for_forks: u64,
-    /// The needed parts of runs, by segment. A segment may occur repeatedly.
-    pub(crate) runs: Vec<(Cover, u64)>,
+    /// The needed parts of stretches, by segment. A segment may occur repeatedly.
+    pub(crate) stretches: Vec<(Cover, u64)>,
     /// The entries of which a later segment has a newer one, by segment.
     pub(crate) outdated: Vec<(Cover, u64)>,
     /// The bytes by which the newest entry is larger than such an entry, by segment.
@@ -32,7 +32,7 @@ impl Usage {
         usage
     }
 
-    /// Adds a stream. Returns the bytes of its runs that it needs.
+    /// Adds a stream. Returns the bytes of its stretches that it needs.
     pub(crate) fn add(&mut self, id: StreamId, slot: &Slot) -> u64 {
         if slot.ended {
             return 0;
@@ -48,11 +48,11 @@ impl Usage {
         }
         self.add_entries(&slot.entries);
         let mut all = 0;
-        for (cover, run) in &slot.compacted {
-            let bytes = needed_bytes(run, kept, &slot.unread);
-            match self.runs.last_mut() {
+        for (cover, stretch) in &slot.compacted {
+            let bytes = needed_bytes(stretch, kept, &slot.unread);
+            match self.stretches.last_mut() {
                 Some((last, sum)) if last == cover => *sum += bytes,
-                _ => self.runs.push((*cover, bytes)),
+                _ => self.stretches.push((*cover, bytes)),
             }
             all += bytes;
         }
@@ -71,16 +71,18 @@ impl Usage {
     }
 }
 
-/// The bytes of a run that lie neither before the position `kept` nor in sorted `unread` ranges.
-pub(crate) fn needed_bytes(run: &Run, kept: u64, unread: &[Range<u64>]) -> u64 {
-    let rest = kept.max(run.first)..run.end;
-    let bytes = |range: Range<u64>| run.bytes_before(range.end) - run.bytes_before(range.start);
-    let unneeded = run.bytes_before(kept) + overlap(unread, &rest).map(bytes).sum::<u64>();
-    // A rewrite keeps a message that is only partly in a range. If the run then counted as pure
+/// The bytes of a stretch that lie neither before the position `kept` nor in sorted `unread` ranges.
+pub(crate) fn needed_bytes(stretch: &Stretch, kept: u64, unread: &[Range<u64>]) -> u64 {
+    let rest = kept.max(stretch.first)..stretch.end;
+    let bytes =
+        |range: Range<u64>| stretch.bytes_before(range.end) - stretch.bytes_before(range.start);
+    let unneeded = stretch.bytes_before(kept) + overlap(unread, &rest).map(bytes).sum::<u64>();
+    // A rewrite keeps a message that is only partly in a range. If the stretch then counted as pure
     // garbage, its segment would be rewritten again and again.
-    let is_dropped =
-        run.is_gap() || run.end <= kept || containing(unread, run.first..run.end).is_some();
-    (u64::from(run.size) - unneeded).max(u64::from(!is_dropped))
+    let is_dropped = stretch.is_gap()
+        || stretch.end <= kept
+        || containing(unread, stretch.first..stretch.end).is_some();
+    (u64::from(stretch.size) - unneeded).max(u64::from(!is_dropped))
 }
 
 /// The one of some sorted ranges that contains all of some positions.

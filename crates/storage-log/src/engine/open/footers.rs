@@ -17,9 +17,9 @@ use crate::codec::{self, Malformed};
 use crate::engine::index::slot::Slot;
 use crate::engine::index::stream::Stream;
 use crate::engine::index::usage::Usage;
-use crate::engine::{CompactedSegment, Runs};
+use crate::engine::{CompactedSegment, Stretches};
 use crate::files::compacted::{
-    CompactedState, Cover, FooterEntry, Run, entries, entry_bytes, identity, read_footer,
+    CompactedState, Cover, FooterEntry, Stretch, entries, entry_bytes, identity, read_footer,
 };
 use crate::files::format;
 
@@ -51,7 +51,7 @@ pub(crate) struct Footer {
 /// The sums over the entries of a footer.
 #[derive(Default)]
 struct Totals {
-    runs: Runs,
+    stretches: Stretches,
     usage: Usage,
 }
 
@@ -88,12 +88,12 @@ pub(crate) fn read(
         });
         for (compacted, decoded) in group.iter_mut().zip(decoded) {
             let decoded = decoded.unwrap_or(Ok(Err(Malformed("its decoding has panicked"))));
-            let (entries, Totals { runs, usage }) = match decoded {
+            let (entries, Totals { stretches, usage }) = match decoded {
                 Ok(Ok(decoded)) => decoded,
                 Err(error @ StorageError::Unavailable(_)) => return Err(error.into()),
                 Ok(Err(_)) | Err(_) => salvage(compacted, &mut damage)?,
             };
-            compacted.runs = runs;
+            compacted.stretches = stretches;
             let entries = entries.into_iter().collect::<Result<_, _>>()?;
             take(Footer { cover: compacted.reader.cover, entries, usage });
         }
@@ -123,7 +123,9 @@ fn salvage(
     segment.damaged.store(true, Ordering::Relaxed);
     let mut all = Totals::default();
     let entries = footer.entries.iter().map(|FooterEntry { id, live }| {
-        let live = live.as_ref().map(|(name, state, runs)| (name.clone(), &**state, runs.clone()));
+        let live = live
+            .as_ref()
+            .map(|(name, state, stretches)| (name.clone(), &**state, stretches.clone()));
         decode_entry(cover, None, &mut all, id, live)
     });
     let entries = entries.collect();
@@ -151,9 +153,9 @@ fn decode_entry(
     large: Option<(u64, &[u8])>,
     all: &mut Totals,
     id: StreamId,
-    live: Option<(StreamName, &[u8], Vec<Run>)>,
+    live: Option<(StreamName, &[u8], Vec<Stretch>)>,
 ) -> Result<StreamEntry, OpenError> {
-    let Some((name, state, runs)) = live else { return Ok(StreamEntry::Ended(id)) };
+    let Some((name, state, stretches)) = live else { return Ok(StreamEntry::Ended(id)) };
     format::expect_known_state(&name, state)?;
     let rest = large.and_then(|_| codec::without_producers(state).ok());
     let mut slot = match large.zip(rest.filter(|rest| rest.len() < state.len())) {
@@ -165,9 +167,9 @@ fn decode_entry(
         }
         None => Slot::cold(state),
     };
-    slot.entries = vec![(cover, entry_bytes(&name, state, &runs))];
-    slot.compacted = runs.iter().map(|run| (cover, *run)).collect();
+    slot.entries = vec![(cover, entry_bytes(&name, state, &stretches))];
+    slot.compacted = stretches.iter().map(|stretch| (cover, *stretch)).collect();
     let needed = all.usage.add(id, &slot);
-    all.runs.add(&runs, needed);
+    all.stretches.add(&stretches, needed);
     Ok(StreamEntry::Live(Stream::new(id, name, &slot)))
 }

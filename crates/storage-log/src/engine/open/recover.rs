@@ -20,7 +20,7 @@ use crate::engine::index::usage::Usage;
 use crate::engine::upkeep::condition::report_damage;
 use crate::engine::upkeep::listing::Listing;
 use crate::engine::write::commit::reference;
-use crate::engine::{CompactedSegment, Runs};
+use crate::engine::{CompactedSegment, Stretches};
 use crate::env::Env;
 use crate::files::compacted::{self, CompactedReader, Cover};
 use crate::files::format::expect_known_records;
@@ -282,7 +282,7 @@ fn open_compacted(
             }
         }
         // Its runs are counted when its footer is read.
-        compacted.insert(*cover, CompactedSegment::new(reader, size, Runs::default()));
+        compacted.insert(*cover, CompactedSegment::new(reader, size, Stretches::default()));
     }
     for cover in &covers {
         if compacted.keys().any(|other| other.supersedes(cover)) {
@@ -347,7 +347,8 @@ impl Slot {
         let Ok(state) = self.state() else { return Replayed::Done };
         // A compacted state may know of the record already.
         if state.version > frame.follows {
-            let known = self.compacted.last().is_some_and(|(_, run)| run.end > frame.position);
+            let known =
+                self.compacted.last().is_some_and(|(_, stretch)| stretch.end > frame.position);
             if !known && let Some(batch) = frame.record.batch() {
                 self.push_journal_ref(reference);
                 self.note_replayed(frame.position, batch.count());

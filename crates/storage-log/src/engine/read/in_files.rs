@@ -32,9 +32,9 @@ impl Engine {
         found: &mut FileParts,
     ) -> Result<(), StorageError> {
         match location {
-            Location::Compacted(reader, run) => {
+            Location::Compacted(reader, stretch) => {
                 let room = span.max_bytes.saturating_sub(found.at - span.from);
-                let blocks = reader.blocks_from(run, found.at, room, &self.cache)?;
+                let blocks = reader.blocks_from(stretch, found.at, room, &self.cache)?;
                 for BlockPlace { offset, size, .. } in blocks {
                     let read = || reader.read_plain_block(offset, size);
                     let source = Source::Compacted(reader.cover);

@@ -10,10 +10,10 @@ use streamkeeper_storage::{Chunk, FilePart, StorageError};
 use crate::engine::Engine;
 use crate::engine::index::slot::{Group, JournalRef, LARGE_BYTES, Slot};
 use crate::env::NoWait;
-use crate::files::compacted::{CompactedReader, Run, Source};
+use crate::files::compacted::{CompactedReader, Source, Stretch};
 use crate::files::journal::Segment;
 
-/// Maximum number of runs and records for a page. Records may be as small as a byte, and each one
+/// Maximum number of stretches and records for a page. Records may be as small as a byte, and each one
 /// costs time and memory in addition to its bytes.
 const MAX_LOCATIONS: usize = 4096;
 
@@ -42,14 +42,14 @@ pub(crate) enum Seeking {
 pub(crate) enum Location {
     /// In the cache.
     Cached(Chunk),
-    Compacted(CompactedReader, Run),
+    Compacted(CompactedReader, Stretch),
     /// Contiguous records, and whether to cache them after reading.
     Journal(Segment, Vec<JournalRef>, bool),
 }
 
 impl Engine {
     /// Finds the locations of a page, in order. Also returns the stream's tail. There may be more
-    /// locations than the page needs, because runs are not measured here.
+    /// locations than the page needs, because stretches are not measured here.
     pub(crate) fn locate(
         &self,
         slot: &mut Slot,
@@ -65,22 +65,26 @@ impl Engine {
         let is_small = |first, end| seeking == Seeking::Files && end - first < FilePart::MIN_BYTES;
         let mut locations = Vec::new();
         let mut bytes = 0;
-        let first = slot.compacted.partition_point(|(_, run)| run.end <= range.from);
-        for (cover, run) in &slot.compacted[first..] {
+        let first = slot.compacted.partition_point(|(_, stretch)| stretch.end <= range.from);
+        for (cover, stretch) in &slot.compacted[first..] {
             // A page begins after a gap, and ends before the next one.
-            if run.is_gap() && locations.is_empty() && run.first <= range.from {
-                range.from = run.end;
+            if stretch.is_gap() && locations.is_empty() && stretch.first <= range.from {
+                range.from = stretch.end;
                 // The data behind the gap may be lost.
                 slot.bounds(range.from)?;
                 continue;
             }
             let enough = bytes > range.max_bytes || locations.len() >= MAX_LOCATIONS;
-            if run.first >= range.until || run.is_gap() || is_small(run.first, run.end) || enough {
+            if stretch.first >= range.until
+                || stretch.is_gap()
+                || is_small(stretch.first, stretch.end)
+                || enough
+            {
                 return Ok((locations, tail));
             }
             let compacted = compacted.get(cover).ok_or_else(missing)?;
-            locations.push(Location::Compacted(compacted.reader.clone(), *run));
-            bytes += run.end - run.first.max(range.from);
+            locations.push(Location::Compacted(compacted.reader.clone(), *stretch));
+            bytes += stretch.end - stretch.first.max(range.from);
         }
         let mut at = range.from;
         let mut count = locations.len();
@@ -148,7 +152,7 @@ impl Location {
     fn end(&self) -> u64 {
         match self {
             Self::Cached(chunk) => chunk.end(),
-            Self::Compacted(_, run) => run.end,
+            Self::Compacted(_, stretch) => stretch.end,
             Self::Journal(_, records, _) => records.last().map_or(0, |record| record.end()),
         }
     }

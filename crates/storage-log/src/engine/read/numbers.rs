@@ -6,13 +6,13 @@ use streamkeeper_storage::{Range, StorageError};
 
 use crate::engine::Engine;
 use crate::engine::index::slot::Slot;
-use crate::files::compacted::{CompactedReader, Run};
+use crate::files::compacted::{CompactedReader, Stretch};
 use crate::files::load_limit;
 
-/// A boundary whose number is known, and the runs between it and a position.
+/// A boundary whose number is known, and the stretches between it and a position.
 struct Around {
     known: Numbered,
-    runs: Vec<(CompactedReader, Run)>,
+    stretches: Vec<(CompactedReader, Stretch)>,
     /// The earliest position whose messages are kept.
     kept: u64,
     /// The position from which the kept messages are in the journal.
@@ -28,15 +28,17 @@ impl Engine {
     ) -> Result<Option<Numbered>, StorageError> {
         let stream = self.index.get(id).ok_or(StorageError::NotFound)?;
         let around = self.index.peek_if_alive(&stream, |slot| self.around(slot, position));
-        let Some(Around { known, runs, kept, compacted_end }) =
+        let Some(Around { known, stretches, kept, compacted_end }) =
             around.ok_or(StorageError::NotFound)??
         else {
             return Ok(None);
         };
-        runs.iter().try_for_each(|(reader, _)| load_limit::check_file(&*reader.file))?;
-        let nearest = runs.iter().rfind(|(_, run)| run.first <= position);
+        stretches.iter().try_for_each(|(reader, _)| load_limit::check_file(&*reader.file))?;
+        let nearest = stretches.iter().rfind(|(_, stretch)| stretch.first <= position);
         let begin = match nearest {
-            Some((reader, run)) => self.counts.block(reader, run, position)?.position.max(kept),
+            Some((reader, stretch)) => {
+                self.counts.block(reader, stretch, position)?.position.max(kept)
+            }
             None if known.position <= position => return Ok(Some(known)),
             None => compacted_end,
         };
@@ -48,8 +50,9 @@ impl Engine {
         } else {
             0
         };
-        let after = after + self.count_compacted(&runs, known.position)?;
-        let messages = (known.messages + self.count_compacted(&runs, begin)?).checked_sub(after);
+        let after = after + self.count_compacted(&stretches, known.position)?;
+        let messages =
+            (known.messages + self.count_compacted(&stretches, begin)?).checked_sub(after);
         let wrong = || StorageError::Corrupt(format!("{id}: the state counts too few messages"));
         Ok(Some(Numbered::new(begin, messages.ok_or_else(wrong)?)))
     }
@@ -62,7 +65,7 @@ impl Engine {
         if position < kept || slot.is_in_gap(position) {
             return Ok(None);
         }
-        let compacted_end = slot.compacted.last().map_or(0, |(_, run)| run.end);
+        let compacted_end = slot.compacted.last().map_or(0, |(_, stretch)| stretch.end);
         let state = slot.decoded()?;
         let earliest = Numbered::new(state.earliest.max(state.own_start()), state.dropped);
         // A fork also keeps inherited messages, but does not count them.
@@ -82,24 +85,27 @@ impl Engine {
         };
         let compacted = self.compacted.read();
         let missing = || StorageError::Corrupt("a file of the log is missing".into());
-        let between = slot.compacted.iter().filter(|(_, run)| run.end > from && run.first < until);
-        let runs = between.map(|(cover, run)| {
+        let between = slot
+            .compacted
+            .iter()
+            .filter(|(_, stretch)| stretch.end > from && stretch.first < until);
+        let stretches = between.map(|(cover, stretch)| {
             let reader = &compacted.get(cover).ok_or_else(missing)?.reader;
-            Ok((reader.clone(), *run))
+            Ok((reader.clone(), *stretch))
         });
-        let runs = runs.collect::<Result<_, StorageError>>()?;
-        Ok(Some(Around { known, runs, kept, compacted_end: compacted_end.max(kept) }))
+        let stretches = stretches.collect::<Result<_, StorageError>>()?;
+        Ok(Some(Around { known, stretches, kept, compacted_end: compacted_end.max(kept) }))
     }
 
-    /// Number of messages of consecutive runs that begin before a position.
+    /// Number of messages of consecutive stretches that begin before a position.
     fn count_compacted(
         &self,
-        runs: &[(CompactedReader, Run)],
+        stretches: &[(CompactedReader, Stretch)],
         position: u64,
     ) -> Result<u64, StorageError> {
-        let before = runs.iter().take_while(|(_, run)| run.first < position);
-        let counts =
-            before.map(|(reader, run)| self.counts.before(reader, run, position, &self.cache));
+        let before = stretches.iter().take_while(|(_, stretch)| stretch.first < position);
+        let counts = before
+            .map(|(reader, stretch)| self.counts.before(reader, stretch, position, &self.cache));
         counts.sum()
     }
 

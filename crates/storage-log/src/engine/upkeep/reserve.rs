@@ -37,9 +37,9 @@ const JOURNAL_PART: u64 = 16;
 const MIN_JOURNAL_BYTES: u64 = 4 << 10;
 /// Maximum size of the journal's reserve. It suffices for about a thousand deletions.
 const MAX_JOURNAL_BYTES: u64 = 64 << 10;
-/// A note may take this fraction (1/128) of what is left of the reserve. Even if it is rewritten
+/// A memo may take this fraction (1/128) of what is left of the reserve. Even if it is rewritten
 /// hourly for a day, enough remains to compact a journal segment.
-const NOTE_PART: u64 = 128;
+const MEMO_PART: u64 = 128;
 /// New data is expected to fit if this fraction (1/16) of the reserve's size is free.
 const PROBED_PART: u64 = 16;
 /// Minimum number of bytes that a deletion takes.
@@ -215,10 +215,10 @@ impl Reserve {
         self.change(take).unwrap_or(false)
     }
 
-    /// Whether the reserve can spare the space for a note. It need not be complete, because another
+    /// Whether the reserve can spare the space for a memo. It need not be complete, because another
     /// process may have taken the space that compaction had borrowed.
-    pub(crate) fn fits_note(&self, bytes: u64) -> bool {
-        self.exists() && bytes <= self.size() / NOTE_PART
+    pub(crate) fn fits_memo(&self, bytes: u64) -> bool {
+        self.exists() && bytes <= self.size() / MEMO_PART
     }
 
     /// Number of bytes that are left of the reserve.

@@ -1,6 +1,6 @@
 //! Figures of the log for operators.
 
-use streamkeeper_storage::{DataSizes, FileStats, NOTES_PREFIX, StorageStats};
+use streamkeeper_storage::{DataSizes, FileStats, MEMOS_PREFIX, StorageStats};
 
 use crate::engine::Engine;
 
@@ -27,18 +27,18 @@ impl Engine {
         stats.segments =
             compacted.values().fold(FileStats::default(), |all, one| all.with(one.size));
         let garbage = compacted.values().map(|one| self.garbage_of(one));
-        stats.garbage_bytes = garbage.map(|garbage| garbage.runs + garbage.entries).sum();
+        stats.garbage_bytes = garbage.map(|garbage| garbage.stretches + garbage.entries).sum();
         stats
     }
 
-    /// The size of all messages, without the server's notes. Those for forks lag until the next
+    /// The size of all messages, without the server's memos. Those for forks lag until the next
     /// round of compaction.
     pub(crate) fn data_sizes(&self) -> DataSizes {
-        let notes = self.index.filter_map(NOTES_PREFIX, None, usize::MAX, |note| {
-            note.peek(|slot| slot.state().ok().map(|state| state.stored_bytes()))
+        let memos = self.index.filter_map(MEMOS_PREFIX, None, usize::MAX, |memo| {
+            memo.peek(|slot| slot.state().ok().map(|state| state.stored_bytes()))
         });
         let mut sizes = self.ledger.sizes();
-        sizes.readable_bytes = sizes.readable_bytes.saturating_sub(notes.iter().sum());
+        sizes.readable_bytes = sizes.readable_bytes.saturating_sub(memos.iter().sum());
         sizes
     }
 }
@@ -52,7 +52,7 @@ mod tests {
     use crate::engine::index::usage::needed_bytes;
 
     impl Engine {
-        /// The unneeded runs of each segment, as counted and as calculated from the live
+        /// The unneeded stretches of each segment, as counted and as calculated from the live
         /// streams. `None` if the state of a stream is unknown.
         pub(crate) fn garbage(&self) -> Option<Vec<(u64, u64)>> {
             let needed = RefCell::new(Some(BTreeMap::new()));
@@ -60,8 +60,8 @@ mod tests {
                 let mut needed = needed.borrow_mut();
                 stream.peek(|slot| match (slot.state().map(|state| state.kept()), &mut *needed) {
                     (Ok(kept), Some(needed)) => {
-                        for (cover, run) in &slot.compacted {
-                            let bytes = needed_bytes(run, kept, &slot.unread);
+                        for (cover, stretch) in &slot.compacted {
+                            let bytes = needed_bytes(stretch, kept, &slot.unread);
                             *needed.entry(*cover).or_default() += bytes;
                         }
                     }
@@ -72,7 +72,7 @@ mod tests {
             let needed: BTreeMap<_, u64> = needed.into_inner()?;
             let garbage = |(cover, compacted): (_, &crate::engine::CompactedSegment)| {
                 let needed = needed.get(cover).copied().unwrap_or_default();
-                (self.garbage_of(compacted).runs, compacted.runs.bytes - needed)
+                (self.garbage_of(compacted).stretches, compacted.stretches.bytes - needed)
             };
             Some(self.compacted.read().iter().map(garbage).collect())
         }

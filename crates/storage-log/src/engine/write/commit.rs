@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use streamkeeper_protocol::stream::Record;
-use streamkeeper_storage::{Entry, StorageError, is_note};
+use streamkeeper_storage::{Entry, StorageError, is_memo};
 use tokio::time::Instant;
 
 use super::batch::{Batch, Submission};
@@ -67,11 +67,11 @@ impl Engine {
         calls
     }
 
-    /// Whether a commit is accepted while data is refused. Without its notes, the next server could
+    /// Whether a commit is accepted while data is refused. Without its memos, the next server could
     /// remove data that must be kept.
     fn may_use_reserve(&self, entry: &Entry) -> bool {
         let bytes = || entry.record.batch().map_or(0, |batch| batch.size());
-        entry.frees_space() || (is_note(entry.name.as_str()) && self.reserve.fits_note(bytes()))
+        entry.frees_space() || (is_memo(entry.name.as_str()) && self.reserve.fits_memo(bytes()))
     }
 
     /// Fails if the log refuses new data because of its backlog or its number of files. Counts the

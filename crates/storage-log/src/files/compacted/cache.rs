@@ -25,14 +25,14 @@ const MOST_SHARDS: usize = 64;
 /// Memory in bytes that an entry needs besides its messages. For a short answer, that is most of it.
 const ENTRY_BYTES: u64 = 192;
 
-/// Memory in bytes for indexes, besides that for blocks. It holds those of some 80 runs of the
+/// Memory in bytes for indexes, besides that for blocks. It holds those of some 80 stretches of the
 /// largest size.
 const INDEXES_BYTES: u64 = 1 << 20;
 
-/// Size in bytes of the decoded index of a large run.
+/// Size in bytes of the decoded index of a large stretch.
 const INDEX_BYTES: u64 = 12 << 10;
 
-/// The blocks of a run.
+/// The blocks of a stretch.
 type Index = Arc<[BlockPlace]>;
 
 /// A file that no longer changes in the cached ranges.
@@ -49,7 +49,7 @@ pub(crate) struct BlockCache(Option<Blocks>);
 
 struct Blocks {
     cache: Cache<(Source, u64), Chunk, Bytes>,
-    /// A replay reads a run in hundreds of steps, each of which needs its index.
+    /// A replay reads a stretch in hundreds of steps, each of which needs its index.
     indexes: Cache<(Cover, u64), Index, Bytes>,
     hits: AtomicU64,
     misses: AtomicU64,
@@ -88,8 +88,8 @@ impl BlockCache {
         let cache = options.ok().filter(|_| bytes > 0).map(|options| {
             let (hashes, cycle) = Default::default();
             let cache = Cache::with_options(options, Bytes, hashes, cycle);
-            let runs = (INDEXES_BYTES / INDEX_BYTES) as usize;
-            let indexes = Cache::with_weighter(runs, INDEXES_BYTES, Bytes);
+            let stretches = (INDEXES_BYTES / INDEX_BYTES) as usize;
+            let indexes = Cache::with_weighter(stretches, INDEXES_BYTES, Bytes);
             Blocks { cache, indexes, hits: AtomicU64::new(0), misses: AtomicU64::new(0) }
         });
         Self(cache)

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 
-use super::{Cover, Gap, HEADER_BYTES, MAGIC, Run};
+use super::{Cover, Gap, HEADER_BYTES, MAGIC, Stretch};
 use crate::codec::{Malformed, Reader, Writer, read_name};
 use crate::env::File;
 use crate::files::crc32c;
@@ -32,8 +32,8 @@ pub(crate) const TOMBSTONE_BYTES: u64 = with_copy(17);
 
 /// The space that the entry of a live stream takes in a segment, in bytes. An estimate, because
 /// numbers differ in length.
-pub(crate) fn entry_bytes(name: &StreamName, state: &[u8], runs: &[Run]) -> u32 {
-    let encoded = 20 + name.as_str().len() + state.len() + 7 * runs.len();
+pub(crate) fn entry_bytes(name: &StreamName, state: &[u8], stretches: &[Stretch]) -> u32 {
+    let encoded = 20 + name.as_str().len() + state.len() + 7 * stretches.len();
     u32::try_from(with_copy(encoded)).unwrap_or(u32::MAX)
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct FooterEntry {
     pub(crate) id: StreamId,
     /// The name, the encoded state and the location of the messages; `None` if the stream has
     /// ended.
-    pub(crate) live: Option<(StreamName, Box<[u8]>, Vec<Run>)>,
+    pub(crate) live: Option<(StreamName, Box<[u8]>, Vec<Stretch>)>,
 }
 
 /// The entries of a footer. They remain encoded, because decoded ones need three times the memory.
@@ -91,37 +91,37 @@ impl FromIterator<FooterEntry> for Entries {
 }
 
 impl FooterEntry {
-    pub(super) fn new(id: StreamId, live: Option<(StreamName, &[u8], Vec<Run>)>) -> Self {
-        Self { id, live: live.map(|(name, state, runs)| (name, state.into(), runs)) }
+    pub(super) fn new(id: StreamId, live: Option<(StreamName, &[u8], Vec<Stretch>)>) -> Self {
+        Self { id, live: live.map(|(name, state, stretches)| (name, state.into(), stretches)) }
     }
 
     /// Encodes the entry. Returns the length of the buffer after the state.
     pub(super) fn encode(&self, w: &mut Writer<'_>) -> usize {
         w.id(self.id);
         w.bool(self.live.is_some());
-        let Some((name, state, runs)) = &self.live else { return w.0.len() };
+        let Some((name, state, stretches)) = &self.live else { return w.0.len() };
         w.bytes(name.as_str().as_bytes());
-        let gaps = encode_gaps(runs);
+        let gaps = encode_gaps(stretches);
         w.varint((gaps.len() + state.len()) as u64);
         w.0.extend_from_slice(&gaps);
         w.0.extend_from_slice(state);
         let state_end = w.0.len();
-        let stored = runs.iter().filter(|run| !run.is_gap());
+        let stored = stretches.iter().filter(|stretch| !stretch.is_gap());
         w.varint(stored.clone().count() as u64);
-        for run in stored {
-            w.varint(run.first);
-            w.varint(run.end);
-            w.varint(run.offset);
-            w.varint(u64::from(run.size));
-            w.varint(run.index);
+        for stretch in stored {
+            w.varint(stretch.first);
+            w.varint(stretch.end);
+            w.varint(stretch.offset);
+            w.varint(u64::from(stretch.size));
+            w.varint(stretch.index);
         }
         state_end
     }
 }
 
-/// The bytes before a state: nothing, unless there are gaps among the runs.
-fn encode_gaps(runs: &[Run]) -> Vec<u8> {
-    let gaps: Vec<Gap> = runs.iter().filter_map(Run::gap).collect();
+/// The bytes before a state: nothing, unless there are gaps among the stretches.
+fn encode_gaps(stretches: &[Stretch]) -> Vec<u8> {
+    let gaps: Vec<Gap> = stretches.iter().filter_map(Stretch::gap).collect();
     let mut bytes = Vec::new();
     if !gaps.is_empty() {
         let mut w = Writer(&mut bytes);
@@ -134,9 +134,9 @@ fn encode_gaps(runs: &[Run]) -> Vec<u8> {
     bytes
 }
 
-/// Moves the gaps before a state, if there are any, to their places among the runs. Returns the
+/// Moves the gaps before a state, if there are any, to their places among the stretches. Returns the
 /// state.
-fn take_gaps<'a>(state: &'a [u8], runs: &mut Vec<Run>) -> Result<&'a [u8], Malformed> {
+fn take_gaps<'a>(state: &'a [u8], stretches: &mut Vec<Stretch>) -> Result<&'a [u8], Malformed> {
     let Some((&GAPS, rest)) = state.split_first() else { return Ok(state) };
     let mut r = Reader(rest);
     for _ in 0..r.count()? {
@@ -144,9 +144,9 @@ fn take_gaps<'a>(state: &'a [u8], runs: &mut Vec<Run>) -> Result<&'a [u8], Malfo
         if gap.until <= gap.from {
             return Err(Malformed("a gap is empty"));
         }
-        runs.push(gap.into());
+        stretches.push(gap.into());
     }
-    runs.sort_by_key(|run| run.first);
+    stretches.sort_by_key(|stretch| stretch.first);
     Ok(r.0)
 }
 
@@ -154,7 +154,7 @@ fn take_gaps<'a>(state: &'a [u8], runs: &mut Vec<Run>) -> Result<&'a [u8], Malfo
 /// and the location of its messages.
 pub(crate) fn entries<T>(
     body: &[u8],
-    mut make: impl FnMut(StreamId, Option<(StreamName, &[u8], Vec<Run>)>) -> T,
+    mut make: impl FnMut(StreamId, Option<(StreamName, &[u8], Vec<Stretch>)>) -> T,
 ) -> Result<Vec<T>, Malformed> {
     let mut r = Reader(body);
     let count = r.count()?;
@@ -167,7 +167,7 @@ pub(crate) fn entries<T>(
 
 fn entry<T>(
     r: &mut Reader<'_>,
-    make: &mut impl FnMut(StreamId, Option<(StreamName, &[u8], Vec<Run>)>) -> T,
+    make: &mut impl FnMut(StreamId, Option<(StreamName, &[u8], Vec<Stretch>)>) -> T,
 ) -> Result<T, Malformed> {
     let id = r.id()?;
     if !r.bool()? {
@@ -175,23 +175,23 @@ fn entry<T>(
     }
     let name = read_name(r)?;
     let state = r.bytes()?;
-    let mut runs = runs(r)?;
-    let state = take_gaps(state, &mut runs)?;
-    Ok(make(id, Some((name, state, runs))))
+    let mut stretches = stretches(r)?;
+    let state = take_gaps(state, &mut stretches)?;
+    Ok(make(id, Some((name, state, stretches))))
 }
 
-fn runs(r: &mut Reader<'_>) -> Result<Vec<Run>, Malformed> {
+fn stretches(r: &mut Reader<'_>) -> Result<Vec<Stretch>, Malformed> {
     let count = r.count()?;
-    let run = |r: &mut Reader<'_>| {
-        Ok(Run {
+    let stretch = |r: &mut Reader<'_>| {
+        Ok(Stretch {
             first: r.varint()?,
             end: r.varint()?,
             offset: r.varint()?,
-            size: u32::try_from(r.varint()?).map_err(|_| Malformed("a run is too large"))?,
+            size: u32::try_from(r.varint()?).map_err(|_| Malformed("a stretch is too large"))?,
             index: r.varint()?,
         })
     };
-    (0..count).map(|_| run(r)).collect()
+    (0..count).map(|_| stretch(r)).collect()
 }
 
 /// The first bytes of a segment.

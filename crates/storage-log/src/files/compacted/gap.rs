@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Run;
+use super::Stretch;
 
 /// Consecutive messages of a stream that are not stored, because no fork can read them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,19 +19,19 @@ pub struct Gap {
     pub messages: u64,
 }
 
-impl From<Gap> for Run {
+impl From<Gap> for Stretch {
     fn from(gap: Gap) -> Self {
         Self { first: gap.from, end: gap.until, offset: gap.messages, size: 0, index: 0 }
     }
 }
 
-impl Run {
-    /// Whether the segment omits the messages of this run.
+impl Stretch {
+    /// Whether the segment omits the messages of this stretch.
     pub(crate) fn is_gap(&self) -> bool {
         self.size == 0
     }
 
-    /// The run as a gap; `None` if its messages are stored.
+    /// The stretch as a gap; `None` if its messages are stored.
     pub(crate) fn gap(&self) -> Option<Gap> {
         self.is_gap().then_some(Gap { from: self.first, until: self.end, messages: self.offset })
     }

@@ -1,4 +1,4 @@
-//! The entries of a run's index.
+//! The entries of a stretch's index.
 
 use crate::codec::{Malformed, Reader, Writer};
 

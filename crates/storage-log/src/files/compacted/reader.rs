@@ -11,8 +11,8 @@ use streamkeeper_storage::{Chunk, StorageError};
 use super::entry::{FooterEntry, entries};
 use super::writer::trailer;
 use super::{
-    BlockCache, BlockPlace, CompactedState, Cover, HEADER_BYTES, MAGIC, Run, Source, TRAILER_BYTES,
-    block, read_footer,
+    BlockCache, BlockPlace, CompactedState, Cover, HEADER_BYTES, MAGIC, Source, Stretch,
+    TRAILER_BYTES, block, read_footer,
 };
 use crate::codec::Reader;
 use crate::env::File;
@@ -21,7 +21,7 @@ use crate::files::{frame, journal, load_limit};
 /// Reads of at least this size in bytes are expected to continue, so they trigger a read-ahead.
 const READ_AHEAD_BYTES: u64 = 256 << 10;
 
-/// The blocks of a run, and the encoded numbers of messages in them.
+/// The blocks of a stretch, and the encoded numbers of messages in them.
 type Index = (Vec<BlockPlace>, Bytes);
 
 /// An open compacted segment.
@@ -77,18 +77,18 @@ impl CompactedReader {
         state.filter(|state| at.is(state)).ok_or_else(|| self.damaged(at.offset))
     }
 
-    /// Reads messages of a run from a position on: up to `bytes`, but at least one block.
+    /// Reads messages of a stretch from a position on: up to `bytes`, but at least one block.
     pub(crate) fn read(
         &self,
-        run: &Run,
+        stretch: &Stretch,
         from: u64,
         bytes: u64,
         cache: &BlockCache,
     ) -> Result<Vec<Chunk>, StorageError> {
-        let blocks = self.blocks_from(run, from, bytes, cache)?;
+        let blocks = self.blocks_from(stretch, from, bytes, cache)?;
         let size: u64 = blocks.iter().map(|block| u64::from(block.size)).sum();
         if let Some(first) = blocks.first()
-            && run.index != 0
+            && stretch.index != 0
             && size >= READ_AHEAD_BYTES
         {
             self.file.will_read(first.offset, 2 * size);
@@ -102,19 +102,19 @@ impl CompactedReader {
     /// Finds the blocks with messages from a position on: up to `bytes`, but at least one.
     pub(crate) fn blocks_from(
         &self,
-        run: &Run,
+        stretch: &Stretch,
         from: u64,
         bytes: u64,
         cache: &BlockCache,
     ) -> Result<Vec<BlockPlace>, StorageError> {
-        if run.index == 0 {
+        if stretch.index == 0 {
             return Ok(vec![BlockPlace {
-                position: run.first,
-                offset: run.offset,
-                size: run.size,
+                position: stretch.first,
+                offset: stretch.offset,
+                size: stretch.size,
             }]);
         }
-        let blocks = cache.index(self.cover, run.index, || Ok(self.index(run)?.0))?;
+        let blocks = cache.index(self.cover, stretch.index, || Ok(self.index(stretch)?.0))?;
         let at = blocks.partition_point(|block| block.position <= from).saturating_sub(1);
         let Some(first) = blocks.get(at) else { return Ok(Vec::new()) };
         // A sparse block is smaller in the file than in memory.
@@ -142,15 +142,15 @@ impl CompactedReader {
         if block::is_sparse(&body) { Err(StorageError::NotFound) } else { self.block(&body) }
     }
 
-    /// Reads the index of a run: the place of each block, and the encoded numbers of messages in
+    /// Reads the index of a stretch: the place of each block, and the encoded numbers of messages in
     /// them. Older versions write no numbers.
-    pub(super) fn index(&self, run: &Run) -> Result<Index, StorageError> {
+    pub(super) fn index(&self, stretch: &Stretch) -> Result<Index, StorageError> {
         let mut header = [0; frame::HEADER_BYTES];
-        journal::read_full(&*self.file, &mut header, run.index).map_err(unavailable)?;
-        let length = frame::body_length(header).ok_or_else(|| self.damaged(run.index))?;
-        let body = self.frame(run.index, (frame::HEADER_BYTES + length) as u64)?;
+        journal::read_full(&*self.file, &mut header, stretch.index).map_err(unavailable)?;
+        let length = frame::body_length(header).ok_or_else(|| self.damaged(stretch.index))?;
+        let body = self.frame(stretch.index, (frame::HEADER_BYTES + length) as u64)?;
         let mut r = Reader(&body);
-        let blocks = BlockPlace::decode_all(&mut r).map_err(|_| self.damaged(run.index))?;
+        let blocks = BlockPlace::decode_all(&mut r).map_err(|_| self.damaged(stretch.index))?;
         Ok((blocks, body.slice(body.len() - r.0.len()..)))
     }
 

@@ -213,10 +213,10 @@ fn check_copies(
     let mut at = Some(DATA_OFFSET);
     let mut encoded = Vec::new();
     for (ordinal, entry) in entries.iter().enumerate() {
-        let runs = entry.live.as_ref().map_or(&[][..], |(.., runs)| runs);
-        for run in runs.iter().filter(|run| !run.is_gap()) {
-            at = match run.index {
-                0 => run.offset.checked_add(u64::from(run.size)),
+        let stretches = entry.live.as_ref().map_or(&[][..], |(.., stretches)| stretches);
+        for stretch in stretches.iter().filter(|stretch| !stretch.is_gap()) {
+            at = match stretch.index {
+                0 => stretch.offset.checked_add(u64::from(stretch.size)),
                 index => frame_size(file, index, footer)?.map(|size| index + size),
             };
         }

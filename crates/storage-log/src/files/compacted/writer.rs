@@ -11,8 +11,8 @@ use streamkeeper_storage::{Chunk, IoFailure};
 
 use super::entry::{self, FooterEntry};
 use super::{
-    BLOCK_BYTES, BlockPlace, CompactedState, Cover, Gap, HEADER_BYTES, MAGIC, Run, TRAILER_BYTES,
-    block,
+    BLOCK_BYTES, BlockPlace, CompactedState, Cover, Gap, HEADER_BYTES, MAGIC, Stretch,
+    TRAILER_BYTES, block,
 };
 use crate::OpenError;
 use crate::codec::Writer;
@@ -21,9 +21,9 @@ use crate::files::crc32c;
 use crate::files::frame::{NO_SALT, Salt};
 use crate::files::{frame, journal};
 
-/// Maximum size of a run in bytes. Longer ones are split, so that sizes fit their fields and
+/// Maximum size of a stretch in bytes. Longer ones are split, so that sizes fit their fields and
 /// indexes stay small.
-const MAX_RUN_BYTES: u64 = 32 << 20;
+const MAX_STRETCH_BYTES: u64 = 32 << 20;
 
 /// Number of bytes per write. It is small, because the thread pauses after each write: a committing
 /// thread then waits for the processor no longer than it takes to prepare this many bytes.
@@ -53,9 +53,9 @@ pub(crate) struct CompactedWriter<'a> {
     buffer: Vec<u8>,
     footer: Vec<u8>,
     streams: u64,
-    run: Option<OpenRun>,
-    runs: Vec<Run>,
-    /// The incomplete block at the end of the run.
+    stretch: Option<OpenStretch>,
+    stretches: Vec<Stretch>,
+    /// The incomplete block at the end of the stretch.
     lengths: Lengths,
     messages: Vec<u8>,
     pace: Option<&'a Throttle<'a>>,
@@ -84,7 +84,7 @@ impl From<Unfinished> for OpenError {
     }
 }
 
-struct OpenRun {
+struct OpenStretch {
     first: u64,
     /// The position after the last complete block.
     end: u64,
@@ -136,8 +136,8 @@ impl<'a> CompactedWriter<'a> {
             buffer,
             footer: Vec::new(),
             streams: 0,
-            run: None,
-            runs: Vec::new(),
+            stretch: None,
+            stretches: Vec::new(),
             lengths: Lengths::default(),
             messages: Vec::new(),
             pace,
@@ -150,18 +150,18 @@ impl<'a> CompactedWriter<'a> {
     pub(crate) fn add(&mut self, chunk: &Chunk) -> io::Result<()> {
         let offset = self.offset();
         let gathered = self.messages.len() as u64;
-        let ends = |run: &OpenRun| {
-            run.end + gathered != chunk.position || offset - run.offset >= MAX_RUN_BYTES
+        let ends = |stretch: &OpenStretch| {
+            stretch.end + gathered != chunk.position || offset - stretch.offset >= MAX_STRETCH_BYTES
         };
-        if self.run.as_ref().is_some_and(ends) {
-            self.end_run()?;
+        if self.stretch.as_ref().is_some_and(ends) {
+            self.end_stretch()?;
         }
         let first = chunk.position;
         let offset = self.offset();
         let blocks = Vec::new();
         let counts = Vec::new();
-        let new = || OpenRun { first, end: first, offset, blocks, counts };
-        let mut run = self.run.take().unwrap_or_else(new);
+        let new = || OpenStretch { first, end: first, offset, blocks, counts };
+        let mut stretch = self.stretch.take().unwrap_or_else(new);
         let payload = chunk.batch.payload();
         // Copied up to the end of a block at once, because messages may be tiny.
         let mut begin = 0;
@@ -170,12 +170,12 @@ impl<'a> CompactedWriter<'a> {
             self.lengths.push(length);
             end += length as usize;
             if self.messages.len() + end - begin >= BLOCK_BYTES {
-                self.end_block(&mut run, &payload[begin..end])?;
+                self.end_block(&mut stretch, &payload[begin..end])?;
                 begin = end;
             }
         }
         self.messages.extend_from_slice(&payload[begin..]);
-        self.run = Some(run);
+        self.stretch = Some(stretch);
         Ok(())
     }
 
@@ -186,14 +186,14 @@ impl<'a> CompactedWriter<'a> {
 
     /// Like [`add_gap`](Self::add_gap), but extends an adjacent gap that lies after `start`.
     pub(crate) fn join_gap(&mut self, mut gap: Gap, start: u64) -> io::Result<()> {
-        self.end_run()?;
-        let last = self.runs.last().and_then(Run::gap);
+        self.end_stretch()?;
+        let last = self.stretches.last().and_then(Stretch::gap);
         if let Some(last) = last.filter(|last| last.until == gap.from && last.from >= start) {
-            self.runs.pop();
+            self.stretches.pop();
             gap.from = last.from;
             gap.messages += last.messages;
         }
-        self.runs.push(gap.into());
+        self.stretches.push(gap.into());
         Ok(())
     }
 
@@ -204,12 +204,12 @@ impl<'a> CompactedWriter<'a> {
         id: StreamId,
         name: &StreamName,
         state: &[u8],
-    ) -> io::Result<(Vec<Run>, CompactedState)> {
-        self.end_run()?;
-        let runs = std::mem::take(&mut self.runs);
-        let live = Some((name.clone(), state.into(), runs.clone()));
+    ) -> io::Result<(Vec<Stretch>, CompactedState)> {
+        self.end_stretch()?;
+        let stretches = std::mem::take(&mut self.stretches);
+        let live = Some((name.clone(), state.into(), stretches.clone()));
         let state_end = self.end_entry(&FooterEntry { id, live })?;
-        Ok((runs, CompactedState::new(state_end - state.len() as u64, state)))
+        Ok((stretches, CompactedState::new(state_end - state.len() as u64, state)))
     }
 
     /// Records that a stream of earlier segments has ended.
@@ -274,39 +274,45 @@ impl<'a> CompactedWriter<'a> {
     }
 
     /// Writes the current block, with `last` as its last messages.
-    fn end_block(&mut self, run: &mut OpenRun, last: &[u8]) -> io::Result<()> {
+    fn end_block(&mut self, stretch: &mut OpenStretch, last: &[u8]) -> io::Result<()> {
         if self.lengths.is_empty() {
             return Ok(());
         }
         let offset = self.offset();
         let start = self.buffer.len();
         self.buffer.extend_from_slice(&[0; frame::HEADER_BYTES]);
-        block::encode(&mut self.buffer, run.end, &self.lengths, [&self.messages, last]);
+        block::encode(&mut self.buffer, stretch.end, &self.lengths, [&self.messages, last]);
         frame::seal(&mut self.buffer[start..], NO_SALT);
         let size = (self.offset() - offset) as u32;
-        run.blocks.push(BlockPlace { position: run.end, offset, size });
-        run.counts.push(self.lengths.count());
-        run.end += (self.messages.len() + last.len()) as u64;
+        stretch.blocks.push(BlockPlace { position: stretch.end, offset, size });
+        stretch.counts.push(self.lengths.count());
+        stretch.end += (self.messages.len() + last.len()) as u64;
         self.lengths.clear();
         self.messages.clear();
         self.flush_pieces()
     }
 
-    fn end_run(&mut self) -> io::Result<()> {
-        let Some(mut run) = self.run.take() else { return Ok(()) };
-        self.end_block(&mut run, &[])?;
+    fn end_stretch(&mut self) -> io::Result<()> {
+        let Some(mut stretch) = self.stretch.take() else { return Ok(()) };
+        self.end_block(&mut stretch, &[])?;
         let end = self.offset();
-        let size = u32::try_from(end - run.offset).map_err(io::Error::other)?;
+        let size = u32::try_from(end - stretch.offset).map_err(io::Error::other)?;
         let mut index = 0;
-        if run.blocks.len() > 1 {
+        if stretch.blocks.len() > 1 {
             index = end;
-            let mut body = Vec::with_capacity(15 * run.blocks.len());
+            let mut body = Vec::with_capacity(15 * stretch.blocks.len());
             let mut w = Writer(&mut body);
-            BlockPlace::encode_all(&run.blocks, &mut w);
-            run.counts.iter().for_each(|count| w.varint(*count));
+            BlockPlace::encode_all(&stretch.blocks, &mut w);
+            stretch.counts.iter().for_each(|count| w.varint(*count));
             self.buffer.extend_from_slice(&frame::seal_body(&body));
         }
-        self.runs.push(Run { first: run.first, end: run.end, offset: run.offset, size, index });
+        self.stretches.push(Stretch {
+            first: stretch.first,
+            end: stretch.end,
+            offset: stretch.offset,
+            size,
+            index,
+        });
         Ok(())
     }
 

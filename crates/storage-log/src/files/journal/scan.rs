@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use streamkeeper_protocol::stream::StreamId;
-use streamkeeper_storage::{CLOCK_NOTE, NOTES_PREFIX, RULES_NOTE};
+use streamkeeper_storage::{CLOCK_MEMO, MEMOS_PREFIX, RULES_MEMO};
 
 use super::spare::END_BYTES;
 use super::{SEGMENT_HEADER_BYTES, Segment};
@@ -38,16 +38,16 @@ pub(crate) struct CorruptFrame {
     pub(crate) offset: u64,
     /// The stream id in its bytes, which may be damaged as well.
     pub(crate) id: Option<StreamId>,
-    /// The server's notes that its bytes seem to contain.
-    pub(crate) notes: Vec<&'static str>,
+    /// The server's memos that its bytes seem to contain.
+    pub(crate) memos: Vec<&'static str>,
 }
 
-/// Recognizes notes in damaged bytes, by the name of their stream or by a key of their content.
-fn notes_in(bytes: &[u8]) -> Vec<&'static str> {
+/// Recognizes memos in damaged bytes, by the name of their stream or by a key of their content.
+fn memos_in(bytes: &[u8]) -> Vec<&'static str> {
     let contains = |text: &str| memchr::memmem::find(bytes, text.as_bytes()).is_some();
-    let notes = [(CLOCK_NOTE, r#""is_open":"#), (RULES_NOTE, r#""lost":["#)].into_iter();
-    let found = notes.filter(|(name, key)| {
-        contains(&format!("{NOTES_PREFIX}{name}")) || (contains(key) && contains(r#""version":1"#))
+    let memos = [(CLOCK_MEMO, r#""is_open":"#), (RULES_MEMO, r#""lost":["#)].into_iter();
+    let found = memos.filter(|(name, key)| {
+        contains(&format!("{MEMOS_PREFIX}{name}")) || (contains(key) && contains(r#""version":1"#))
     });
     found.map(|(name, _)| name).collect()
 }
@@ -114,14 +114,14 @@ impl Scanner {
                 }
                 Some((next, Frame::Record(record))) => {
                     let id = Some(record.id);
-                    contradictory.push(CorruptFrame { offset: at as u64, id, notes: Vec::new() });
+                    contradictory.push(CorruptFrame { offset: at as u64, id, memos: Vec::new() });
                     at = next;
                 }
                 None => {
                     newer = newer.or(self.intact_body(at).map(|_| at as u64));
                     let next = self.resume(at);
-                    let notes = notes_in(&self.bytes[at..next.min(written)]);
-                    damaged.push(CorruptFrame { offset: at as u64, id: self.stream_id(at), notes });
+                    let memos = memos_in(&self.bytes[at..next.min(written)]);
+                    damaged.push(CorruptFrame { offset: at as u64, id: self.stream_id(at), memos });
                     at = next;
                 }
             }

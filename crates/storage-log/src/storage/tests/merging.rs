@@ -27,7 +27,7 @@ fn compacted(env: &SimEnv) -> Vec<usize> {
 }
 
 #[tokio::test]
-async fn short_runs_are_merged_early_and_long_ones_late() {
+async fn short_stretches_are_merged_early_and_long_ones_late() {
     let env = SimEnv::new(1);
     let long = SimEnv::new(2);
     let log = open(&env, options());

@@ -144,11 +144,15 @@ fn loss_in_compacted(
     let has_salt = !(is_hit(32, 48) && is_hit(48, 64));
     let mut at = 64;
     for entry in entries {
-        let runs = entry.live.as_ref().map_or(&[][..], |(.., runs)| runs);
-        for run in runs {
-            let chunks =
-                reader.read(run, run.first, u64::MAX, &crate::files::compacted::BlockCache::NONE);
-            let mut offset = run.offset;
+        let stretches = entry.live.as_ref().map_or(&[][..], |(.., stretches)| stretches);
+        for stretch in stretches {
+            let chunks = reader.read(
+                stretch,
+                stretch.first,
+                u64::MAX,
+                &crate::files::compacted::BlockCache::NONE,
+            );
+            let mut offset = stretch.offset;
             for chunk in chunks.expect("it was sound") {
                 let size = 8 + u64::from(u32::from_le_bytes(
                     bytes[offset as usize..][..4].try_into().expect("4 bytes"),
@@ -160,15 +164,15 @@ fn loss_in_compacted(
                 offset += size;
             }
             at = offset;
-            if run.index > 0 {
-                at += frame_at(bytes, run.index);
+            if stretch.index > 0 {
+                at += frame_at(bytes, stretch.index);
             }
         }
         let copy = frame_at(bytes, at);
         if !has_footer && (is_hit(at, at + copy) || !has_salt) {
             loss.damaged.insert(entry.id);
             loss.unknown.insert(entry.id);
-            let lost = runs.iter().map(|run| (run.first, run.end));
+            let lost = stretches.iter().map(|stretch| (stretch.first, stretch.end));
             loss.lost.entry(entry.id).or_default().extend(lost);
         }
         at += copy;

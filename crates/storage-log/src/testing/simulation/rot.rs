@@ -72,7 +72,7 @@ fn rot_once(sim: &mut LogSimulation) -> bool {
     sim.note(|| format!("rot: {flipped:?}, live: {live}"));
     match &flipped.part {
         DamagedPart::Record { .. } | DamagedPart::Mark => sim.stats.journal_rot += 1,
-        DamagedPart::Run(_) | DamagedPart::Segment | DamagedPart::Nothing => {
+        DamagedPart::Stretch(_) | DamagedPart::Segment | DamagedPart::Nothing => {
             sim.stats.compacted_rot += 1
         }
     }

@@ -19,13 +19,13 @@ use super::stream::Stream;
 use crate::OpenError;
 use crate::codec;
 use crate::env::{Env, LockGuard};
-use crate::files::compacted::{BlockCache, CompactedReader, Cover, Run, identity, read_footer};
+use crate::files::compacted::{BlockCache, CompactedReader, Cover, Stretch, identity, read_footer};
 use crate::files::format::{Format, expect_known_records, expect_known_state};
 use crate::files::frame::Salt;
 use crate::files::journal::{self, Opened, Scan, Segment};
 use crate::files::manifest::{MANIFEST, Manifest, StoredManifest};
 
-/// Number of bytes of a run that are read at once.
+/// Number of bytes of a stretch that are read at once.
 const READ_BYTES: u64 = 1 << 20;
 
 /// A journal segment.
@@ -61,8 +61,8 @@ pub(crate) struct Catalog {
     pub(crate) bad: BTreeMap<StreamId, Vec<(u64, u64)>>,
     pub(crate) notes: Vec<String>,
     pub(crate) file_bytes: u64,
-    /// The size of all runs in bytes, including those of ended streams.
-    pub(crate) run_bytes: u64,
+    /// The size of all stretches in bytes, including those of ended streams.
+    pub(crate) stretch_bytes: u64,
     /// Whether blocks were read.
     pub(crate) deep: bool,
     lock: Option<Box<dyn LockGuard>>,
@@ -120,7 +120,7 @@ impl Catalog {
             bad: BTreeMap::new(),
             notes: Vec::new(),
             file_bytes: 0,
-            run_bytes: 0,
+            stretch_bytes: 0,
             deep,
             lock,
         };
@@ -176,14 +176,14 @@ impl Catalog {
             let entries = read_footer(cover, &file.reader.file, false)?.entries;
             self.fold.tombstones(&entries.ended);
             for entry in entries.iter() {
-                let Some((name, state, runs)) = &entry.live else { continue };
+                let Some((name, state, stretches)) = &entry.live else { continue };
                 expect_known_state(name, state)?;
                 let mut counted = 0;
-                for run in runs.iter().filter(|run| !run.is_gap()) {
-                    self.run_bytes += u64::from(run.size);
+                for stretch in stretches.iter().filter(|stretch| !stretch.is_gap()) {
+                    self.stretch_bytes += u64::from(stretch.size);
                     if deep {
-                        counted += self.read_run(&mut file, (entry.id, name), run)?;
-                        *done += u64::from(run.size);
+                        counted += self.read_stretch(&mut file, (entry.id, name), stretch)?;
+                        *done += u64::from(stretch.size);
                         progress(*done, self.file_bytes);
                     }
                 }
@@ -234,17 +234,17 @@ impl Catalog {
         Ok(footers)
     }
 
-    /// Checks a run. Returns the number of its intact messages.
-    fn read_run(
+    /// Checks a stretch. Returns the number of its intact messages.
+    fn read_stretch(
         &mut self,
         file: &mut CompactedFile,
         (id, name): (StreamId, &StreamName),
-        run: &Run,
+        stretch: &Stretch,
     ) -> io::Result<u64> {
         let mut damage = Vec::new();
         let mut count = 0;
         let index =
-            segment::read_blocks(&file.reader, run, |Block { first, end, offset, chunk }| {
+            segment::read_blocks(&file.reader, stretch, |Block { first, end, offset, chunk }| {
                 match chunk {
                     Ok(chunk) => count += chunk.batch.count(),
                     Err(what) => {
@@ -409,9 +409,9 @@ impl Catalog {
     fn read_range(&self, range: &StoredRange, from: u64) -> Result<Vec<Chunk>, StorageError> {
         let corrupt = |what: &str| StorageError::Corrupt(what.to_owned());
         match range {
-            StoredRange::Compacted(cover, run) => {
+            StoredRange::Compacted(cover, stretch) => {
                 let file = self.compacted.get(cover).ok_or_else(|| corrupt("a file is missing"))?;
-                file.reader.read(run, from, READ_BYTES, &BlockCache::NONE)
+                file.reader.read(stretch, from, READ_BYTES, &BlockCache::NONE)
             }
             StoredRange::Journal { number, offset, length, .. } => {
                 let journal = self.journals.get(number);
@@ -433,9 +433,9 @@ impl Catalog {
         };
         for range in stream.ranges.iter() {
             match range {
-                StoredRange::Compacted(cover, run) => {
+                StoredRange::Compacted(cover, stretch) => {
                     let Some(compacted) = self.compacted.get(&cover) else { continue };
-                    segment::read_blocks(&compacted.reader, &run, |block| {
+                    segment::read_blocks(&compacted.reader, &stretch, |block| {
                         block.chunk.iter().for_each(&mut take);
                         Ok(())
                     })?;

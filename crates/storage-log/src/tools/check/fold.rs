@@ -10,7 +10,7 @@ use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
 use super::ranges::StoredRange;
 use super::report::Finding;
 use super::stream::Stream;
-use crate::files::compacted::{Cover, FooterEntry, Run, TOMBSTONE_BYTES, entry_bytes};
+use crate::files::compacted::{Cover, FooterEntry, Stretch, TOMBSTONE_BYTES, entry_bytes};
 use crate::files::frame::RecordFrame;
 use crate::files::journal::Scan;
 
@@ -35,8 +35,8 @@ pub(crate) struct Fold {
     /// Streams that must have ended because another one took their name, although the record of the
     /// end is lost. The record may still follow, because a repair can only append it.
     pub(crate) superseded: BTreeMap<StreamId, StreamName>,
-    /// The server's notes that damaged frames seem to contain.
-    pub(crate) damaged_notes: BTreeSet<&'static str>,
+    /// The server's memos that damaged frames seem to contain.
+    pub(crate) damaged_memos: BTreeSet<&'static str>,
     pub(crate) findings: Vec<Finding>,
     /// The space of the entries of ended streams, and of tombstones that follow no entry.
     pub(crate) dead_entry_bytes: u64,
@@ -61,8 +61,8 @@ impl Fold {
     /// Applies an entry whose intact blocks contain `counted` messages. Call this for the oldest
     /// segment first.
     pub(crate) fn entry(&mut self, cover: Cover, file: &Path, entry: FooterEntry, counted: u64) {
-        let FooterEntry { id, live: Some((name, bytes, runs)) } = entry else { return };
-        let entry_bytes = u64::from(entry_bytes(&name, &bytes, &runs));
+        let FooterEntry { id, live: Some((name, bytes, stretches)) } = entry else { return };
+        let entry_bytes = u64::from(entry_bytes(&name, &bytes, &stretches));
         // A segment that was merged later may contain an end that a newer segment lacks.
         if self.ended.contains(&id) {
             self.dead_entry_bytes += entry_bytes;
@@ -77,9 +77,9 @@ impl Fold {
             let finding = Finding::of_stream(name.to_string(), what);
             self.findings.push(Finding { file: Some(file.to_path_buf()), ..finding });
         }
-        runs.iter().filter_map(Run::gap).for_each(|gap| stream.add_gap(gap));
-        let stored = runs.into_iter().filter(|run| !run.is_gap());
-        stream.ranges.extend(stored.map(|run| StoredRange::Compacted(cover, run)));
+        stretches.iter().filter_map(Stretch::gap).for_each(|gap| stream.add_gap(gap));
+        let stored = stretches.into_iter().filter(|stretch| !stretch.is_gap());
+        stream.ranges.extend(stored.map(|stretch| StoredRange::Compacted(cover, stretch)));
         if stream.name.as_ref() != Some(&name) {
             stream.name = Some(name.clone());
             self.take_name(&name, id);
@@ -88,7 +88,7 @@ impl Fold {
 
     /// Applies the rest of a journal segment, from its first damage on.
     pub(crate) fn journal(&mut self, number: u64, file: &Path, scan: Scan) {
-        self.damaged_notes.extend(scan.corrupt.iter().flat_map(|frame| &frame.notes));
+        self.damaged_memos.extend(scan.corrupt.iter().flat_map(|frame| &frame.memos));
         let mut damaged = scan.corrupt.into_iter().peekable();
         for (offset, length, frame) in scan.records {
             while let Some(frame) = damaged.next_if(|frame| frame.offset < offset) {

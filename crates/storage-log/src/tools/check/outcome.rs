@@ -9,7 +9,7 @@ use streamkeeper_protocol::stream::{StreamId, StreamState};
 
 use super::catalog::Catalog;
 use super::coverage::{Coverage, inherited, is_no_fork, point};
-use super::notes;
+use super::memos;
 use super::report::{Repair, Repaired};
 use super::stream::Stream;
 use crate::codec;
@@ -59,7 +59,7 @@ pub(super) fn decide(
     }
     plan.repair_references();
     let mut outcomes = plan.outcomes();
-    outcomes.of.extend(notes::emptied(catalog, report));
+    outcomes.of.extend(memos::emptied(catalog, report));
     Ok(outcomes)
 }
 
@@ -79,11 +79,11 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    /// The streams that have lost data, each with a description of the loss. Notes are left out.
+    /// The streams that have lost data, each with a description of the loss. Memos are left out.
     fn damaged(&self) -> Vec<(StreamId, &'a Stream, &'a str)> {
         let streams = self.catalog.fold.streams.iter().filter_map(|(id, stream)| {
             let reason = stream.lost().or(stream.marked())?;
-            (stream.name.is_some() && !stream.is_note()).then_some((*id, &**stream, reason))
+            (stream.name.is_some() && !stream.is_memo()).then_some((*id, &**stream, reason))
         });
         streams.collect()
     }

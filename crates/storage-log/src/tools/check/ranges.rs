@@ -1,13 +1,13 @@
 //! The locations of a stream's messages, encoded to a fifth of their size.
 
 use crate::codec::{Malformed, Reader, Writer};
-use crate::files::compacted::{Cover, Run};
+use crate::files::compacted::{Cover, Stretch};
 
 /// The location of consecutive messages of a stream.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum StoredRange {
     /// In a compacted segment.
-    Compacted(Cover, Run),
+    Compacted(Cover, Stretch),
     /// In a frame of a journal segment.
     Journal { number: u64, offset: u64, length: u32, first: u64, end: u64, count: u64 },
 }
@@ -16,7 +16,7 @@ impl StoredRange {
     /// The positions of the first message and after the last one.
     pub(crate) fn span(&self) -> (u64, u64) {
         match self {
-            Self::Compacted(_, run) => (run.first, run.end),
+            Self::Compacted(_, stretch) => (stretch.first, stretch.end),
             Self::Journal { first, end, .. } => (*first, *end),
         }
     }
@@ -32,7 +32,7 @@ impl StoredRange {
     /// Number of bytes in compacted segments.
     pub(crate) fn compacted_bytes(&self) -> u64 {
         match self {
-            Self::Compacted(_, run) => u64::from(run.size),
+            Self::Compacted(_, stretch) => u64::from(stretch.size),
             Self::Journal { .. } => 0,
         }
     }
@@ -47,7 +47,7 @@ impl StoredRange {
 
     fn encode(self, w: &mut Writer<'_>) {
         let numbers: &[u64] = match self {
-            Self::Compacted(cover, Run { first, end, offset, size, index }) => {
+            Self::Compacted(cover, Stretch { first, end, offset, size, index }) => {
                 &[first, end, offset, size.into(), index, cover.first, cover.last, cover.generation]
             }
             Self::Journal { number, offset, length, first, end, count } => {
@@ -65,9 +65,9 @@ impl StoredRange {
         let offset = r.varint()?;
         let size = r.varint()? as u32;
         if is_compacted {
-            let run = Run { first, end, offset, size, index: r.varint()? };
+            let stretch = Stretch { first, end, offset, size, index: r.varint()? };
             let cover = Cover { first: r.varint()?, last: r.varint()?, generation: r.varint()? };
-            return Ok(Self::Compacted(cover, run));
+            return Ok(Self::Compacted(cover, stretch));
         }
         let number = r.varint()?;
         Ok(Self::Journal { number, offset, length: size, first, end, count: r.varint()? })
@@ -93,8 +93,8 @@ impl Ranges {
 
     pub(super) fn extend(&mut self, ranges: impl IntoIterator<Item = StoredRange>) {
         for range in ranges {
-            if let StoredRange::Compacted(_, run) = range {
-                self.compacted_end = self.compacted_end.max(run.end);
+            if let StoredRange::Compacted(_, stretch) = range {
+                self.compacted_end = self.compacted_end.max(stretch.end);
             }
             range.encode(&mut Writer(&mut self.encoded));
         }

@@ -137,19 +137,19 @@ fn rewrite(catalog: &Catalog, cover: Cover, limits: &Limits) -> Result<(), OpenE
     let mut writer =
         CompactedWriter::create(&*catalog.env, &catalog.dir.join("filed"), cover, None)?;
     for FooterEntry { id, live } in footer.entries.iter() {
-        let Some((name, state, runs)) = live else {
+        let Some((name, state, stretches)) = live else {
             writer.tombstone(id)?;
             continue;
         };
         let (mut from, until) = limits.get(&(cover, id)).copied().unwrap_or((0, u64::MAX));
-        for run in &runs {
-            if let Some(gap) = run.gap() {
+        for stretch in &stretches {
+            if let Some(gap) = stretch.gap() {
                 if from <= gap.from && gap.until <= until {
                     writer.add_gap(gap)?;
                 }
                 continue;
             }
-            segment::read_blocks(&compacted.reader, run, |block| {
+            segment::read_blocks(&compacted.reader, stretch, |block| {
                 let chunk = block.chunk.ok();
                 let Some(chunk) = chunk.and_then(|chunk| chunk.slice(from, until, u64::MAX)) else {
                     return Ok(());
@@ -225,13 +225,13 @@ fn split(catalog: &Catalog, cover: Cover) -> Result<Vec<Cover>, OpenError> {
     bounds.entry_bytes = u64::MAX;
     let mut parts = SegmentSeries::new(env, &catalog.dir, cover.first, Some(cover.last), bounds);
     for FooterEntry { id, live } in read_footer(cover, &reader.file, false)?.entries.iter() {
-        let Some((name, state, runs)) = live else {
+        let Some((name, state, stretches)) = live else {
             parts.tombstone(id)?;
             continue;
         };
         let mut stream = parts.stream(id, &name, &state)?;
-        for run in &runs {
-            segment::read_blocks(&reader, run, |block| {
+        for stretch in &stretches {
+            segment::read_blocks(&reader, stretch, |block| {
                 stream.add(&block.chunk.map_err(io::Error::other)?)
             })?;
         }

@@ -25,7 +25,7 @@ pub enum Repair {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CheckReport {
-    /// Number of streams, including soft-deleted ones, but not the server's notes.
+    /// Number of streams, including soft-deleted ones, but not the server's memos.
     pub streams: u64,
     /// Number of their messages, without trimmed ones.
     pub messages: u64,

@@ -131,9 +131,9 @@ impl Stream {
         }
     }
 
-    /// Whether the stream contains a note of the server.
-    pub(crate) fn is_note(&self) -> bool {
-        self.name.as_ref().is_some_and(|name| streamkeeper_storage::is_note(name.as_str()))
+    /// Whether the stream contains a memo of the server.
+    pub(crate) fn is_memo(&self) -> bool {
+        self.name.as_ref().is_some_and(|name| streamkeeper_storage::is_memo(name.as_str()))
     }
 
     /// The name of the stream, or its id if the name is unknown.

@@ -232,13 +232,13 @@ fn header_trailer_and_index_of_a_compacted_segment_are_restored() {
         let catalog = catalog.unwrap();
         let stream = catalog.stream(id(61)).unwrap();
         stream.ranges.iter().find_map(|range| match range {
-            super::ranges::StoredRange::Compacted(_, run) if run.index > 0 => {
-                Some(run.index as usize)
+            super::ranges::StoredRange::Compacted(_, stretch) if stretch.index > 0 => {
+                Some(stretch.index as usize)
             }
             _ => None,
         })
     };
-    let index = index.expect("a run of several blocks");
+    let index = index.expect("a stretch of several blocks");
     let end = intact.len();
     for at in [0, 9, 31, end - 16, end - 6, end - 1, index, index + 9] {
         flip(&file, at);

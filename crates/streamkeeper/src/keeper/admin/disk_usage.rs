@@ -11,7 +11,7 @@ use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_storage::is_note;
+use streamkeeper_storage::is_memo;
 
 pub use self::page::UsagePage;
 use crate::{Streamkeeper, Unavailable};
@@ -136,7 +136,7 @@ impl Streamkeeper {
         loop {
             self.system.runtime.check_running()?;
             let sizes = self.system.runtime.storage.sizes(prefix, after.as_ref(), BATCH).await?;
-            for (name, size) in sizes.iter().filter(|it| !is_note(it.0.as_str())) {
+            for (name, size) in sizes.iter().filter(|it| !is_memo(it.0.as_str())) {
                 page.push(prefix, name.as_str(), *size);
             }
             if sizes.len() < BATCH || page.end_if_full() {

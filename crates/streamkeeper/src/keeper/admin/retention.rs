@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::registry::CallError;
 use crate::retention::{RetentionSystem, SchedulerMessage as Message, compact, truncate};
 use crate::stream::{Dropped, Live};
-use crate::tree::Run;
+use crate::tree::Activation;
 use crate::{
     IntoStreamName, Listing, Metadata, ReadError, RetentionStatus, Streamkeeper, TrimReport,
     Unavailable,
@@ -42,13 +42,16 @@ use crate::{
 #[derive(Clone)]
 pub struct RetentionScheduler {
     pub(super) retention: Arc<RetentionSystem>,
-    _run: Option<Arc<Run>>,
+    _activation: Option<Arc<Activation>>,
 }
 
 impl Streamkeeper {
     /// Returns the handle to the retention scheduler.
     pub fn retention(&self) -> RetentionScheduler {
-        RetentionScheduler { retention: self.system.retention.clone(), _run: self._run.clone() }
+        RetentionScheduler {
+            retention: self.system.retention.clone(),
+            _activation: self._activation.clone(),
+        }
     }
 
     /// Deletes all messages before the one at which a read from `from` begins. If `from` counts

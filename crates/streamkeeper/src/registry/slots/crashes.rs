@@ -83,7 +83,7 @@ impl Slot {
         Some(Box::new(Suspension {
             refusal,
             changed: self.next_change(),
-            claim: self.claim.clone(),
+            guard: self.guard.clone(),
         }))
     }
 

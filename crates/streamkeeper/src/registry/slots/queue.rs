@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Unavailable;
-use crate::registry::claim::Claim;
+use crate::registry::guard::SlotGuard;
 use crate::runtime::Reply;
 use crate::stream::{CallError, Handle, Message};
 
@@ -47,7 +47,7 @@ pub(crate) struct Suspension {
     pub(in crate::registry) refusal: Unavailable,
     /// Cancelled when the suspension ends or data is removed.
     pub(in crate::registry) changed: CancellationToken,
-    pub(in crate::registry) claim: Weak<Claim>,
+    pub(in crate::registry) guard: Weak<SlotGuard>,
 }
 
 /// Cancels its tokens when it is dropped.

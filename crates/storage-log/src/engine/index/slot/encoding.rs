@@ -6,7 +6,7 @@ use streamkeeper_protocol::stream::{Numbered, StreamId};
 
 use super::{JournalRef, Slot, State};
 use crate::codec::{self, Malformed, Reader, Writer};
-use crate::files::compacted::{CompactedState, Cover, Run};
+use crate::files::compacted::{CompactedState, Cover, Stretch};
 
 impl Slot {
     /// Encodes everything in few bytes, for a stream that is inactive. Never written to disk.
@@ -26,13 +26,13 @@ impl Slot {
         }
         w.option(self.corrupt.as_ref(), |w, reason| w.bytes(reason.as_bytes()));
         w.varint(self.compacted.len() as u64);
-        for (cover, run) in &self.compacted {
+        for (cover, stretch) in &self.compacted {
             write_cover(&mut w, cover);
-            w.varint(run.first);
-            w.varint(run.end - run.first);
-            w.varint(run.offset);
-            w.varint(u64::from(run.size));
-            w.varint(run.index);
+            w.varint(stretch.first);
+            w.varint(stretch.end - stretch.first);
+            w.varint(stretch.offset);
+            w.varint(u64::from(stretch.size));
+            w.varint(stretch.index);
         }
         w.varint(self.journal.records().count() as u64);
         for record in self.journal.records() {
@@ -91,7 +91,7 @@ impl Slot {
         let corrupt = r.option(|r| r.text().map(str::to_owned))?;
         let compacted = {
             let count = r.count()?;
-            (0..count).map(|_| compacted_run(&mut r)).collect::<Result<_, _>>()?
+            (0..count).map(|_| compacted_stretch(&mut r)).collect::<Result<_, _>>()?
         };
         let journal = {
             let count = r.count()?;
@@ -140,12 +140,12 @@ fn compacted_state(r: &mut Reader<'_>) -> Result<(Cover, CompactedState), Malfor
     Ok((cover, CompactedState { offset, size, checksum }))
 }
 
-fn compacted_run(r: &mut Reader<'_>) -> Result<(Cover, Run), Malformed> {
+fn compacted_stretch(r: &mut Reader<'_>) -> Result<(Cover, Stretch), Malformed> {
     let cover = read_cover(r)?;
     let first = r.varint()?;
     let end = first + r.varint()?;
     let offset = r.varint()?;
-    Ok((cover, Run { first, end, offset, size: r.varint()? as u32, index: r.varint()? }))
+    Ok((cover, Stretch { first, end, offset, size: r.varint()? as u32, index: r.varint()? }))
 }
 
 fn entry(r: &mut Reader<'_>) -> Result<(Cover, u32), Malformed> {
@@ -173,12 +173,13 @@ mod tests {
     fn an_encoded_slot_is_decoded_without_loss() {
         let id = StreamId::new(Uuid::from_u128(7));
         let cover = Cover { first: 3, last: 9, generation: 2 };
-        let run = Run { first: 5, end: 1 << 40, offset: 32, size: u32::MAX, index: 1 << 33 };
+        let stretch =
+            Stretch { first: 5, end: 1 << 40, offset: 32, size: u32::MAX, index: 1 << 33 };
         let record = JournalRef { first: 9, size: 1, segment: 4, offset: 1 << 35, length: 77 };
         let record = JournalRef { size: u32::MAX, ..record };
         for state in [&b"\x01\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x07rest"[..], b"", b"\xdaabc"] {
             let mut slot = Slot::cold(state);
-            slot.compacted = vec![(cover, run), (cover, run)];
+            slot.compacted = vec![(cover, stretch), (cover, stretch)];
             slot.entries = vec![(cover, u32::MAX)];
             slot.unread = vec![7..1 << 40; state.len() % 3];
             slot.journal.extend([record]);

@@ -25,7 +25,7 @@ pub(super) enum DamagedPart {
     /// A mark in the journal.
     Mark,
     /// Messages of a stream in a compacted segment.
-    Run(StreamId),
+    Stretch(StreamId),
     /// Metadata of a whole compacted segment, of which there are copies.
     Segment,
     /// Unused data.
@@ -74,7 +74,7 @@ impl FlippedBit {
     /// Whether requests for a stream may return `Corrupt`.
     pub(super) fn may_be_corrupt(&self, of: StreamId) -> bool {
         match self.part {
-            DamagedPart::Record { id, .. } | DamagedPart::Run(id) => id == of,
+            DamagedPart::Record { id, .. } | DamagedPart::Stretch(id) => id == of,
             DamagedPart::Segment | DamagedPart::Mark | DamagedPart::Nothing => false,
         }
     }
@@ -191,9 +191,10 @@ fn part_of_compacted(
         _ if offset >= footer_at => return Some(DamagedPart::Segment),
         _ => {}
     }
-    // An index follows the blocks of its run.
-    let runs = footer.into_iter().filter_map(|entry| Some((entry.id, entry.live?.2)));
-    let runs = runs.flat_map(|(id, runs)| runs.into_iter().map(move |run| (id, run.offset)));
-    let run = runs.filter(|(_, begin)| *begin <= offset).max_by_key(|(_, begin)| *begin);
-    run.map(|(id, _)| DamagedPart::Run(id))
+    // An index follows the blocks of its stretch.
+    let stretches = footer.into_iter().filter_map(|entry| Some((entry.id, entry.live?.2)));
+    let stretches = stretches
+        .flat_map(|(id, stretches)| stretches.into_iter().map(move |stretch| (id, stretch.offset)));
+    let stretch = stretches.filter(|(_, begin)| *begin <= offset).max_by_key(|(_, begin)| *begin);
+    stretch.map(|(id, _)| DamagedPart::Stretch(id))
 }

@@ -239,7 +239,7 @@ impl Streamkeeper {
         publisher: &Publisher,
     ) -> impl Future<Output = Result<Page, ReadError>> + Send + use<> {
         // The task must not keep the system running.
-        let keeper = Self { _run: None, ..self.clone() };
+        let keeper = Self { _activation: None, ..self.clone() };
         let memory = memory.clone();
         let live = live.clone();
         let publisher = publisher.clone();

@@ -1,4 +1,4 @@
-//! The notes of a cluster. They are stored as shared values instead of streams, because a stream
+//! The memos of a cluster. They are stored as shared values instead of streams, because a stream
 //! would belong to one node.
 
 use std::sync::Arc;
@@ -6,15 +6,15 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use streamkeeper::Timestamp;
-use streamkeeper::server::Notes;
+use streamkeeper::server::Memos;
 use streamkeeper_storage::StorageError;
 
 use super::{SharedStorage, SharedValue};
 
-pub(crate) struct SharedNotes(pub(crate) Arc<dyn SharedStorage>);
+pub(crate) struct SharedMemos(pub(crate) Arc<dyn SharedStorage>);
 
-impl SharedNotes {
-    /// A note that was never written is empty.
+impl SharedMemos {
+    /// A memo that was never written is empty.
     async fn value(&self, name: &str) -> Result<SharedValue, StorageError> {
         self.0.shared_value(&key(name), Vec::new()).await.map_err(StorageError::NotReady)
     }
@@ -25,20 +25,20 @@ fn key(name: &str) -> String {
 }
 
 #[async_trait]
-impl Notes for SharedNotes {
+impl Memos for SharedMemos {
     fn is_shared(&self) -> bool {
         true
     }
 
     async fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
-        let note = self.value(name).await?.value;
-        Ok((!note.is_empty()).then(|| note.into()))
+        let memo = self.value(name).await?.value;
+        Ok((!memo.is_empty()).then(|| memo.into()))
     }
 
-    async fn write(&self, name: &str, note: Bytes, _: Timestamp) -> Result<(), StorageError> {
+    async fn write(&self, name: &str, memo: Bytes, _: Timestamp) -> Result<(), StorageError> {
         let current = self.value(name).await?;
         self.0
-            .replace_value(&key(name), note.into(), &current)
+            .replace_value(&key(name), memo.into(), &current)
             .await
             .map_err(StorageError::NotReady)
     }

@@ -1,23 +1,23 @@
-//! The streams in which a server leaves notes for its successor.
+//! The streams in which a server leaves memos for its successor.
 //!
 //! They are stored like other streams, so that copies contain them, but users never see them.
 //! [`NamePages`](crate::NamePages) leaves them out of listings, and [`Totals`] out of counts.
 
 /// The beginning of the names of these streams.
-pub const NOTES_PREFIX: &str = "__ds/notes/";
+pub const MEMOS_PREFIX: &str = "__ds/notes/";
 
-/// The note about the steps of the clock.
-pub const CLOCK_NOTE: &str = "clock";
+/// The memo about the steps of the clock.
+pub const CLOCK_MEMO: &str = "clock";
 
-/// The note about the retention rules.
-pub const RULES_NOTE: &str = "retention-rules";
+/// The memo about the retention rules.
+pub const RULES_MEMO: &str = "retention-rules";
 
-/// Whether a stream contains a note.
-pub fn is_note(name: &str) -> bool {
-    name.starts_with(NOTES_PREFIX)
+/// Whether a stream contains a memo.
+pub fn is_memo(name: &str) -> bool {
+    name.starts_with(MEMOS_PREFIX)
 }
 
-/// The number and size of the streams that a tool has processed, without the notes.
+/// The number and size of the streams that a tool has processed, without the memos.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Totals {
@@ -30,7 +30,7 @@ pub struct Totals {
 impl Totals {
     /// Counts a stream.
     pub fn add(&mut self, name: &str, bytes: u64) {
-        if !is_note(name) {
+        if !is_memo(name) {
             self.streams += 1;
             self.bytes += bytes;
         }

@@ -1,7 +1,7 @@
-//! Notes: small values that one process leaves for the next, beside the streams.
+//! Memos: small values that one process leaves for the next, beside the streams.
 //!
-//! A note is the last message of a stream below `__ds/notes/`. So backups, archives and exports
-//! contain it, and versions that do not know it ignore it. The log's `FORMAT.md` lists the notes.
+//! A memo is the last message of a stream below `__ds/notes/`. So backups, archives and exports
+//! contain it, and versions that do not know it ignore it. The log's `FORMAT.md` lists the memos.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,69 +13,69 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamState};
 use streamkeeper_protocol::{Batch, StreamName, Timestamp};
-use streamkeeper_storage::{Entry, NOTES_PREFIX, Range, Storage, StorageError};
+use streamkeeper_storage::{Entry, MEMOS_PREFIX, Range, Storage, StorageError};
 
 use super::seeded::Rng;
 
-/// The version of all notes.
+/// The version of all memos.
 const VERSION: u64 = 1;
 
-/// A place for notes.
+/// A place for memos.
 #[async_trait]
-pub trait Notes: Send + Sync + 'static {
-    /// Reads a note; `None` if it was never written. A lost note is [`StorageError::Corrupt`].
+pub trait Memos: Send + Sync + 'static {
+    /// Reads a memo; `None` if it was never written. A lost memo is [`StorageError::Corrupt`].
     async fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError>;
 
-    /// Replaces a note, durably.
-    async fn write(&self, name: &str, note: Bytes, now: Timestamp) -> Result<(), StorageError>;
+    /// Replaces a memo, durably.
+    async fn write(&self, name: &str, memo: Bytes, now: Timestamp) -> Result<(), StorageError>;
 
-    /// Whether other running processes write the same notes.
+    /// Whether other running processes write the same memos.
     fn is_shared(&self) -> bool {
         false
     }
 }
 
-impl dyn Notes {
-    /// Reads a note as JSON. A missing note is the default value.
+impl dyn Memos {
+    /// Reads a memo as JSON. A missing memo is the default value.
     pub async fn load<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T, StorageError> {
-        let Some(note) = self.read(name).await? else { return Ok(T::default()) };
+        let Some(memo) = self.read(name).await? else { return Ok(T::default()) };
         let invalid =
             |why: &dyn fmt::Display| StorageError::Corrupt(format!("the note `{name}`: {why}"));
-        let note: Value = serde_json::from_slice(&note).map_err(|error| invalid(&error))?;
-        if note["version"] != VERSION {
-            return Err(invalid(&format!("unknown version {}", note["version"])));
+        let memo: Value = serde_json::from_slice(&memo).map_err(|error| invalid(&error))?;
+        if memo["version"] != VERSION {
+            return Err(invalid(&format!("unknown version {}", memo["version"])));
         }
-        T::deserialize(&note["content"]).map_err(|error| invalid(&error))
+        T::deserialize(&memo["content"]).map_err(|error| invalid(&error))
     }
 
-    /// Replaces a note by a value as JSON.
+    /// Replaces a memo by a value as JSON.
     pub async fn store(
         &self,
         name: &str,
         content: &(impl Serialize + Sync),
         now: Timestamp,
     ) -> Result<(), StorageError> {
-        let note = json!({ "version": VERSION, "content": content });
-        self.write(name, note.to_string().into(), now).await
+        let memo = json!({ "version": VERSION, "content": content });
+        self.write(name, memo.to_string().into(), now).await
     }
 }
 
-/// The notes in a storage that only one system uses.
-pub struct StoredNotes(pub Arc<dyn Storage>);
+/// The memos in a storage that only one system uses.
+pub struct StoredMemos(pub Arc<dyn Storage>);
 
-impl StoredNotes {
+impl StoredMemos {
     async fn state(&self, name: &StreamName) -> Result<Option<StreamState>, StorageError> {
         self.0.load_without_producers(name).await
     }
 }
 
-pub(super) fn stream_of(note: &str) -> Result<StreamName, StorageError> {
-    let name = StreamName::stored(&format!("{NOTES_PREFIX}{note}"));
+pub(super) fn stream_of(memo: &str) -> Result<StreamName, StorageError> {
+    let name = StreamName::stored(&format!("{MEMOS_PREFIX}{memo}"));
     name.map_err(|error| StorageError::NotReady(error.to_string()))
 }
 
 #[async_trait]
-impl Notes for StoredNotes {
+impl Memos for StoredMemos {
     async fn read(&self, name: &str) -> Result<Option<Bytes>, StorageError> {
         let name = stream_of(name)?;
         if !self.0.has_stream(&name) {
@@ -91,9 +91,9 @@ impl Notes for StoredNotes {
         Ok(self.0.read(range).await?.first().map(|chunk| chunk.batch.payload().clone()))
     }
 
-    async fn write(&self, name: &str, note: Bytes, at: Timestamp) -> Result<(), StorageError> {
+    async fn write(&self, name: &str, memo: Bytes, at: Timestamp) -> Result<(), StorageError> {
         let name = stream_of(name)?;
-        let batch = Batch::one(note);
+        let batch = Batch::one(memo);
         let commit =
             |id, follows, record| self.0.commit(Entry { name: name.clone(), id, follows, record });
         let Some(state) = self.state(&name).await? else {

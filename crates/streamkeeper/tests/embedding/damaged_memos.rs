@@ -1,4 +1,4 @@
-//! Damage to the server's notes, and each kind of repair.
+//! Damage to the server's memos, and each kind of repair.
 
 use std::assert_matches;
 use std::fs;
@@ -6,20 +6,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 use streamkeeper::Timestamp;
-use streamkeeper::server::{Notes, StoredNotes};
+use streamkeeper::server::{Memos, StoredMemos};
 use streamkeeper::storage::StorageError;
 use streamkeeper::storage_log::{LogOptions, LogStorage, Repair, check};
 
 const NOW: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 const JOURNAL: &str = "journal/0000000000000000.journal";
 
-fn note(number: usize) -> String {
+fn memo(number: usize) -> String {
     format!(r#"{{"content":[{{"is_open":false,"millis":{number}}}],"version":1}}"#)
 }
 
-fn open(dir: &Path) -> StoredNotes {
+fn open(dir: &Path) -> StoredMemos {
     let options = LogOptions { has_reserve: false, prepared_bytes: 0, ..LogOptions::default() };
-    StoredNotes(Arc::new(LogStorage::open(dir, options).unwrap().0))
+    StoredMemos(Arc::new(LogStorage::open(dir, options).unwrap().0))
 }
 
 fn find(bytes: &[u8], text: &str) -> usize {
@@ -27,24 +27,24 @@ fn find(bytes: &[u8], text: &str) -> usize {
 }
 
 #[tokio::test]
-async fn after_any_repair_a_damaged_note_counts_as_lost_and_can_be_replaced() {
+async fn after_any_repair_a_damaged_memo_counts_as_lost_and_can_be_replaced() {
     for how in [Repair::Mark, Repair::Truncate, Repair::Drop] {
         // The name is only in the first record. Before the content are the fields of its frame.
         for (writes, text, before) in [
             (1, "notes/clock".to_owned(), 0),
-            (1, note(1), 0),
-            (2, note(1), 0),
-            (2, note(2), 0),
-            (2, note(2), 20),
+            (1, memo(1), 0),
+            (2, memo(1), 0),
+            (2, memo(2), 0),
+            (2, memo(2), 20),
         ] {
             let dir = tempfile::tempdir().unwrap();
-            let notes = open(dir.path());
+            let memos = open(dir.path());
             for number in 1..=writes {
-                notes.write("clock", note(number).into(), NOW).await.unwrap();
+                memos.write("clock", memo(number).into(), NOW).await.unwrap();
             }
             // Damage to the last batch would look like a crash.
-            notes.write("another", "x".into(), NOW).await.unwrap();
-            drop(notes);
+            memos.write("another", "x".into(), NOW).await.unwrap();
+            drop(memos);
             let mut bytes = fs::read(dir.path().join(JOURNAL)).unwrap();
             let at = find(&bytes, &text) - before;
             bytes[at] ^= 1;
@@ -52,14 +52,14 @@ async fn after_any_repair_a_damaged_note_counts_as_lost_and_can_be_replaced() {
 
             check(dir.path(), how, &mut |_, _| {}).unwrap();
             assert!(check(dir.path(), Repair::Nothing, &mut |_, _| {}).unwrap().is_clean());
-            let notes = open(dir.path());
-            let read = notes.read("clock").await;
+            let memos = open(dir.path());
+            let read = memos.read("clock").await;
             assert_matches!(read, Err(StorageError::Corrupt(_)), "{how:?}, {text}: {read:?}");
-            notes.write("clock", note(9).into(), NOW).await.unwrap();
-            drop(notes);
-            let notes = open(dir.path());
-            assert_eq!(notes.read("clock").await, Ok(Some(note(9).into())));
-            assert_eq!(notes.read("retention-rules").await, Ok(None));
+            memos.write("clock", memo(9).into(), NOW).await.unwrap();
+            drop(memos);
+            let memos = open(dir.path());
+            assert_eq!(memos.read("clock").await, Ok(Some(memo(9).into())));
+            assert_eq!(memos.read("retention-rules").await, Ok(None));
         }
     }
 }

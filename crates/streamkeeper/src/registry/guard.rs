@@ -1,4 +1,4 @@
-//! The claim on a name: the right to run the actors of one stream.
+//! The guard of a slot: the right to run the actors of one stream.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::stream::{Environment, Host, LastAccess, LastAccessCell, Message, Rema
 
 /// The owner of a slot. The start, the child spec and the actor share it, so the name stays taken
 /// as long as any of them can write. That holds even if their supervisor is killed.
-pub(super) struct Claim {
+pub(super) struct SlotGuard {
     pub(super) registry: Arc<Registry>,
     pub(super) key: StreamKey,
     /// Outlasts the crashes of the actor, whether or not it is stored.
@@ -26,7 +26,7 @@ pub(super) struct Claim {
     has_started: AtomicBool,
 }
 
-impl Claim {
+impl SlotGuard {
     pub(super) fn new(registry: Arc<Registry>, key: StreamKey) -> Arc<Self> {
         Arc::new(Self {
             registry,
@@ -53,7 +53,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for SlotGuard {
     fn drop(&mut self) {
         if !*self.has_started.get_mut() {
             // The start has panicked, or the system ends. Another start would end in the same way.
@@ -68,7 +68,7 @@ impl Drop for Claim {
     }
 }
 
-impl Host for Claim {
+impl Host for SlotGuard {
     fn last_access(&self) -> &LastAccessCell {
         &self.last_access
     }
