@@ -91,7 +91,7 @@ pub struct Range {
 ///
 /// # Wrappers
 ///
-/// A wrapper of another backend implements the four required methods and
+/// A wrapper of another backend implements the five required methods and
 /// [`wrapped`](Self::wrapped). All other methods, including those of later versions, then call the
 /// wrapped backend. Without `wrapped`, their defaults apply: no erasing, no statistics, no health
 /// checks, and slower searches.
@@ -150,6 +150,16 @@ pub trait Storage: Send + Sync + 'static {
 
     /// Accepts one record. Does not block; the returned commit reports the outcome.
     fn commit(&self, entry: Entry) -> Commit;
+
+    /// The run of the backend that has a stream: a number that changes whenever the backend may
+    /// have lost acknowledged data. Offsets beyond the end that the run has found are then refused.
+    /// Does not block.
+    ///
+    /// * If the data can be restored from a backup, choose a random number at each start.
+    /// * A wrapper returns the run of its backend.
+    /// * Return `None` only if streams can never return to an earlier state, as in memory.
+    ///   Otherwise a reader whose offset lies in the lost data would skip new messages.
+    fn run(&self, name: &StreamName) -> Option<Run>;
 
     /// Accepts a part of a stream that comes from another storage, with its id and its positions:
     /// messages that end at the tail of `state`, and the state after them. Does not block.
@@ -266,16 +276,16 @@ pub trait Storage: Send + Sync + 'static {
     }
 
     /// Whether a stream exists, if the backend knows this without blocking; otherwise `false`. A
-    /// system that starts asks this about its notes, so that it need not wait for a `load`.
+    /// system that starts asks this about its memos, so that it need not wait for a `load`.
     #[doc(hidden)]
     fn has_stream(&self, name: &StreamName) -> bool {
         self.wrapped().is_some_and(|wrapped| wrapped.has_stream(name))
     }
 
-    /// Whether [`has_stream`](Self::has_stream) finds the system's notes. If not, it writes none.
+    /// Whether [`has_stream`](Self::has_stream) finds the system's memos. If not, it writes none.
     #[doc(hidden)]
-    fn keeps_notes(&self) -> bool {
-        self.wrapped().is_some_and(Storage::keeps_notes)
+    fn keeps_memos(&self) -> bool {
+        self.wrapped().is_some_and(Storage::keeps_memos)
     }
 
     /// Whether the backend must not get records that need a feature, because older releases may
@@ -298,13 +308,6 @@ pub trait Storage: Send + Sync + 'static {
     /// The part of the backend that erases messages; `None` if it cannot remove every copy of one.
     fn eraser(&self) -> Option<&dyn Eraser> {
         self.wrapped()?.eraser()
-    }
-
-    /// The run of the backend that has a stream: a number that changes whenever the backend may
-    /// have lost acknowledged data, as at each start from a disk. Offsets beyond the end that the
-    /// run has found are then refused. Does not block.
-    fn run(&self, name: &StreamName) -> Option<Run> {
-        self.wrapped()?.run(name)
     }
 
     /// The time that [`set_unstored_use`](Self::set_unstored_use) has set last, also before a

@@ -186,7 +186,7 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Sets the restart policy, with its intensity and period, of the streams with a [`Prefix`].
+    /// Sets the restart policy of the streams with a [`Prefix`].
     /// The longest prefix wins; a second call with the same prefix replaces the policy.
     ///
     /// ```
@@ -194,12 +194,15 @@ impl<S> Builder<S> {
     /// # async fn main() -> Result<(), streamkeeper::StartError> {
     /// use std::time::Duration;
     /// use streamkeeper::Streamkeeper;
-    /// use streamkeeper::supervisor::StandardPolicy;
+    /// use streamkeeper::supervisor::{Incident, StandardPolicy, Verdict};
     ///
-    /// let tolerant = StandardPolicy::transient().intensity(100, Duration::from_secs(60));
+    /// const MINUTE: Duration = Duration::from_secs(60);
     /// let keeper = Streamkeeper::builder()
     ///     .memory()
-    ///     .policy_for("orders/", tolerant)
+    ///     .policy_for("orders/", |incident: &Incident| match incident.restarts_within(MINUTE) {
+    ///         0..3 => Verdict::Restart { after: Duration::from_millis(20) },
+    ///         _ => Verdict::Quarantine,
+    ///     })
     ///     .policy_for("scratch/", StandardPolicy::temporary())
     ///     .start()
     ///     .await?;
@@ -303,11 +306,11 @@ impl<S> Builder<S> {
         let parent = self.settings.parent.take();
         let owner = if parent.is_some() { Owner::Parent } else { Owner::Handles };
         let (keeper, starter) = self.build(owner);
-        let run = starter.start().await?;
+        let activation = starter.start().await?;
         let Some(parent) = parent else {
-            return Ok(Streamkeeper { _run: Some(Arc::new(run)), ..keeper });
+            return Ok(Streamkeeper { _activation: Some(Arc::new(activation)), ..keeper });
         };
-        if let Err(error) = run.link(parent).await {
+        if let Err(error) = activation.link(parent).await {
             // The caller may open the storage again at once.
             keeper.stopped().await;
             return Err(error.into());
@@ -335,19 +338,18 @@ impl<S> Builder<S> {
     /// succeed.
     ///
     /// The child's policy and the supervisor's intensity each allow 5 restarts in 60 s by default,
-    /// and the supervisor ends when either is exceeded. To allow more, raise both: set the field
-    /// `policy` of the spec, and `SupervisorFlags::intensity`.
+    /// and the supervisor ends when either is exceeded. To allow more, raise both: call
+    /// `policy` on the spec, and set `SupervisorFlags::intensity`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use std::{sync::Arc, time::Duration};
+    /// use std::time::Duration;
     /// use streamkeeper::prelude::*;
-    /// use streamkeeper::supervisor::{NoObserver, Supervisor, SupervisorFlags};
+    /// use streamkeeper::supervisor::Supervisor;
     ///
     /// let (streams, keeper) = Streamkeeper::builder().memory().child_spec("streams");
-    /// let flags = SupervisorFlags::default();
-    /// let supervisor = Supervisor::start(flags, vec![streams], Arc::new(NoObserver), None).await?;
+    /// let supervisor = Supervisor::start_children([streams]).await?;
     /// keeper.create("chat/1", CreateRequest::text()).await?;
     /// supervisor.shutdown(Duration::from_secs(10)).await;
     /// # Ok(())
@@ -391,7 +393,7 @@ impl<S> Builder<S> {
         (
             Streamkeeper {
                 system,
-                _run: None,
+                _activation: None,
                 bound: None,
                 account: None,
                 is_within_epochs: false,

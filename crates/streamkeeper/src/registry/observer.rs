@@ -50,14 +50,13 @@ impl Registry {
                 }
             }
             ChildEvent::Quarantined { reason, .. } => {
-                let period = self.restart_period(&name);
-                let earlier = self.slots.quarantined(key, &reason.to_string(), period);
+                let earlier = self.slots.quarantined(key, &reason.to_string());
                 self.release_later(key.clone(), earlier);
                 let event = SupervisionEvent::Quarantined { name, reason: reason.clone() };
                 self.decided(key, CrashVerdict::Quarantine, event);
                 self.suspend(key);
             }
-            // The slot ends with its claim, when the supervisor drops the child spec.
+            // The slot ends with its guard, when the supervisor drops the child spec.
             ChildEvent::Stopped { .. } if self.slots.leave(key) => {
                 // The stream still expires without an actor, and retention still applies.
                 // After an escalation, the startup scan finds all streams.

@@ -28,6 +28,10 @@ impl<S: Storage> Storage for Wrapper<S> {
         self.0.load(name).await
     }
 
+    fn run(&self, name: &StreamName) -> Option<Run> {
+        self.0.run(name)
+    }
+
     fn commit(&self, entry: Entry) -> Commit {
         self.0.commit(entry)
     }
@@ -116,8 +120,8 @@ impl Storage for Spy {
         self.called("is_unscheduled")
     }
 
-    fn keeps_notes(&self) -> bool {
-        self.called("keeps_notes")
+    fn keeps_memos(&self) -> bool {
+        self.called("keeps_memos")
     }
 
     fn refuses(&self, _: Feature) -> bool {
