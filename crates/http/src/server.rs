@@ -18,8 +18,8 @@ pub use crate::request::live_end::LiveEnd;
 pub use crate::request::operation::{Closure, Operation};
 pub use crate::request_context::{RequestContext, RequestId};
 pub use crate::service::{
-    BatchRouter, EntryResults, Internals, Located, StreamEntries, follows_streams, merge_followed,
-    not_found,
+    BatchRouter, EntryResults, Internals, LineObserver, LiveBatchOpened, Located, StreamEntries,
+    follows_streams, merge_followed, not_found,
 };
 pub use crate::serving::SHUTDOWN_GRACE;
 pub use crate::write::live::LiveAppended;

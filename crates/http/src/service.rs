@@ -71,7 +71,7 @@ use self::mount::Mount;
 use crate::request::cors::CorsPolicy;
 use crate::{Api, Problem};
 
-pub use self::batch::{BatchRouter, EntryResults, StreamEntries};
+pub use self::batch::{BatchRouter, EntryResults, LineObserver, LiveBatchOpened, StreamEntries};
 pub use self::internals::Internals;
 pub use self::locate::{Located, follows_streams, merge_followed};
 pub use self::response_future::ResponseFuture;

@@ -33,6 +33,17 @@ pub struct BatchRequest {
     pub entries: Vec<BatchEntry>,
 }
 
+/// A line in the body of a live batch.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BatchLine {
+    /// The client's number for the line, which its answer repeats.
+    pub id: u64,
+    /// The entries.
+    #[serde(deserialize_with = "json::entries")]
+    pub entries: Vec<BatchEntry>,
+}
+
 /// An append, a close, or a query of the state. Unknown members are refused, because a misspelt
 /// condition must not be ignored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,24 +110,35 @@ pub enum InvalidBatch {
 impl BatchRequest {
     /// Parses a body. The values that stand for headers are checked later, for each entry.
     pub fn parse(body: &[u8]) -> Result<Self, InvalidBatch> {
-        let body = body.trim_prefix("\u{feff}".as_bytes());
-        let request = json::parse(body).map_err(InvalidBatch::Malformed)?;
-        if request.entries.len() > MAX_ENTRIES {
-            return Err(InvalidBatch::TooManyEntries);
-        }
-        for (index, entry) in request.entries.iter().enumerate() {
-            let is_for_write = |(name, _)| name != STREAM_INCARNATION;
-            let reason = if entry.text.is_some() && entry.base64.is_some() {
-                "has both `text` and `base64`"
-            } else if entry.head && (entry.data_len() > 0 || entry.headers().any(is_for_write)) {
-                "has `head`, which takes only `stream` and `incarnation`"
-            } else {
-                continue;
-            };
-            return Err(InvalidBatch::Malformed(format!("entry {index} {reason}")));
-        }
-        Ok(request)
+        let request: Self = json::parse(body).map_err(InvalidBatch::Malformed)?;
+        check(&request.entries).map(|()| request)
     }
+}
+
+impl BatchLine {
+    /// Parses a line, by the rules for the body of a request.
+    pub fn parse(line: &[u8]) -> Result<Self, InvalidBatch> {
+        let line: Self = json::parse(line).map_err(InvalidBatch::Malformed)?;
+        check(&line.entries).map(|()| line)
+    }
+}
+
+fn check(entries: &[BatchEntry]) -> Result<(), InvalidBatch> {
+    if entries.len() > MAX_ENTRIES {
+        return Err(InvalidBatch::TooManyEntries);
+    }
+    for (index, entry) in entries.iter().enumerate() {
+        let is_for_write = |(name, _)| name != STREAM_INCARNATION;
+        let reason = if entry.text.is_some() && entry.base64.is_some() {
+            "has both `text` and `base64`"
+        } else if entry.head && (entry.data_len() > 0 || entry.headers().any(is_for_write)) {
+            "has `head`, which takes only `stream` and `incarnation`"
+        } else {
+            continue;
+        };
+        return Err(InvalidBatch::Malformed(format!("entry {index} {reason}")));
+    }
+    Ok(())
 }
 
 impl BatchEntry {

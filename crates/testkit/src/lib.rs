@@ -7,7 +7,7 @@
 //! | start other programs | [`NatsServers`], [`proxy::Proxy`], [`Receiver`] for webhooks |
 //! | send signals to an example | [`program`] |
 //! | open an example in Chromium, or with an `EventSource` | [`browser`] |
-//! | use a stream or a subscription | [`Stream`], [`EventReader`], [`Subscription`] |
+//! | use a stream or a subscription | [`Stream`], [`EventReader`], [`LiveBatch`], [`Subscription`] |
 //! | send any bytes | [`Request`] and [`Connection`] |
 //! | send to a server that may end | [`Client`] |
 //! | wait | [`within`], [`eventually`], [`until`] |
@@ -29,6 +29,7 @@ pub mod connection;
 pub mod events;
 mod holder;
 pub mod link;
+mod live_batch;
 mod log;
 mod platform;
 pub mod program;
@@ -52,6 +53,7 @@ pub use client::Client;
 pub use connection::Connection;
 pub use events::{Control, Event, EventReader};
 pub use holder::Holder;
+pub use live_batch::LiveBatch;
 pub use log::Log;
 pub use receiver::Receiver;
 pub use request::Request;

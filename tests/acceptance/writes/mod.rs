@@ -6,6 +6,7 @@ mod claims;
 mod content_encoding;
 mod json_fidelity;
 mod live_appends;
+mod live_batches;
 mod lone_halves;
 mod producers;
 mod request_order;

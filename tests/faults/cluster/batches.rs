@@ -2,10 +2,10 @@
 
 use serde_json::json;
 use streamkeeper_client::RetryPolicy;
-use streamkeeper_testkit::Request;
 use streamkeeper_testkit::rig::Signal;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
+use streamkeeper_testkit::{LiveBatch, Request};
 
 use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 
@@ -41,7 +41,16 @@ async fn entries_reach_each_owner_and_a_dead_one_fails_only_its_own() {
         assert_eq!(end.to_string(), stream.tail().await.to_string());
     }
 
+    let mut live = LiveBatch::open(owned[0].address).await;
+    for seq in 0..2 {
+        let producer = json!({ "id": "live", "epoch": 0, "seq": seq });
+        let entry = |name| json!({ "stream": name, "contentType": "text/plain", "text": "+", "producer": producer });
+        live.send(seq, &Vec::from_iter(names.iter().map(entry))).await;
+        assert_eq!(live.statuses(seq).await, [200; 6]);
+    }
+
     for stream in &owned {
+        assert!(stream.text().await.ends_with(" ++"));
         let closed = stream.close().await.next_offset().to_string();
         let head = stream.head().await;
         let id = head.header("stream-incarnation");

@@ -154,7 +154,7 @@ impl<'a> Cell<'a> {
     pub(super) async fn open(&self, call: Call) -> Open {
         let mut connection = self.server.clients.connect(self.version).await;
         match self.row.mode {
-            Mode::Short => Open::Waiting(connection.begin_upload(&call).await),
+            Mode::Short | Mode::LiveBatch => Open::Waiting(connection.begin_upload(&call).await),
             Mode::LongPoll => Open::Waiting(connection.begin(&self.at_tail(call))),
             Mode::Events | Mode::Group | Mode::Raw => {
                 let mut answer = connection.begin(&call).answer().await;
@@ -224,9 +224,11 @@ impl<'a> Cell<'a> {
             "HEAD" => answer.text.is_empty(),
             _ => !self.row.is_api() || answer.text.contains(&format!(r#""code":"{code}""#)),
         };
+        let is_line = answer.header("content-type") == "application/x-ndjson";
+        let caching = if is_line { "no-store, no-transform" } else { "no-store" };
         let is_right = answer.status == status
             && has_code
-            && answer.header("cache-control") == "no-store"
+            && answer.header("cache-control") == caching
             && answer.header("x-content-type-options") == "nosniff"
             && answer.headers.contains_key("retry-after") == matches!(status, 429 | 503 | 507)
             && !answer.text.contains(r#""first""#);

@@ -207,9 +207,10 @@ impl Exchange {
                 }
             }
         }
-        // The rules treat the refusal of the only entry of a batch like that of the request.
+        // The rules treat the refusal of the only entry of a batch, and the end line of a live batch,
+        // like a refusal of the request.
         let body: serde_json::Value = serde_json::from_str(&answer.text).unwrap_or_default();
-        let result = &body["results"][0];
+        let result = body.get("end").unwrap_or(&body["results"][0]);
         if let Some(status @ 400..) = result["status"].as_u64() {
             answer.status = status.try_into().unwrap();
             let retry_after = result["retryAfter"].as_u64();

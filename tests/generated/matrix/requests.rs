@@ -70,6 +70,7 @@ pub(super) enum Mode {
     Group,
     Raw,
     LiveAppend,
+    LiveBatch,
 }
 
 /// The caches that may store a response.
@@ -240,16 +241,27 @@ fn subscriptions() -> Vec<Row> {
 /// Batches of one entry. Their status is that of the entry if it is refused.
 fn batches() -> Vec<Row> {
     // The message is so long that a quota has room for it only once.
-    const PRODUCE: &str = concat!(
-        r#"{"entries":[{"stream":"{N}/a","contentType":"application/json","close":true,"#,
-        r#""text":"[\"third third third third third third third third third third\"]","#,
-        r#""producer":{"id":"p","epoch":0,"seq":0}}]}"#,
-    );
+    macro_rules! entries {
+        () => {
+            concat!(
+                r#""entries":[{"stream":"{N}/a","contentType":"application/json","close":true,"#,
+                r#""text":"[\"third third third third third third third third third third\"]","#,
+                r#""producer":{"id":"p","epoch":0,"seq":0}}]"#,
+            )
+        };
+    }
+    const PRODUCE: &str = concat!("{", entries!(), "}");
+    const PRODUCE_LINE: &str = concat!(r#"{"id":1,"#, entries!(), "}\n");
     let batch = |grants, body| {
         let row = row("POST", "{B}/__ds/batch", Needs::Grants(grants), 200);
         row.with(&[JSON], body).label("append").shows("offset")
     };
+    let live = |grants, line| {
+        let row = batch(grants, "").with(&[("content-type", "application/x-ndjson"), LIVE], line);
+        row.live(Mode::LiveBatch, "live_append")
+    };
     vec![
+        live("append,close:{N}/a", PRODUCE_LINE).stores().repeated(200),
         batch("append,close:{N}/a", PRODUCE).stores().repeated(200),
         batch("close:{N}/a", r#"{"entries":[{"stream":"{N}/a","close":true}]}"#),
         batch("read:{N}/a", r#"{"entries":[{"stream":"{N}/a","head":true}]}"#),
@@ -346,7 +358,7 @@ impl Row {
     }
 
     pub(super) fn is_live_read(&self) -> bool {
-        !matches!(self.mode, Mode::Short | Mode::LiveAppend)
+        !matches!(self.mode, Mode::Short | Mode::LiveAppend | Mode::LiveBatch)
     }
 
     /// Whether it needs a key, or a URL that a key has signed.

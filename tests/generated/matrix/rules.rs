@@ -12,6 +12,7 @@ fn can_last(row: &Row) -> bool {
     row.mode != Mode::Short || !row.body.is_empty()
 }
 
+/// Whether a request stays open for the streams in its URL.
 fn is_live(row: &Row) -> bool {
-    row.mode != Mode::Short
+    !matches!(row.mode, Mode::Short | Mode::LiveBatch)
 }

@@ -41,12 +41,16 @@ impl Problem {
         if request_id.is_none() {
             tracing::debug!(status, code = self.code, stream, "entry of a batch refused");
         }
+        EntryResult { request_id, ..self.into_unlogged_result() }
+    }
+
+    /// Creates a result without logging it.
+    pub(crate) fn into_unlogged_result(self) -> EntryResult {
         let headers = self.headers.into_iter().collect();
         EntryResult {
             code: Some(self.code.into()),
             detail: Some(self.detail.into()),
-            request_id,
-            ..EntryResult::of(status, header::texts(&headers), &[])
+            ..EntryResult::of(self.status.as_u16(), header::texts(&headers), &[])
         }
     }
 

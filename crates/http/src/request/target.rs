@@ -69,13 +69,18 @@ impl Target {
         Ok(StreamName::new(&format!("{}{name}", self.prefix))?)
     }
 
-    /// Copies the head of a request that stays open out of the connection's read buffer, which it
-    /// would keep in memory. Only an authorizer looks at it later.
+    /// Like [`with_own_head`](Self::with_own_head), if only an authorizer looks at the head later.
     pub(crate) fn detached(mut self) -> Self {
-        let Parts { uri, headers, .. } = &mut self.request;
         if !self.authorization.is_checked() {
-            (*uri, *headers) = Default::default();
+            (self.request.uri, self.request.headers) = Default::default();
         }
+        self.with_own_head()
+    }
+
+    /// Copies the head of a request that stays open out of the connection's read buffer, which it
+    /// would keep in memory.
+    pub(crate) fn with_own_head(mut self) -> Self {
+        let Parts { uri, headers, .. } = &mut self.request;
         *uri = uri.to_string().parse().unwrap_or_default();
         for value in headers.values_mut() {
             *value = HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone());

@@ -5,6 +5,7 @@
 //! convert   turns an entry into an append, and the answer of its stream into a result
 //! run       submits all appends, and then collects their results
 //! heads     builds the request head of an entry, for callbacks of the application
+//! live      another framing: a request whose lines are batches
 //! ```
 //!
 //! From `write/append.rs` on, an entry takes the same path as a single request.
@@ -22,6 +23,7 @@
 mod convert;
 mod entries;
 mod heads;
+pub(super) mod live;
 mod run;
 
 use std::collections::HashMap;
@@ -34,18 +36,24 @@ use futures::future::BoxFuture;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
+use serde::Serialize;
 use streamkeeper_protocol::batch_request::{
-    BatchEntry, BatchRequest, BatchResponse, InvalidBatch, escape_path,
+    BatchEntry, BatchRequest, EntryResult, InvalidBatch, escape_path,
 };
 
 use self::entries::BatchContext;
 pub use self::entries::{EntryResults, StreamEntries};
+pub use self::live::{LineObserver, LiveBatchOpened};
 use crate::fairness::budget::{SMALL_BYTES, attach_permit};
 use crate::request::body::{ArrivingBatch, EarlierBatches, ReadBody};
 use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::write::post;
 use crate::{Api, Problem, header, response};
+
+/// Answers of a live batch up to this size are not counted as memory. The number of its lines limits
+/// them.
+const SMALL_LINE_BYTES: u64 = 256;
 
 /// Brings the entries of a batch to the servers that have their streams. A request has it as an
 /// extension, in an `Arc`. Without one, all entries are run here.
@@ -80,15 +88,22 @@ pub(super) fn handle(
     Box::pin(answer(api, batch, body))
 }
 
-async fn answer(
-    api: &Arc<Api>,
-    mut batch: Box<Target>,
-    body: ReadBody,
-) -> Result<Response, Problem> {
+async fn answer(api: &Arc<Api>, batch: Box<Target>, body: ReadBody) -> Result<Response, Problem> {
     check_head(&batch.request)?;
     let BatchRequest { entries } = BatchRequest::parse(&body.bytes).map_err(refusal)?;
     // From here on, each entry has its own permit.
     drop(body);
+    let results = run_entries(api, batch, entries).await;
+    let body = encode_results(api, results, Framing::Body);
+    Ok(response::json(StatusCode::OK, Vec::new()).map(|_| body.into()))
+}
+
+/// Runs the entries of a request, or of a line of a live batch.
+async fn run_entries(
+    api: &Arc<Api>,
+    mut batch: Box<Target>,
+    entries: Vec<BatchEntry>,
+) -> EntryResults {
     let router = batch.request.extensions.remove::<Arc<dyn BatchRouter>>();
     for name in [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING, TRANSFER_ENCODING] {
         batch.request.headers.remove(name);
@@ -112,7 +127,7 @@ async fn answer(
         None => run.await,
     };
     results.extend(misnamed);
-    Ok(respond(api, results))
+    results
 }
 
 /// Groups the entries by stream. Also returns the results of the entries with an invalid name.
@@ -140,17 +155,27 @@ fn group(
     (streams, misnamed)
 }
 
-fn check_head(request: &Parts) -> Result<(), Problem> {
+fn check_method(request: &Parts) -> Result<(), Problem> {
     if request.method != Method::POST {
         let problem =
             Problem { detail: "a batch needs POST".into(), ..Problem::method_not_allowed() };
         return Err(problem.replacing(ALLOW, HeaderValue::from_static("POST, OPTIONS")));
     }
+    Ok(())
+}
+
+fn check_head(request: &Parts) -> Result<(), Problem> {
+    check_method(request)?;
     // A page of another origin cannot send this type without a preflight.
     if !post::content_type(&request.headers)?.is_some_and(|given| given.is_json()) {
         let detail = "a batch needs Content-Type: application/json; nothing was done";
         return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "batch_not_json", detail));
     }
+    check_options(request)
+}
+
+/// Refuses the headers that only a single request takes.
+fn check_options(request: &Parts) -> Result<(), Problem> {
     let mut names = request.headers.keys().filter(|name| **name != header::STREAM_BATCH);
     if let Some(name) = names.find(|name| strict_headers::is_of_protocol(name)) {
         let reason = format!("it has the header {name}, but only entries have options");
@@ -168,29 +193,59 @@ fn refusal(error: InvalidBatch) -> Problem {
     Problem::new(status, code, format!("{error}; nothing was done"))
 }
 
-fn respond(api: &Api, mut results: EntryResults) -> Response {
+/// The form in which results are sent.
+#[derive(Clone, Copy)]
+enum Framing {
+    /// The body of a response.
+    Body,
+    /// The answer to the line with this id.
+    Line(u64),
+}
+
+/// Counts the results, and encodes them in the order of their entries.
+fn encode_results(api: &Api, mut results: EntryResults, framing: Framing) -> Bytes {
     for (class, label) in [(2, "2xx"), (4, "4xx"), (5, "5xx")] {
         let count = results.iter().filter(|(_, result)| result.status / 100 == class).count();
         metrics::counter!("streamkeeper_batch_entries_total", "status" => label)
             .increment(count as u64);
     }
     results.sort_by_cached_key(|(index, _)| *index);
-    let mut answer =
-        BatchResponse { results: results.into_iter().map(|(_, result)| result).collect() };
-    let mut body = encode(&answer);
-    if body.len() as u64 > SMALL_BYTES {
-        // The entries are stored, so the response can neither fail nor wait for memory.
-        if let Some(permit) = api.budget.try_reserve(body.len() as u64) {
-            body = attach_permit(body, permit.share());
-        } else {
-            answer.results.iter_mut().for_each(|result| result.detail = None);
-            body = encode(&answer);
-        }
+    let mut results: Vec<_> = results.into_iter().map(|(_, result)| result).collect();
+    let encoded = framing.encode(&results);
+    if encoded.len() as u64 <= framing.uncounted_bytes() {
+        return encoded;
     }
-    response::json(StatusCode::OK, Vec::new()).map(|_| body.into())
+    // The entries are stored, so the response can neither fail nor wait for memory.
+    if let Some(permit) = api.budget.try_reserve(encoded.len() as u64) {
+        return attach_permit(encoded, permit.share());
+    }
+    results.iter_mut().for_each(|result| result.detail = None);
+    framing.encode(&results)
 }
 
-fn encode(answer: &BatchResponse) -> Bytes {
-    // Texts and numbers can always be written.
-    serde_json::to_vec(answer).unwrap_or_default().into()
+impl Framing {
+    fn uncounted_bytes(self) -> u64 {
+        match self {
+            Self::Body => SMALL_BYTES,
+            Self::Line(_) => SMALL_LINE_BYTES,
+        }
+    }
+
+    fn encode(self, results: &[EntryResult]) -> Bytes {
+        #[derive(Serialize)]
+        struct Answer<'a> {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            id: Option<u64>,
+            results: &'a [EntryResult],
+        }
+
+        let (id, end) = match self {
+            Self::Body => (None, None),
+            Self::Line(id) => (Some(id), Some(b'\n')),
+        };
+        // Texts and numbers can always be written.
+        let mut encoded = serde_json::to_vec(&Answer { id, results }).unwrap_or_default();
+        encoded.extend(end);
+        encoded.into()
+    }
 }

@@ -177,6 +177,10 @@ impl Call {
             }
             Destination::Listing(query) => Self { api, cors }.list(target, query),
             Destination::Deleted(scope) => Self { api, cors }.erase_deleted(target, scope),
+            Destination::Batch if is_live_append(&target.request) => {
+                let body = body.map_err(|error| error.to_string()).boxed_unsync();
+                later(cors, async move { batch::live::handle(&api, *target, body) })
+            }
             Destination::Batch => later(cors, async move {
                 // Batches share a path, but must not wait for each other.
                 drop(Ticket::take_from(&mut target.request));
@@ -310,7 +314,7 @@ impl Call {
         problem: Problem,
     ) -> ResponseFuture {
         drop(Ticket::take_from(&mut request));
-        if Operation::of(&request.method, &request.uri, &request.headers).is_live_append() {
+        if is_live_append(&request) {
             // Its body may never end.
             let refused = live::respond(&self.api, request.version, Err(problem));
             return self.now(Ok(refused));
@@ -324,6 +328,11 @@ impl Call {
         self.cors.add_headers(response.headers_mut());
         ResponseFuture::ready(response)
     }
+}
+
+/// Whether the body of a request may never end, whatever its path is.
+fn is_live_append(request: &Parts) -> bool {
+    Operation::of(&request.method, &request.uri, &request.headers).is_live_append()
 }
 
 fn later(

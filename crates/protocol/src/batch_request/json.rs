@@ -7,14 +7,15 @@ use std::marker::PhantomData;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::value::MapAccessDeserializer;
-use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{BatchEntry, BatchRequest, EntryProducer, MAX_ENTRIES};
+use super::{BatchEntry, EntryProducer, MAX_ENTRIES};
 use crate::json::replace_lone_halves;
 
-/// Parses a request. An error names the entry and the member.
-pub(super) fn parse(body: &[u8]) -> Result<BatchRequest, String> {
+/// Parses a request or a line. An error names the entry and the member.
+pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    let body = body.trim_prefix("\u{feff}".as_bytes());
     // Checking the whole body for UTF-8 is faster than checking each string.
     let parsed = match str::from_utf8(body) {
         Ok(text) => serde_json::from_str(text),
@@ -29,7 +30,7 @@ pub(super) fn parse(body: &[u8]) -> Result<BatchRequest, String> {
     }
     // Tracking the path is slow, so only a body that has failed is parsed with it.
     let mut json = serde_json::Deserializer::from_slice(body);
-    let tracked = serde_path_to_error::deserialize::<_, Object<BatchRequest>>(&mut json);
+    let tracked = serde_path_to_error::deserialize::<_, Object<T>>(&mut json);
     Err(tracked.err().map_or_else(|| error.to_string(), |tracked| tracked.to_string()))
 }
 

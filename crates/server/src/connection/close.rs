@@ -28,7 +28,8 @@ const ACCEPTED_BYTES: u64 = 4 << 10;
 /// Closes the sending side, and keeps the socket for as long as the client needs it. The timeouts
 /// of an idle connection apply.
 pub(super) async fn close(socket: &mut WatchedSocket, activity: &Activity) {
-    let is_live = matches!(*activity.state(), ConnectionState::BodyUnread);
+    let is_live =
+        matches!(*activity.state(), ConnectionState::BodyUnread | ConnectionState::LiveBatch);
     let mut closing = pin!(async {
         // The client may have disconnected already.
         _ = socket.shutdown().await;

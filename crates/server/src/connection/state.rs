@@ -5,11 +5,12 @@
 //!
 //! Plain, Read        ───►  Plain, Copy
 //!                    ───►  HeadOfEvents, HeadOfPage         ───►  Direct
-//! LiveAppend         ───►  Plain, BodyUnread
+//! LiveAppend         ───►  Plain, BodyUnread, LiveBatch
 //! Http2
 //! ```
 
-use streamkeeper_http::server::{FileCopy, Operation};
+use http::Extensions;
+use streamkeeper_http::server::{FileCopy, LiveAppended, LiveBatchOpened, Operation};
 
 /// The state of a connection. Each HTTP/1 request replaces that of the request before it.
 #[derive(Debug, Clone, Default)]
@@ -26,6 +27,8 @@ pub(super) enum ConnectionState {
     Work,
     /// The body of a live append is arriving.
     LiveAppend,
+    /// The body of a live batch is arriving while its response is sent. No request follows.
+    LiveBatch,
     /// The last response was ready while the body of its request was still arriving.
     BodyUnread,
     /// hyper sends a body that has a copy in a file.
@@ -51,11 +54,14 @@ impl ConnectionState {
         }
     }
 
-    /// Records that a response is ready.
-    pub(super) fn answered(&mut self, is_body_unread: bool) {
-        if !matches!(self, Self::Http2) {
-            *self = if is_body_unread { Self::BodyUnread } else { Self::Plain };
-        }
+    /// Records that a response with these extensions is ready.
+    pub(super) fn answered(&mut self, response: &Extensions) {
+        *self = match response.get() {
+            _ if matches!(self, Self::Http2) => Self::Http2,
+            Some(LiveAppended { is_unread: true }) => Self::BodyUnread,
+            _ if response.get::<LiveBatchOpened>().is_some() => Self::LiveBatch,
+            _ => Self::Plain,
+        };
     }
 
     /// Records that hyper has written all that it had.

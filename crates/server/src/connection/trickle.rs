@@ -44,13 +44,13 @@ pub(super) struct Trickle {
     max_fast: usize,
     is_counted: bool,
     is_in_rounds: bool,
-    /// Whether the live append has had a large read.
-    is_bulk: bool,
+    /// Whether the live append has had a large read, or is a live batch.
+    is_exempt: bool,
 }
 
 impl Trickle {
     pub(super) fn new(all: Arc<Trickles>, max_fast: usize) -> Self {
-        Self { all, max_fast, is_counted: false, is_in_rounds: false, is_bulk: false }
+        Self { all, max_fast, is_counted: false, is_in_rounds: false, is_exempt: false }
     }
 
     /// The maximum size of the next read, if it has one.
@@ -61,14 +61,19 @@ impl Trickle {
 
     /// Notes the size of a read.
     pub(super) fn received(&mut self, bytes: usize) {
-        self.is_bulk = self.is_counted && (self.is_bulk || bytes >= BULK_BYTES);
+        self.is_exempt = self.is_counted && (self.is_exempt || bytes >= BULK_BYTES);
+    }
+
+    /// Keeps a live batch out of the rounds, because its client waits for each line.
+    pub(super) fn exempt(&mut self) {
+        self.is_exempt = true;
     }
 
     /// Moves a socket to the right reactor, before a read.
     pub(super) fn place(&mut self, stream: &mut TcpStream, has_live_append: bool) {
         self.count(has_live_append);
         let in_rounds =
-            has_live_append && !self.is_bulk && self.all.open.load(Ordering::Relaxed) >= MANY;
+            has_live_append && !self.is_exempt && self.all.open.load(Ordering::Relaxed) >= MANY;
         if in_rounds == self.is_in_rounds {
             return;
         }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use streamkeeper_auth::{KeyEntry, Secret};
+use streamkeeper_testkit::LiveBatch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -265,4 +266,25 @@ async fn a_live_put_needs_append_to_write_after_others() {
         assert_eq!(upload.status().await, status, "{name}");
         assert_eq!(content(&server, &root, name).await, expected);
     }
+}
+
+#[tokio::test]
+async fn each_line_of_a_live_batch_has_the_grants_of_its_time() {
+    let keys = Keys::new();
+    let root = keys.valid("*:*");
+    let key = keys.valid("append:a");
+    let server = start(keys, |_| {}).await;
+    server.create(&root, "b").await;
+    let request = LiveBatch::request().header("Authorization", format!("Bearer {}", key.reveal()));
+    let mut batch = LiveBatch::open_with(server.address(), &request).await;
+    let entries = [json!({ "stream": "b", "contentType": "text/plain", "text": "x" })];
+    batch.send(1, &entries).await;
+    assert_eq!(batch.statuses(1).await, [403]);
+    change(&server, &key, |entry| entry.grants.push("append:b".to_owned())).await;
+    batch.send(2, &entries).await;
+    assert_eq!(batch.statuses(2).await, [204]);
+    change(&server, &key, revoke).await;
+    batch.send(3, &entries).await;
+    assert!(batch.expect_end(401, "invalid_token").await.is_empty());
+    assert_eq!(content(&server, &root, "b").await, "x");
 }

@@ -103,6 +103,9 @@ impl Tour {
         self.ask("POST b", &[&numbers[..], &claim].concat(), "", 204).await;
         self.ask("POST __ds/batch", &[JSON], &body, 200).await;
         self.ask("POST __ds/batch", &[TEXT], &body, 415).await;
+        let line = format!("{}\n", json!({ "id": 1, "entries": [by(0)] }));
+        let lines = ("Content-Type", "application/x-ndjson");
+        self.ask("POST __ds/batch", &[lines, LIVE], &line, 200).await;
     }
 
     async fn reads(&mut self) {

@@ -246,7 +246,9 @@ async fn ended(cell: &Cell<'_>, open: Open, status_of_poll: u16) {
     let is_proper = answer.ends_properly().await;
     cell.require("no later message", !answer.text.contains("belated"), &answer);
     match cell.row.mode {
-        Mode::Short | Mode::LiveAppend => cell.refused("write", &answer, 401, "invalid_token"),
+        Mode::Short | Mode::LiveAppend | Mode::LiveBatch => {
+            cell.refused("write", &answer, 401, "invalid_token")
+        }
         Mode::LongPoll => cell.check("long-poll", answer.status, status_of_poll),
         Mode::Events | Mode::Group => cell.check("events", (answer.status, is_proper), (200, true)),
         Mode::Raw => cell.check("raw read", (answer.status, is_proper), (200, false)),

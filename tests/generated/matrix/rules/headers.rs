@@ -164,6 +164,9 @@ pub(in crate::matrix) async fn metrics(seed: u64) -> RuleServer {
             count(cell.send(&cell.anonymous()).await.status);
             expected.insert(format!(r#"{FAILURES}{{reason="missing"}}"#), 1);
         }
+        if cell.row.mode == Mode::LiveBatch {
+            expected.insert(format!(r#"{REQUESTS}{{operation="append",status="2xx"}}"#), 1);
+        }
         let after = scrape().await;
         let grown =
             after.iter().map(|(name, now)| (name.clone(), now - before.get(name).unwrap_or(&0)));

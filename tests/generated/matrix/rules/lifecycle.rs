@@ -18,7 +18,7 @@ pub(in crate::matrix) async fn closure(seed: u64) -> RuleServer {
             .await;
         let mut answer = open.answer().await;
         let is_complete = match cell.row.mode {
-            Mode::Short | Mode::LiveAppend => {
+            Mode::Short | Mode::LiveAppend | Mode::LiveBatch => {
                 cell.refused("closed", &answer, 409, "stream_closed");
                 continue;
             }
@@ -41,7 +41,7 @@ pub(in crate::matrix) async fn deletion(seed: u64) -> RuleServer {
         server.arrange(cell.json("DELETE", cell.stream(), "")).await;
         let mut answer = open.answer().await;
         let is_reported = match cell.row.mode {
-            Mode::Short | Mode::LongPoll | Mode::LiveAppend => {
+            Mode::Short | Mode::LongPoll | Mode::LiveAppend | Mode::LiveBatch => {
                 cell.refused("deleted", &answer, 404, "stream_not_found");
                 continue;
             }
@@ -87,7 +87,9 @@ pub(in crate::matrix) async fn shutdown(seed: u64) -> RuleServer {
             Mode::LongPoll => cell.check("long-poll", seen, (204, true)),
             Mode::Events | Mode::Group => cell.check("events", seen, (200, true)),
             Mode::Raw => cell.check("raw read", seen, (200, false)),
-            Mode::LiveAppend => cell.refused("live append", &answer, 503, "shutting_down"),
+            Mode::LiveAppend | Mode::LiveBatch => {
+                cell.refused("live append", &answer, 503, "shutting_down")
+            }
         }
     }
     assert!(exit.await.success());

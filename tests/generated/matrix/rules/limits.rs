@@ -1,7 +1,7 @@
 //! Rules about limits: sizes, rates, live requests and quotas.
 
 use super::headers::{ORIGIN, readable};
-use crate::matrix::client::{Call, NO_RESPONSE, Version};
+use crate::matrix::client::{Answer, Call, NO_RESPONSE, Version};
 use crate::matrix::requests::{Mode, Row, STORED};
 use crate::matrix::server::RuleServer;
 
@@ -32,12 +32,17 @@ pub(in crate::matrix) async fn rate(seed: u64) -> RuleServer {
             cell.row.needs_key() || (cell.row.is_api() && cell.row.method != "OPTIONS");
         let call = cell.call().header("origin", ORIGIN);
         let mut answer = cell.send(&call).await;
+        // A live batch is a request, and so is its line.
+        let is_limited_head = |answer: &Answer| {
+            let has_lines = answer.header("content-type") == "application/x-ndjson";
+            answer.status == 429 && !has_lines
+        };
         if cell.row.needs_key() {
-            cell.require("the first request of a key", answer.status != 429, &answer);
+            cell.require("the first request of a key", !is_limited_head(&answer), &answer);
         }
         // Two of these follow each other within a second on any machine.
         for _ in 0..if is_limited { 30 } else { 2 } {
-            if answer.status != 429 {
+            if !is_limited_head(&answer) {
                 answer = cell.send(&call).await;
             }
         }
@@ -69,7 +74,9 @@ pub(in crate::matrix) async fn live_slots(seed: u64) -> RuleServer {
         let call = cell.at_tail(cell.call());
         match cell.row.mode {
             Mode::Short => cell.succeeds("no slot", &call).await,
-            Mode::LiveAppend => cell.fails("no slot", &call, 503, "too_many_live_appends").await,
+            Mode::LiveAppend | Mode::LiveBatch => {
+                cell.fails("no slot", &call, 503, "too_many_live_appends").await
+            }
             _ => cell.fails("no slot", &call, 503, "too_many_readers").await,
         };
     }

@@ -7,6 +7,7 @@ use streamkeeper::server::ServerExt;
 use streamkeeper::{LiveAppendRequest, Offset, StreamName};
 use tokio::time::{Instant, timeout};
 
+use super::ADVICE;
 use super::body::{PIECE_BYTES, expired};
 use crate::request::lease::Lease;
 use crate::request::target::Target;
@@ -55,7 +56,7 @@ impl Admission {
             if timeout(retry_after, api.keeper.live_requests_end()).await.is_ok() {
                 break;
             }
-            authorization.check_valid(api).map_err(|_| expired())?;
+            authorization.check_valid(api).map_err(|_| expired(ADVICE))?;
             admitted = admit();
         }
         admitted?;

@@ -12,7 +12,6 @@ use futures::future::BoxFuture;
 use http::StatusCode;
 use http_body::Body;
 use streamkeeper::server::ServerExt;
-use streamkeeper::{LiveAppend, LiveAppendError};
 use streamkeeper_scheduling::WakeFlag;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
@@ -31,14 +30,16 @@ pub(super) const PIECE_BYTES: usize = 16 << 10;
 /// them.
 const SMALL_BYTES: usize = 4096;
 
-/// A body that arrives for a live append.
-pub(super) struct LiveBody<'a, B> {
+/// A body that arrives for a live append or a live batch.
+pub(crate) struct LiveBody<'a, B> {
     api: &'a Api,
     body: B,
     lease: Lease,
     end: Option<&'a LiveEnd>,
     /// Completes when the stream takes no more data.
-    interrupted: BoxFuture<'static, LiveAppendError>,
+    interrupted: BoxFuture<'static, Problem>,
+    /// Tells the client how to continue after an error.
+    advice: &'static str,
     /// Completes at a shutdown, or at `end`.
     closing: BoxFuture<'a, ()>,
     /// Wakes a silent writer to check its pause and its lease. Only set again after it has fired,
@@ -64,12 +65,13 @@ impl<'a, B> LiveBody<'a, B>
 where
     B: Body<Data = Bytes, Error: ToString> + Unpin,
 {
-    pub(super) fn new(
+    pub(crate) fn new(
         api: &'a Api,
         body: B,
         lease: Lease,
         end: Option<&'a LiveEnd>,
-        append: &LiveAppend,
+        interrupted: BoxFuture<'static, Problem>,
+        advice: &'static str,
     ) -> Self {
         let closing = async move {
             tokio::select! {
@@ -83,7 +85,8 @@ where
             body,
             lease,
             end,
-            interrupted: Box::pin(append.watch()),
+            interrupted,
+            advice,
             closing: Box::pin(closing),
             timer: Box::pin(sleep(Duration::ZERO)),
             pause_ends: Arc::default(),
@@ -103,7 +106,7 @@ where
     ///
     /// The connection was lost, there was no data for too long, the stream was closed or deleted,
     /// or the server shuts down.
-    pub(super) async fn has_more(&mut self) -> Result<bool, Problem> {
+    pub(crate) async fn has_more(&mut self) -> Result<bool, Problem> {
         let since = Instant::now();
         poll_fn(|context| self.poll_data(context, since)).await?;
         // The end of the body may close the stream.
@@ -115,12 +118,23 @@ where
         self.gather().await;
         self.pacer.spend(&self.api.budget, Work::Move, self.arrived.len()).await;
         self.check_lease()?;
+        Ok(self.take_arrived())
+    }
+
+    /// Waits for data, and returns it without waiting for more. The last piece must be used up.
+    /// Fails as [`has_more`](Self::has_more) does.
+    pub(crate) async fn next_piece(&mut self) -> Result<Option<Bytes>, Problem> {
+        self.unstored_piece = None;
+        Ok(self.has_more().await?.then(|| self.take_arrived()))
+    }
+
+    fn take_arrived(&mut self) -> Bytes {
         self.unstored_piece = self.large_piece.take();
-        Ok(std::mem::take(&mut self.arrived).into_boxed_slice().into())
+        std::mem::take(&mut self.arrived).into_boxed_slice().into()
     }
 
     fn check_lease(&self) -> Result<(), Problem> {
-        if self.lease.has_ended() { Err(expired()) } else { Ok(()) }
+        if self.lease.has_ended() { Err(expired(self.advice)) } else { Ok(()) }
     }
 
     /// Collects the next piece while the last one is stored. Otherwise each chunk of an HTTP/1.1
@@ -141,7 +155,7 @@ where
     }
 
     /// Counts the memory for an incomplete message of this size.
-    pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
+    pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), Problem> {
         if bytes <= SMALL_BYTES {
             self.reserved = None;
             return Ok(());
@@ -162,7 +176,7 @@ where
             return Poll::Ready(Err(error));
         }
         if self.api.keeper.ends_live_requests() || self.end.is_some_and(LiveEnd::has_begun) {
-            return Poll::Ready(Err(shutting_down()));
+            return Poll::Ready(Err(shutting_down(self.advice)));
         }
         if !self.arrived.is_empty() || self.has_ended {
             return Poll::Ready(Ok(()));
@@ -173,10 +187,10 @@ where
     /// Waits for a reason to end a live append that has been silent `since`.
     fn poll_pause(&mut self, context: &mut Context<'_>, since: Instant) -> Poll<Problem> {
         if self.closing.poll_unpin(context).is_ready() {
-            return Poll::Ready(shutting_down());
+            return Poll::Ready(shutting_down(self.advice));
         }
         if let Poll::Ready(error) = self.interrupted.poll_unpin(context) {
-            return Poll::Ready(error.into());
+            return Poll::Ready(error);
         }
         loop {
             ready!(self.timer.as_mut().poll(context));
@@ -184,10 +198,10 @@ where
             let idle = self.api.options.live_append_idle;
             let idle_at = since + if idle.is_zero() { MAX_WAIT } else { idle.min(MAX_WAIT) };
             if self.lease.has_ended() {
-                return Poll::Ready(expired());
+                return Poll::Ready(expired(self.advice));
             }
             if idle_at <= now {
-                return Poll::Ready(idle_for(idle, self.api));
+                return Poll::Ready(idle_for(idle, self.api, self.advice));
             }
             self.timer.as_mut().reset(self.lease.next_check(now).unwrap_or(idle_at).min(idle_at));
         }
@@ -242,20 +256,22 @@ fn incomplete(error: impl ToString) -> Problem {
     Problem::invalid("incomplete_body", error)
 }
 
-fn shutting_down() -> Problem {
-    let detail = "the server is shutting down; data before Stream-Next-Offset is stored: continue there with If-Match";
+fn shutting_down(advice: &str) -> Problem {
+    let detail = format!("the server is shutting down; {advice}");
     Problem::unavailable(StatusCode::SERVICE_UNAVAILABLE, "shutting_down", detail)
 }
 
-pub(super) fn expired() -> Problem {
-    let detail = "the credential has expired during the live append, or was revoked; continue at Stream-Next-Offset with a new one";
+pub(super) fn expired(advice: &str) -> Problem {
+    let detail = format!(
+        "the credential has expired during the request, or was revoked; {advice}, and use a new credential"
+    );
     Denied::InvalidCredential { detail: detail.into() }.into()
 }
 
-fn idle_for(idle: Duration, api: &Api) -> Problem {
+fn idle_for(idle: Duration, api: &Api, advice: &str) -> Problem {
     metrics::counter!("streamkeeper_body_timeouts_total").increment(1);
     let detail = format!(
-        "a live append had no data for {} s; continue at Stream-Next-Offset with If-Match, or raise {}",
+        "the request had no data for {} s; {advice}, or raise {}",
         idle.as_secs_f64(),
         api.program.setting("HttpConfig::live_append_idle", "--live-append-idle")
     );

@@ -1,5 +1,6 @@
 //! The limit for the number of live appends.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::StatusCode;
@@ -30,7 +31,7 @@ pub(crate) struct LiveAppends {
 
 /// A slot for one live append, released on drop.
 #[derive(Debug)]
-pub(super) struct LiveAppendSlot<'a>(&'a LiveAppends);
+pub(crate) struct LiveAppendSlot(Arc<LiveAppends>);
 
 impl LiveAppends {
     pub(crate) fn new(options: &HttpConfig) -> Self {
@@ -52,16 +53,25 @@ impl LiveAppends {
     }
 
     /// Takes a slot for a new live append.
-    pub(super) fn admit(&self) -> Result<LiveAppendSlot<'_>, Problem> {
+    pub(super) fn admit(self: &Arc<Self>) -> Result<LiveAppendSlot, Problem> {
+        self.admit_below(self.most)
+    }
+
+    /// Takes a slot for a new live batch. Its client can do without it, so it leaves half of the
+    /// slots to live appends.
+    pub(crate) fn admit_batch(self: &Arc<Self>) -> Result<LiveAppendSlot, Problem> {
+        self.admit_below(self.most / 2)
+    }
+
+    fn admit_below(self: &Arc<Self>, limit: usize) -> Result<LiveAppendSlot, Problem> {
         // Increment before comparing, so that concurrent appends cannot exceed the limit.
         let open = self.open.fetch_add(1, Ordering::Relaxed);
         metrics::gauge!("streamkeeper_live_appends").increment(1.0);
-        let slot = LiveAppendSlot(self);
-        if self.most > 0 && open >= self.most {
+        let slot = LiveAppendSlot(self.clone());
+        if self.most > 0 && open >= limit {
             metrics::counter!("streamkeeper_live_appends_refused_total").increment(1);
             let detail = format!(
-                "the server has reached its limit of {} live appends; append without Stream-Append, or retry later",
-                self.most
+                "the server has reached its limit of {limit} live appends; append without Stream-Append, or retry later"
             );
             let status = StatusCode::SERVICE_UNAVAILABLE;
             return Err(Problem::unavailable(status, "too_many_live_appends", detail));
@@ -70,7 +80,7 @@ impl LiveAppends {
     }
 }
 
-impl Drop for LiveAppendSlot<'_> {
+impl Drop for LiveAppendSlot {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
         metrics::gauge!("streamkeeper_live_appends").decrement(1.0);
