@@ -1,9 +1,10 @@
 // Sends the appends of all writers that have the same server and the same credentials in shared
-// requests.
+// requests, or in the lines of a live batch while one is open.
 
 import { identityOf, nameOf } from "./credentials.ts"
 import { Failure, refused } from "./failure.ts"
 import type { Incarnation } from "./incarnation.ts"
+import { liveRouteOf, type LiveRoute } from "./live-route.ts"
 import { attempt } from "./request.ts"
 import { canShare, soon } from "./runtime.ts"
 
@@ -52,6 +53,9 @@ const ENOUGH = 128
  */
 const IN_FLIGHT = 4
 
+/** The part of a request as which a line of a live batch counts among those. */
+const LINE_WEIGHT = 1 / 8
+
 /** Characters of a request. Even at three bytes each, they pass the 1 MB that nginx allows. */
 const REQUEST_LENGTH = 1 << 18
 
@@ -78,6 +82,7 @@ const batchers: Map<string, Batcher> = new Map()
 export class Batcher {
   #key
   #route
+  #live
   #writers = 0
   #waiting: Job[] = []
   #isUrgent = false
@@ -101,6 +106,7 @@ export class Batcher {
     // The batcher belongs to no writer, so it keeps the credentials of its key. If the route is
     // refused, single requests follow.
     this.#route = { ...stream, url: batch?.url ?? "", renew: undefined, isEndless: false }
+    this.#live = liveRouteOf(key, this.#route)
     this.#singleUntil = batch ? -Infinity : Infinity
   }
 
@@ -182,6 +188,7 @@ export class Batcher {
   #pause() {
     if (this.#isUrgent || this.#hasEnough) return 0
     const idleMs = performance.now() - this.#sentAt
+    if (this.#live?.isOpen) return this.#live.paceMs - idleMs
     return this.#wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
   }
 
@@ -190,7 +197,9 @@ export class Batcher {
     this.#timer = undefined
     this.#isDue = false
     this.#sentAt = performance.now()
-    const isSingle = this.#sentAt < this.#singleUntil || this.#writers < 2
+    const isRefused = this.#sentAt < this.#singleUntil
+    const live = isRefused ? undefined : this.#live?.use(this.#waiting.length)
+    const isSingle = isRefused || (!live && this.#writers < 2)
     const jobs = []
     const entries = []
     let taken = 0
@@ -212,17 +221,18 @@ export class Batcher {
     this.#waiting.splice(0, taken)
     this.#wasShared = jobs.length > 1
     this.#isUrgent = this.#waiting.length > 0
-    if (jobs.length) this.#post(jobs, JSON.stringify({ entries }))
+    if (jobs.length) this.#post(jobs, JSON.stringify({ entries }), live)
     this.#schedule()
   }
 
   /** Never rejects. */
-  async #post(jobs: Job[], body: string) {
-    this.#inFlight++
+  async #post(jobs: Job[], body: string, live: ReturnType<LiveRoute["use"]>) {
+    const weight = live ? LINE_WEIGHT : 1
+    this.#inFlight += weight
     const headers = { "Content-Type": "application/json" }
     const init = { method: "POST", headers, body, result: "results", isBackground: true }
-    const reply = await attempt(this.#route, init)
-    this.#inFlight--
+    const reply = (live && (await live.send(body))) || (await attempt(this.#route, init))
+    this.#inFlight -= weight
     const results = reply instanceof Failure ? undefined : reply.json()?.results
     if (
       Array.isArray(results) &&

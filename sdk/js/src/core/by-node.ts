@@ -80,7 +80,8 @@ function parseTarget(url: string) {
   return { url, protocol, host: hostname.replace(/^\[|\]$/g, ""), port, path: pathname + search }
 }
 
-export function byNode(url: string, { method, headers, body }: Message): Transfer {
+/** Begins a request, and leaves its body to the caller. */
+export function begin(url: string, { method, headers }: Pick<Message, "method" | "headers">) {
   if (lastTarget?.url !== url) lastTarget = parseTarget(url)
   const { protocol, host, port, path } = lastTarget
   const isSecure = protocol === "https:"
@@ -100,6 +101,14 @@ export function byNode(url: string, { method, headers, body }: Message): Transfe
     agent,
     timeout: isSecure ? TUNNEL_MS : undefined,
   })
+  // Without a listener, the agent of a library may end a quiet read at its own time limit.
+  request.on("timeout", () => {})
+  return { request, avoidConnections: () => connections.retire(agent) }
+}
+
+export function byNode(url: string, message: Message): Transfer {
+  const { method, body } = message
+  const { request, avoidConnections } = begin(url, message)
   const head = new Promise<Head>((resolve, reject) => {
     request.on("error", reject)
     request.on("response", (response) => {
@@ -112,8 +121,6 @@ export function byNode(url: string, { method, headers, body }: Message): Transfe
       resolve({ status, headers: headersOf(response), body: new Download(source) })
     })
   })
-  // Without a listener, the agent of a library may end a quiet read at its own time limit.
-  request.on("timeout", () => {})
   request.end(body)
   return {
     head,
@@ -122,7 +129,7 @@ export function byNode(url: string, { method, headers, body }: Message): Transfe
       // After the response, the socket may serve another request.
       if (!request.destroyed) request.socket?.[isAwaited ? "ref" : "unref"]()
     },
-    avoidConnections: () => connections.retire(agent),
+    avoidConnections,
   }
 }
 

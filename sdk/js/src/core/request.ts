@@ -18,7 +18,7 @@ export interface Init extends Outgoing {
 }
 
 /** A connection to a machine that has lost power reports no error, so each wait has a time limit. */
-const ATTEMPT_MS = 10_000
+export const ATTEMPT_MS = 10_000
 
 /**
  * Sends a request that is safe to repeat, and repeats it by the policy of its stream. `onRetry`

@@ -2,6 +2,7 @@
 
 import { request as send } from "node:http"
 import { buffer } from "node:stream/consumers"
+import { PASSES_LINES, isLiveBatch, serveLines } from "./lines.mjs"
 import { serveHttp } from "./ports.mjs"
 
 /**
@@ -57,6 +58,8 @@ export class FaultyProxy {
 
   /** @type {import("node:http").RequestListener} */
   handle = async (incoming, response) => {
+    if (PASSES_LINES && isLiveBatch(incoming))
+      return serveLines(incoming, response, new URL(`http://${incoming.headers.host}`).port)
     const cut = () => void response.destroy()
     const request = await receive(incoming, this.targetOf).catch(cut)
     if (!request) return

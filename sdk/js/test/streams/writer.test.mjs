@@ -10,7 +10,7 @@ import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import { StreamError, openWriter } from "streamkeeper/streams"
-import { Program, ROOT, eventually, proxy } from "../kit/index.mjs"
+import { IS_LONG, Program, ROOT, eventually, proxy } from "../kit/index.mjs"
 
 const server = await Program.server("--max-body", "8MiB").start()
 after(() => Program.endAll())
@@ -39,12 +39,19 @@ function refuse(response, status, code, headers = {}) {
   return response.end(JSON.stringify({ status, code, detail: code }))
 }
 
-test("the shared trials pass", async () => {
+async function passTrials(variables) {
   const folder = join(import.meta.dirname, "../writers")
   const adapter = [process.execPath, join(folder, "adapter.mjs")]
-  const { stderr } = await node(join(folder, "trials.mjs"), "package", ...adapter)
+  const words = [join(folder, "trials.mjs"), "package", ...adapter]
+  const env = { ...process.env, ...variables }
+  const { stderr } = await promisify(execFile)(process.execPath, words, { env })
   assert.match(stderr, /^(\d+) of \1 trials pass$/m)
-})
+}
+
+test("the shared trials pass", () => passTrials())
+
+test("the shared trials pass with live batches", () =>
+  passTrials({ STREAMKEEPER_TRIALS_LIVE: "1", STREAMKEEPER_TRIALS: IS_LONG ? "" : "^JSON" }))
 
 test("the guide's programs work, and the job can run twice", async () => {
   const guide = readFileSync(join(ROOT, "docs/guides/writing.md"), "utf8")

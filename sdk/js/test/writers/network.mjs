@@ -2,7 +2,7 @@
 
 import { createServer as createHttpServer, request as httpRequest } from "node:http"
 import { connect, createServer } from "node:net"
-import { listen } from "../kit/index.mjs"
+import { isLiveBatch, listen, serveLines } from "../kit/index.mjs"
 
 /** A request that waits for the trial's decision. */
 class Request {
@@ -58,6 +58,8 @@ export class Network {
   requests = 0
   /** The connections that have broken at their budget. */
   cuts = 0
+  /** Whether each line of a live batch is a request. Otherwise its body is awaited. */
+  passesLines = false
   /** Decides what becomes of each request. */
   route = (request) => request.pass()
   /** Returns the bytes after which a new connection breaks, for each direction. */
@@ -99,6 +101,8 @@ export class Network {
   }
 
   async #receive(incoming, response) {
+    if (this.passesLines && isLiveBatch(incoming))
+      return serveLines(incoming, response, this.#proxy.address().port)
     const pieces = await incoming.toArray().catch(() => undefined)
     if (!pieces) return
     this.requests++

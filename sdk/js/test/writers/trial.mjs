@@ -7,7 +7,7 @@ import { once } from "node:events"
 import { cpSync, renameSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { Program, eventually, newFolder, randomOf } from "../kit/index.mjs"
+import { EAGER, Program, eventually, newFolder, randomOf } from "../kit/index.mjs"
 import { Network } from "./network.mjs"
 
 /** The lines of a job. */
@@ -34,6 +34,8 @@ export class Trial {
   #token
   #server
   #network
+  /** A real proxy before the network. */
+  #front
   #jobs = []
   #count = COUNT
   #faults = []
@@ -51,7 +53,9 @@ export class Trial {
     this.grant("*:*")
     this.#server = await Program.server("--keys", this.#keys, ...(this.#row.flags ?? [])).start()
     this.#network = await new Network().start(this.#server)
+    this.#network.passesLines = this.#row.isLive
     try {
+      this.#front = await this.#row.startFront?.(this.#network.url)
       const late = sleep(LIMIT_MS, "late", { ref: false })
       assert.notEqual(await Promise.race([this.#take(this.#row.steps), late]), "late", "it hangs")
       const hasMissed = this.#faults.some(({ done }) => !done)
@@ -62,6 +66,7 @@ export class Trial {
     } finally {
       for (const { child } of this.#jobs) child.kill("SIGKILL")
       this.#network.stop()
+      await this.#front?.kill()
       await this.#server.kill()
     }
   }
@@ -89,10 +94,11 @@ export class Trial {
       ...process.env,
       HOME: home,
       XDG_STATE_HOME: home,
-      STREAM: this.#network.url + PATH,
+      STREAM: (this.#front ?? this.#network).url + PATH,
       CONTENT_TYPE: this.#row.type,
       TOKEN_FILE: this.#tokenFile,
       REQUEST_SECONDS: "3",
+      ...(this.#row.isLive && { LIVE: "eager", ...EAGER }),
     }
     const child = spawn(program, words, { env, stdio: ["pipe", "ignore", "pipe"] })
     const job = { child, errors: "", exit: once(child, "close").then(([code]) => code) }

@@ -1,0 +1,117 @@
+// Busy workers of both packages, whose tokens use live batches where the way to the server allows it.
+// Whatever happens on that way, each answer is whole.
+
+import assert from "node:assert/strict"
+import { afterEach, test } from "node:test"
+import {
+  IS_LONG,
+  Program,
+  Tap,
+  cutInsideLines,
+  patiently,
+  randomOf,
+} from "../../js/test/kit/index.mjs"
+import { Chat } from "../kit/client.js"
+import { Model } from "../kit/provider.js"
+import { DEPLOYED, startBalancer, startProxy } from "../kit/proxies.js"
+import { isOk, startCluster, startServer } from "../kit/servers.js"
+import { LANGUAGES, startWorker } from "../setups/index.js"
+
+const ANSWERS = 3
+
+afterEach(Program.endAll)
+
+/**
+ * Lets each language write answers through a way of its own, for as long as `during` takes.
+ * @template {{ url: string }} Way
+ * @param {() => Promise<Way>} startWay
+ * @param {(ways: Way[]) => Promise<unknown>} during
+ */
+async function writeAnswers(startWay, during) {
+  const ways = await Promise.all(LANGUAGES.map(startWay))
+  const options = { startTimeout: 60 }
+  const workers = await Promise.all(
+    LANGUAGES.map((name, at) => startWorker(name, ways[at], options)),
+  )
+  let isEnding = false
+
+  /** @param {Program} worker */
+  async function answer(worker) {
+    const chat = new Chat()
+    const model = new Model()
+    const own = chat.ask(worker, model)
+    do {
+      await model.say(1, { pauseMs: 10 })
+      await Promise.race([own.has(model.tokens.length), own.closed])
+    } while (!isEnding && !own.ending)
+    model.finish()
+    await own.shows(model, "done")
+    await chat.resume(worker).shows(model, "done")
+  }
+
+  const answers = workers.flatMap((worker) => Array.from({ length: ANSWERS }, () => answer(worker)))
+  await Promise.all([...answers, during(ways).finally(() => (isEnding = true))])
+  for (const { log } of workers) assert.doesNotMatch(log, /reported:/)
+}
+
+/** @param {Tap[]} taps */
+async function untilLines(taps, more = 20) {
+  const wanted = taps.map(({ lines }) => lines + more)
+  await patiently("lines are sent", () => taps.every(({ lines }, at) => lines >= wanted[at]))
+}
+
+for (const side of /** @type {const} */ (["onRequest", "onResponse"])) {
+  test(`a connection breaks inside a line (${side})`, async () => {
+    const server = await startServer()
+    await writeAnswers(
+      () => new Tap().start(server),
+      async (taps) => {
+        await untilLines(taps)
+        const cuts = taps.map((tap) => (tap[side] = cutInsideLines(randomOf(side))))
+        await patiently("the cuts", () => cuts.every(({ left }) => !left))
+      },
+    )
+  })
+}
+
+/** Whether each proxy passes live batches. tests/integrations/proxies checks our files in the gate. */
+const PROXIES = {
+  nginx: false,
+  ...(IS_LONG && Object.fromEntries(Object.keys(DEPLOYED).map((name) => [name, true]))),
+}
+
+for (const [name, isPassed] of Object.entries(PROXIES)) {
+  test(`behind ${name}, tokens use ${isPassed ? "lines" : "ordinary requests"}`, async () => {
+    const server = await startServer()
+    // The tap sees what the packages send.
+    const proxy = await startProxy(name, server.url, "/v1/stream/")
+    await writeAnswers(
+      () => new Tap().start(proxy),
+      async (taps) => {
+        if (isPassed) return untilLines(taps, 200)
+        await patiently("the probes end", () => taps.every(({ live }) => live[0]?.isClosed))
+        for (const { live, lines } of taps) assert.deepEqual([live.length, lines], [1, 0])
+      },
+    )
+  })
+}
+
+test("the nodes of a cluster restart one by one", async () => {
+  const { nodes } = await startCluster(1)
+  const balancer = await startBalancer(nodes)
+  await writeAnswers(
+    () => new Tap().start(balancer),
+    async (taps) => {
+      await untilLines(taps)
+      const first = taps.flatMap(({ live }) => live)
+      for (const node of nodes) {
+        await node.kill("SIGTERM")
+        await node.start()
+        await patiently("the node is ready", () => isOk(`${node.url}/readyz`))
+      }
+      assert.ok(first.every(({ isClosed }) => isClosed))
+      // A probe that meets a stopped node is repeated only after half a minute.
+      if (IS_LONG) await untilLines(taps)
+    },
+  )
+})
