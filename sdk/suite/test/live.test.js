@@ -16,6 +16,7 @@ import { Model } from "../kit/provider.js"
 import { DEPLOYED, startBalancer, startProxy } from "../kit/proxies.js"
 import { isOk, startCluster, startServer } from "../kit/servers.js"
 import { LANGUAGES, startWorker } from "../setups/index.js"
+import { newKey } from "./site.js"
 
 const ANSWERS = 3
 
@@ -26,13 +27,15 @@ afterEach(Program.endAll)
  * @template {{ url: string }} Way
  * @param {() => Promise<Way>} startWay
  * @param {(ways: Way[]) => Promise<unknown>} during
+ * @param {NodeJS.ProcessEnv} [env] of the workers
  */
-async function writeAnswers(startWay, during) {
+async function writeAnswers(startWay, during, env) {
   const ways = await Promise.all(LANGUAGES.map(startWay))
   const options = { startTimeout: 60 }
   const workers = await Promise.all(
-    LANGUAGES.map((name, at) => startWorker(name, ways[at], options)),
+    LANGUAGES.map((name, at) => startWorker(name, ways[at], options, env)),
   )
+  for (const worker of workers) worker.log = ""
   let isEnding = false
 
   /** @param {Program} worker */
@@ -82,9 +85,10 @@ const PROXIES = {
 
 for (const [name, isPassed] of Object.entries(PROXIES)) {
   test(`behind ${name}, tokens use ${isPassed ? "lines" : "ordinary requests"}`, async () => {
-    const server = await startServer()
+    const key = newKey()
+    const server = await startServer(["--keys", key.file])
+    const proxy = await startProxy(name, server.url, "/v1/stream/__ds/jwks.json")
     // The tap sees what the packages send.
-    const proxy = await startProxy(name, server.url, "/v1/stream/")
     await writeAnswers(
       () => new Tap().start(proxy),
       async (taps) => {
@@ -92,6 +96,7 @@ for (const [name, isPassed] of Object.entries(PROXIES)) {
         await patiently("the probes end", () => taps.every(({ live }) => live[0]?.isClosed))
         for (const { live, lines } of taps) assert.deepEqual([live.length, lines], [1, 0])
       },
+      { STREAM_AUTH: key.secret },
     )
   })
 }

@@ -22,7 +22,7 @@ export const LIVE = {
 }
 
 /** Entries within `LOAD_MS` from which they wait for each other. */
-const BUSY = 64
+const BUSY = 40
 const LOAD_MS = 20
 
 /** Their longest wait. */
