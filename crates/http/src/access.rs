@@ -44,7 +44,8 @@ use streamkeeper::{Producer, StreamName, Timestamp};
 /// ```
 #[async_trait]
 pub trait Authorizer: Send + Sync + 'static {
-    /// Identifies the sender of a request. Default: an anonymous caller.
+    /// Identifies the sender of a request. For a live batch, it is called again for each line, with
+    /// the head of that request. Default: an anonymous caller.
     async fn authenticate(&self, request: &Parts) -> Result<Caller, Denied> {
         let _ = request;
         Ok(Caller::default())
