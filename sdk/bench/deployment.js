@@ -3,12 +3,25 @@
 import { generateKeyPairSync, randomUUID, sign } from "node:crypto"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
-import { Program, freePort, newCertificate, newFolder } from "../js/test/kit/index.mjs"
+import {
+  BINARY,
+  Program,
+  ROOT,
+  freePort,
+  newCertificate,
+  newFolder,
+} from "../js/test/kit/index.mjs"
 import { PYTHON_ENV, installPython } from "../suite/kit/install.js"
 import { startCluster, startRedis, startServer } from "../suite/kit/servers.js"
 import { THINK_MS } from "./tokens.js"
 
-/** @import { Case } from "./scenarios.js" */
+/**
+ * @import { Case } from "./scenarios.js"
+ * @typedef {{ binary: string, sdk: string }} Build a server, and the folder with its packages
+ */
+
+/** @type {Build} */
+export const OWN_BUILD = { binary: BINARY, sdk: join(ROOT, "sdk") }
 
 /** The measured process has one core. All others share the second. */
 export const [MEASURED_CORE, SHARED_CORE] = [0, 1]
@@ -61,22 +74,24 @@ export function newIssuer() {
 
 /**
  * @param {Case} measured
+ * @param {string} binary
  * @returns {Promise<{ stores: Program[], env?: NodeJS.ProcessEnv, login?: (user: string) => string
  *   }>}
  */
-async function startStore({ store, variant, load }) {
+async function startStore({ store, variant, load }, binary) {
   const core = load === "alone" ? MEASURED_CORE : SHARED_CORE
   if (usesRedis(store)) return { stores: [await startRedis(core)] }
   if (variant === "cluster") {
-    const { nodes, nats } = await startCluster(3, core)
+    const { nodes, nats } = await startCluster(3, core, binary)
     return { stores: [...nodes, ...nats] }
   }
   if (variant === "tls") {
     const { cert, key, env } = newCertificate()
-    return { stores: [await startServer(["--tls-cert", cert, "--tls-key", key], core)], env }
+    const flags = ["--tls-cert", cert, "--tls-key", key]
+    return { stores: [await startServer(flags, core, binary)], env }
   }
   const issuer = variant === "tokens" ? newIssuer() : undefined
-  return { stores: [await startServer(issuer?.flags, core)], login: issuer?.login }
+  return { stores: [await startServer(issuer?.flags, core, binary)], login: issuer?.login }
 }
 
 /**
@@ -113,8 +128,8 @@ async function startWorker({ language, store }, env) {
 /** @typedef {Awaited<ReturnType<typeof deploy>>} Deployment */
 
 /** @param {Case} measured */
-export async function deploy(measured) {
-  const { stores, env, login } = await startStore(measured)
+export async function deploy(measured, { binary, sdk } = OWN_BUILD) {
+  const { stores, env, login } = await startStore(measured, binary)
   const roundTripMs = measured.load === "first" ? measured.count : DISTANT_MS
   const { port } =
     measured.variant === "distant" ? await startDistance(stores[0], roundTripMs) : stores[0]
@@ -123,7 +138,14 @@ export async function deploy(measured) {
     ? `redis://127.0.0.1:${port}`
     : `${scheme}://127.0.0.1:${port}/v1/stream`
   const thinkMs = measured.load === "first" ? THINK_MS : 0
-  const own = { ...env, STREAM_URL: url, VARIANT: measured.variant, THINK_MS: `${thinkMs}` }
+  const own = {
+    ...env,
+    SDK: sdk,
+    PYTHONPATH: join(sdk, "python"),
+    STREAM_URL: url,
+    VARIANT: measured.variant,
+    THINK_MS: `${thinkMs}`,
+  }
   const worker = measured.load === "alone" ? undefined : await startWorker(measured, own)
   return { ...measured, url, stores, worker, login }
 }

@@ -1,12 +1,13 @@
 // The command line of the benchmark.
 
 import { execFileSync, spawnSync } from "node:child_process"
-import { readdirSync, writeFileSync } from "node:fs"
+import { existsSync, readdirSync, writeFileSync } from "node:fs"
 import { cpus } from "node:os"
+import { resolve } from "node:path"
 import { parseArgs } from "node:util"
 import { Program } from "../js/test/kit/index.mjs"
 import { idleTabs, longChat } from "./chats.js"
-import { SHARED_CORE, deploy } from "./deployment.js"
+import { OWN_BUILD, SHARED_CORE, deploy } from "./deployment.js"
 import { firstToken } from "./first-token.js"
 import { LANGUAGES, chart, medians, tables } from "./report.js"
 import { round } from "./round.js"
@@ -31,6 +32,8 @@ const USAGE = `Usage: sdk/bench/run [OPTION]... [SCENARIO]...
   --ramp S         time over which the questions arrive (7 ms for each, at most 2 s)
   --language NAME  only node or python
   --answers N,N    other numbers of answers
+  --old BINARY     another build of the server, for the scenario old
+  --old-sdk DIR    the folder sdk with the packages of that build (this one)
   --json FILE      save the results
   --chart FILE     draw the scenarios answers and server as SVG
 
@@ -48,6 +51,8 @@ function readOptions() {
       ramp: text,
       language: text,
       answers: text,
+      old: text,
+      "old-sdk": text,
       json: text,
       chart: text,
       help: { type: "boolean" },
@@ -66,9 +71,17 @@ function readOptions() {
     if (!Object.hasOwn(SCENARIOS, name)) throw new Error(`unknown scenario "${name}"`)
   if (values.language && !Object.hasOwn(LANGUAGES, values.language))
     throw new Error("--language needs node or python")
+  if (positionals.includes("old") && !values.old) throw new Error("the scenario old needs --old")
+  for (const path of [values.old, values["old-sdk"]])
+    if (path && !existsSync(path)) throw new Error(`${path} does not exist`)
+  const available = Object.keys(SCENARIOS).filter((name) => name !== "old" || values.old)
   return {
     ...values,
-    scenarios: positionals.length ? positionals : Object.keys(SCENARIOS),
+    scenarios: positionals.length ? positionals : available,
+    oldBuild: {
+      binary: resolve(values.old ?? OWN_BUILD.binary),
+      sdk: resolve(values["old-sdk"] ?? OWN_BUILD.sdk),
+    },
     rounds: positive("rounds", values.rounds ?? "3"),
     seconds: positive("seconds", values.seconds ?? "2"),
     ramp: values.ramp ? positive("ramp", values.ramp) : undefined,
@@ -94,7 +107,10 @@ async function measure(group, options) {
   /** @type {Record<string, import("./round.js").Figures[]>} */
   const figures = {}
   const deployed = await Promise.all(
-    [...cases].map(async ([name, each]) => ({ name, deployment: await deploy(each) })),
+    [...cases].map(async ([name, each]) => ({
+      name,
+      deployment: await deploy(each, each.variant === "old" ? options.oldBuild : OWN_BUILD),
+    })),
   )
   await Promise.all(
     deployed.map(({ deployment }) => round({ ...deployment, count: 20 }, { seconds: 1 })),

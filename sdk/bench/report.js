@@ -17,6 +17,7 @@ const COLUMNS = {
   workerMicros: "worker, µs",
   storeMicros: "store, µs",
   memoryMiB: "memory, MiB",
+  p50Ms: "delay p50, ms",
   p99Ms: "delay p99, ms",
   firstMs: "first token, ms",
   followUpMs: "follow-up, ms",
@@ -27,7 +28,7 @@ const COLUMNS = {
   reconnectMs: "reconnect, ms",
   incomplete: "incomplete",
 }
-const WITH_RATIO = ["workerMicros", "storeMicros", "memoryMiB"]
+const WITH_RATIO = ["workerMicros", "storeMicros", "memoryMiB", "p50Ms"]
 
 /**
  * The median of each figure. Incomplete answers are added up, so that none is hidden.

@@ -8,7 +8,7 @@
  * @property {number} count answers at the same time, or starts in a second, or turns, or tabs, or
  *   the milliseconds of a round trip
  * @property {"streamkeeper" | "chats" | "redis" | "resumable"} store
- * @property {"" | "ahead" | "tls" | "distant" | "tokens" | "cluster"} variant
+ * @property {"" | "ahead" | "tls" | "distant" | "tokens" | "cluster" | "old"} variant
  *
  * @typedef {{ scenario: string, ours: Case, baseline?: Case }} Comparison
  */
@@ -23,6 +23,7 @@ const ROUND_TRIPS_MS = [2, 20, 70]
  */
 export const SCENARIOS = {
   answers: { about: "keep, beside XADD", counts: USUAL },
+  old: { about: "keep of the build --old, beside XADD", counts: USUAL, ours: { variant: "old" } },
   ahead: { about: "keep with runAhead, beside XADD", counts: USUAL, ours: { variant: "ahead" } },
   resumed: {
     about: "resume in another process, beside XREAD BLOCK",

@@ -125,8 +125,16 @@ const DIRECTIONS: &[(&str, &[&str])] = &[
             "streamkeeper-storage-log",
         ],
     ),
-    // Measures the binary from outside. It needs the shard of a name to fill one.
-    ("bench", &["streamkeeper-storage-jetstream", "streamkeeper-testkit", "streamkeeper-tls"]),
+    // Measures the binary and the client from outside. It needs the shard of a name to fill one.
+    (
+        "bench",
+        &[
+            "streamkeeper-client",
+            "streamkeeper-storage-jetstream",
+            "streamkeeper-testkit",
+            "streamkeeper-tls",
+        ],
+    ),
 ];
 
 /// The third-party crates that a crate must not depend on.

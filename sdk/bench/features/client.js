@@ -21,6 +21,8 @@ const STREAMS_PER_READ = 100
 const PIPELINE = 1000
 const CONCURRENCY = 16
 const TURNS = 20
+/** The messages of `awaited` before its clocks start. */
+const WARM_UP = 2000
 /** The rows with `single`: the messages of each inbox, and the slots of a worker. */
 const INBOX = { messages: 5, slots: 50 }
 /** The fleet of `delay`, and the pause between appends. Writers would gather appends 20 ms apart. */
@@ -130,6 +132,14 @@ async function runFleet(store, { workers, concurrency, steps, stepMs }) {
   assert.equal(left, 0)
 }
 
+/** Times messages that are stored one after the other. */
+async function oneByOne(/** @type {(n: number) => Promise<unknown>} */ store) {
+  for (let n = 0; n < WARM_UP; n++) await store(n)
+  await timed(async () => {
+    for (let n = 0; n < N; n++) await store(n)
+  })
+}
+
 /** Runs the jobs, whose starts are spread over one pause. */
 const runJobs = (/** @type {(job: number, n: number) => Promise<unknown>} */ write) =>
   Promise.all(
@@ -229,6 +239,15 @@ const functions = {
       await writer.close()
     })
     await assertStored(NEW)
+  },
+
+  async awaited() {
+    const writer = await load("streamkeeper/streams").openWriter(`${STREAM_URL}/${NEW}`)
+    await oneByOne(async (n) => {
+      await writer.append(message(n))
+      await writer.flush()
+    })
+    await assertStored(NEW, WARM_UP + N)
   },
 
   async jobs() {
@@ -361,6 +380,12 @@ const functions = {
     })
     assert.equal(await redis.xlen(NEW), N)
     await redis.del(NEW)
+  },
+
+  async redis_awaited() {
+    const redis = await connectRedis()
+    await oneByOne((n) => redis.xadd(NEW, "*", "m", JSON.stringify(message(n))))
+    assert.equal(await redis.xlen(NEW), WARM_UP + N)
   },
 
   async redis_jobs() {

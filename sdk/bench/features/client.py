@@ -33,6 +33,7 @@ STREAMS_PER_READ = 100
 PIPELINE = 1000
 CONCURRENCY = 16
 TURNS = 20
+WARM_UP = 500
 REDIS_CONNECTIONS = 64
 INBOX_MESSAGES = 5
 INBOX_SLOTS = 50
@@ -135,6 +136,42 @@ def write() -> None:
             writer.append(message(n))
         writer.close()
     assert stored(NEW) == N
+
+
+def one_by_one(store: Callable[[int], object]) -> None:
+    for n in range(WARM_UP):
+        store(n)
+    with timed():
+        for n in range(N):
+            store(n)
+
+
+async def one_by_one_async(store: Callable[[int], Awaitable[object]]) -> None:
+    for n in range(WARM_UP):
+        await store(n)
+    with timed():
+        for n in range(N):
+            await store(n)
+
+
+def awaited() -> None:
+    def store(n: int) -> None:
+        writer.append(message(n))
+        writer.flush()
+
+    with streams.open_writer(f"{URL}/{NEW}") as writer:
+        one_by_one(store)
+    assert stored(NEW) == WARM_UP + N
+
+
+async def awaited_async() -> None:
+    async def store(n: int) -> None:
+        await writer.append(message(n))
+        await writer.flush()
+
+    async with streams.open_writer(f"{URL}/{NEW}") as writer:
+        await one_by_one_async(store)
+    assert stored(NEW) == WARM_UP + N
 
 
 async def run_jobs(write: Callable[[int, int], Awaitable[object]]) -> None:
@@ -248,6 +285,18 @@ def redis_write() -> None:
         pipeline.execute()
     assert client.xlen(NEW) == N
     client.delete(NEW)
+
+
+def redis_awaited() -> None:
+    client = redis.Redis(**REDIS)
+    one_by_one(lambda n: client.xadd(NEW, {"m": json.dumps(message(n))}))
+    assert client.xlen(NEW) == WARM_UP + N
+
+
+async def redis_awaited_async() -> None:
+    async with redis.asyncio.Redis(**REDIS) as client:
+        await one_by_one_async(lambda n: client.xadd(NEW, {"m": json.dumps(message(n))}))
+        assert await client.xlen(NEW) == WARM_UP + N
 
 
 async def redis_jobs() -> None:

@@ -170,6 +170,7 @@ async function main() {
     BINARY: resolve(binary),
     SDK: resolve(n ? options["baseline-sdk"] : join(ROOT, "sdk")),
     CLIENTS: import.meta.dirname,
+    RUST_CLIENT: resolve(binaries[0], "../streamkeeper-awaited"),
     NODE: process.execPath,
     PYTHON: installPython("bench", PYTHON_PACKAGES),
     IOREDIS: installNpm("ioredis", ["ioredis@6.2.0"]),

@@ -21,6 +21,7 @@ streamkeeper() { "$BINARY" "$@"; }
 curl() { command curl -q --fail --no-progress-meter "$@"; }
 node_client() { "$NODE" "$CLIENTS/client.js" "$@"; }
 python_client() { PYTHONPATH=$SDK/python "$PYTHON" "$CLIENTS/client.py" "$@"; }
+rust_client() { "$RUST_CLIENT" "$@"; }
 connect() { curl --http1.1 --no-sessionid -H 'Connection: close' --head "$1?n=[1-$N]"; }
 s3() {
   curl --aws-sigv4 aws:amz:us-east-1:s3 -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" \\

@@ -167,6 +167,11 @@ export const GROUPS = [
   { name: "Redis", size: 1_000_000, unit: "messages", start: sites.redis, rows:
     inBothPackages("writer", "write", ["XADD in pipelines", "redis_write"]),
   },
+  { name: "Redis", size: 4000, unit: "messages", start: sites.redis, rows: [
+    ...inBothPackages("one awaited message", "awaited", ["XADD", "redis_awaited"]),
+    row("one awaited message, Python with asyncio", "python_client awaited_async", ["XADD", "python_client redis_awaited_async"]),
+    row("one awaited message, Rust", "rust_client ours $STREAM_URL $NEW $N", ["XADD on a bare socket", "rust_client redis 127.0.0.1:$REDIS_PORT $NEW $N"]),
+  ] },
   { name: "Redis", size: 1000, unit: "jobs", start: sites.redis, rows:
     inBothPackages("many writers", "jobs", ["XADD", "redis_jobs"]),
   },

@@ -2,9 +2,11 @@
 // writes.
 
 import { createServer } from "node:http"
+import { createRequire } from "node:module"
 import { setTimeout as sleep } from "node:timers/promises"
 import { dueAt, now, token } from "../tokens.js"
 
+const load = createRequire(`${process.env.SDK}/js/package.json`)
 const headers = { "Content-Type": "text/event-stream" }
 const THINK_MICROS = 1000 * Number(process.env.THINK_MS)
 const OPENING = 'data: {"type":"start"}\n\ndata: {"type":"text-start","id":"0"}\n\n'
@@ -27,7 +29,8 @@ async function* model(tokens, opening = "") {
  */
 const stores = {
   async streamkeeper() {
-    const { createAnswers } = await import("streamkeeper/answers")
+    /** @type {typeof import("streamkeeper/answers")} */
+    const { createAnswers } = load("streamkeeper/answers")
     const shared = createAnswers({ runAhead: process.env.VARIANT === "ahead" })
     return {
       async POST(name, tokens, auth) {
@@ -102,7 +105,8 @@ const serveAnswers =
  * @returns {Promise<import("node:http").RequestListener>}
  */
 async function serveChats() {
-  const { createChats, pipe } = await import("streamkeeper/chats")
+  /** @type {typeof import("streamkeeper/chats")} */
+  const { createChats, pipe } = load("streamkeeper/chats")
   const chats = createChats()
   return async (request, response) => {
     const [, name, tokens] = `${request.url}`.split(/[/?]/)
