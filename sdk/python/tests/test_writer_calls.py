@@ -201,7 +201,8 @@ def test_blocked_functions_delay_only_their_own_writers(url, kind):
             thread.join()
 
 
-def test_an_exception_at_any_point_of_append_leaves_the_writer_exact(url):
+@pytest.mark.parametrize("flushes", [False, True])
+def test_an_exception_at_any_point_of_a_call_leaves_the_writer_exact(url, flushes):
     class Interrupt(Exception):
         pass
 
@@ -215,19 +216,52 @@ def test_an_exception_at_any_point_of_append_leaves_the_writer_exact(url):
         return profile
 
     writer = open_writer(url)
-    for step in range(80):
+    for step in range(200):
         # Signal handlers run where a function begins or returns.
         try:
             sys.setprofile(interrupt_at(step))
             writer.append(step)
+            if flushes:
+                writer.flush()
             sys.setprofile(None)
         except Interrupt:
             pass
-        writer.flush(timeout=60)
+        writer.flush(timeout=None if flushes else 60)
     writer.close(timeout=60)
     messages, _ = stored(url)
     assert messages == sorted(set(messages))
-    assert (writer.count, messages[-1]) == (len(messages), 79)
+    assert (writer.count, messages[-1]) == (len(messages), 199)
+
+
+def test_a_flush_that_is_given_up_leaves_nothing_behind(outage, url):
+    async def main():
+        writer = await open_writer(outage.url)
+        await writer.append(1)
+        for _ in range(3):
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(writer.flush(), 0.01)
+        assert not writer._opened.flushes
+        outage.is_over.set()
+        await asyncio.gather(writer.flush(), writer.flush())
+
+    asyncio.run(main())
+    assert stored(url) == ([1], False)
+
+
+def test_a_flush_does_not_wait_for_later_messages(server, name):
+    has_flushed = threading.Event()
+
+    def fault(request):
+        if b"first" in request.body:
+            until(lambda: writer._opened.flushes, "flush")
+            writer.append("later")
+        return 502 if b"later" in request.body and not has_flushed.is_set() else None
+
+    with Gateway(server.url, fault) as gateway, open_writer(f"{gateway.url}/{name}") as writer:
+        writer.append("first")
+        writer.flush()
+        assert writer.count == 1
+        has_flushed.set()
 
 
 def test_append_lets_a_busy_event_loop_run(url):

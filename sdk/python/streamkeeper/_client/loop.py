@@ -62,12 +62,23 @@ async def run_in(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) 
     """As `call_in`, for a coroutine. Unlike `run_coroutine_threadsafe`, it shares no lock with the
     other loop, which an exception from a signal handler could leave held.
     """
-    here = asyncio.get_running_loop()
-    has_ended = asyncio.Event()
+    has_ended, wake = wakeable()
     with _running(loop, work) as (start, tasks):
-        start(lambda: _tell(here, has_ended.set))
-        await has_ended.wait()
+        start(wake)
+        await has_ended
     return tasks[0].result()
+
+
+def wakeable() -> tuple[asyncio.Future[None], Callable[[], object]]:
+    """A future of the running loop, and a function by which any thread completes it."""
+    here = asyncio.get_running_loop()
+    woken: asyncio.Future[None] = here.create_future()
+
+    def complete() -> None:
+        if not woken.done():
+            woken.set_result(None)
+
+    return woken, lambda: _tell(here, complete)
 
 
 @contextmanager

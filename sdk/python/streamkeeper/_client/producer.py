@@ -24,17 +24,18 @@ class Queue:
 
     def __init__(self) -> None:
         self.messages: deque[bytes] = deque()
-        self._pushed = 0
-        self._taken = 0
+        self.pushed = 0
+        """The position after the last message, in the unit of `size`. Any thread may read it."""
+        self.taken = 0
 
     @property
     def size(self) -> int:
         """Bytes, with one more for each message. So empty messages fill the queue, too."""
-        return self._pushed - self._taken
+        return self.pushed - self.taken
 
     def push(self, message: bytes) -> None:
         # CPython runs no signal handler between these lines, because no call ends there.
-        self._pushed += len(message) + 1
+        self.pushed += len(message) + 1
         self.messages.append(message)
 
     def take(self, limit: int) -> list[bytes]:
@@ -45,13 +46,13 @@ class Queue:
         while waiting and (larger := size + len(waiting[0]) + 1) <= limit:
             size = larger
             batch.append(waiting.popleft())
-        self._taken += size
+        self.taken += size
         return batch
 
     def put_back(self, batch: list[bytes]) -> None:
         """Undoes the last `take`."""
         self.messages.extendleft(reversed(batch))
-        self._taken -= size_of(batch)
+        self.taken -= size_of(batch)
 
 
 def size_of(messages: list[bytes]) -> int:

@@ -22,6 +22,7 @@ from ..._client.responses import Reply
 from ..._client.tasks import logger, spawn
 from .._errors import StreamError, StreamErrorCode
 from .claim import Claim, Settings, ask, epoch_of, guess_above
+from .flushes import Flushes, Wake
 from .format import format_of
 from .link import CLOSE_ADVICE, FRESH_SECONDS, Link, failure_of
 
@@ -94,6 +95,9 @@ class Sender(Producer):
         self._batch_bytes = APPEND_BYTES
         self._shared_with: Target | None = None
         self._waiters = 0
+        self.flushes = Flushes()
+        self._was_awaited = False
+        """Whether a call has waited for the last append. The next one then waits for no others."""
         self._is_idle = True
         """Whether the next message must wake the loop."""
         self._wants_close = False
@@ -179,6 +183,13 @@ class Sender(Producer):
         except BaseException:
             self._is_idle = True
             raise
+
+    def after_flush(self, wake: Wake) -> None:
+        """Calls a function when `flush` would return. `flushes.end` gives up the wait."""
+        self.flushes.add(self._queue.pushed, wake)
+        # `add` may have been interrupted before it woke the loop.
+        if self.flushes and (self._is_idle or not self._was_awaited):
+            self._loop.call_soon_threadsafe(self._hurry)
 
     def end(self, closes: bool) -> bool:
         """Refuses further messages. Those in the queue still travel, and then the stream is closed,
@@ -289,12 +300,19 @@ class Sender(Producer):
         self._waiters += 1
         try:
             while not self._error and not is_done():
-                self._resume()
-                if self._batcher:
-                    self._batcher.hurry()
+                self._hurry()
                 await self._progress.wait()
         finally:
             self._waiters -= 1
+
+    def _hurry(self) -> None:
+        self._resume()
+        if self._batcher:
+            self._batcher.hurry()
+
+    @property
+    def _is_awaited(self) -> bool:
+        return bool(self._waiters or self.flushes)
 
     @property
     def _is_active(self) -> bool:
@@ -346,7 +364,7 @@ class Sender(Producer):
             route = route_of(target.url, self._claim.batch_name)
             shared = batcher(target.access, route.url, self._link.limit) if route else None
             self._share(shared, route)
-        self._submit(is_urgent=self._waiters > 0)
+        self._submit(is_urgent=self._was_awaited or self._is_awaited)
 
     def _take(self) -> Append:
         self._link.has_doubt = False
@@ -441,8 +459,11 @@ class Sender(Producer):
         self.stored += len(self._batch)
         self._batch = []
         self._is_closed = self._append.closes
+        self._was_awaited = self._is_awaited
         self._advance()
         self._resume()
+        # Only now, because `_resume` has restored the action of SIGTERM.
+        self.flushes.reach(self._queue.taken)
 
     def abandon(self, reason: Failure) -> None:
         """Drops the queue, and sends nothing more. It runs in the background loop."""
@@ -459,6 +480,7 @@ class Sender(Producer):
             self._error.__cause__ = error
         self._dropped += len(self._queue.take(sys.maxsize))
         self._progress.notify()
+        self.flushes.reach(math.inf)
         # The application may never call the writer again.
         self._loop.call_later(_PATIENCE_SECONDS, self._report_failure)
 

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from ..._client.exit import is_exit_handler
 from ..._client.failure import Failure
-from ..._client.loop import background, call, can_wait, run_in, running_loop
+from ..._client.loop import background, call, can_wait, run_in, running_loop, waiting, wakeable
 from .._types import Status
 from .claim import Claim, Claimant, Settings
 from .link import Link
@@ -201,7 +201,18 @@ class Writer:
         """
         deadline = _deadline(timeout)
         sender = self._sender(deadline)
-        self._wait(sender.flush, deadline)
+        if _needs_task(deadline):
+            self._wait(sender.flush, deadline)
+            return sender.offset
+        sender.check()
+        wake = None
+        try:
+            with waiting() as wake:
+                sender.after_flush(wake)
+        finally:
+            if wake:
+                sender.flushes.end(wake)
+        sender.check()
         return sender.offset
 
     def close(self, *, timeout: float | None = None) -> None:
@@ -320,7 +331,18 @@ class AsyncWriter:
     async def flush(self, *, timeout: float | None = None) -> str:
         """As `Writer.flush`."""
         sender = self._sender()
-        await self._wait(sender.flush, _deadline(timeout))
+        deadline = _deadline(timeout)
+        if _needs_task(deadline):
+            await self._wait(sender.flush, deadline)
+            return sender.offset
+        sender.check()
+        is_stored, wake = wakeable()
+        try:
+            sender.after_flush(wake)
+            await is_stored
+        finally:
+            sender.flushes.end(wake)
+        sender.check()
         return sender.offset
 
     async def close(self, *, timeout: float | None = None) -> None:
@@ -413,6 +435,11 @@ class _Limits:
             self.was_reached = True
             too_late = "the writer's server has not answered within `timeout`"
             raise TimeoutError(too_late if own.expired() else CUT_OFF) from None
+
+
+def _needs_task(deadline: float | None) -> bool:
+    """Whether a wait has a time limit, or may be impossible."""
+    return deadline is not None or is_exit_handler() or not can_wait()
 
 
 def _must_wait(sender: Sender) -> bool:
