@@ -16,11 +16,15 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 class Gateway(ThreadingHTTPServer):
     """`fault(request)` returns None, a status, a status with headers, the body of a server's error,
     or the name of a fault in `Handler`. It may change the request's `path`.
+
+    `live` decides about live batches. By default they are refused and not recorded, so each append
+    is in a request. With "lines", each line counts as a request, whose faults are in `LineRelay`.
+    "buffer" never answers, and "half duplex" forwards only the first line.
     """
 
     request_queue_size = 256
 
-    def __init__(self, target, fault=lambda request: None, *, tls=None, hides=()):
+    def __init__(self, target, fault=lambda request: None, *, tls=None, hides=(), live=501):
         super().__init__(("127.0.0.1", 0), Handler)
         self.target, self.fault, self.hides, self.requests = (
             urlsplit(target).netloc,
@@ -28,6 +32,8 @@ class Gateway(ThreadingHTTPServer):
             hides,
             [],
         )
+        self.live = live
+        self.live_batches = []
         if tls:
             self.socket = tls.wrap_socket(
                 self.socket, server_side=True, do_handshake_on_connect=False
@@ -59,14 +65,21 @@ class Handler(BaseHTTPRequestHandler):
         with contextlib.suppress(OSError, http.client.HTTPException):
             super().handle()
 
-    def serve(self):
-        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+    def record(self, body, is_line=False):
         request = SimpleNamespace(
             method=self.command, path=self.path, headers=self.headers, body=body
         )
         request.at, request.is_batch = time.monotonic(), self.path.endswith("/__ds/batch")
         request.peer = self.client_address
+        request.is_line = is_line
         self.server.requests.append(request)
+        return request
+
+    def serve(self):
+        if self.headers["stream-append"] == "live" and self.path.endswith("/__ds/batch"):
+            self.close_connection = True
+            return LineRelay(self).run()
+        request = self.record(body := self.rfile.read(int(self.headers.get("content-length", 0))))
         fault = self.server.fault(request)
         if isinstance(fault, int | tuple):
             status, headers = fault if isinstance(fault, tuple) else (fault, {})
@@ -112,3 +125,91 @@ class Handler(BaseHTTPRequestHandler):
         self.wfile.write(b"0\r\n\r\n")
 
     do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = serve
+
+
+class LineRelay:
+    """One live batch. The package sends each line as a chunk. `fault` may return "silent", which
+    drops the line, "late", "half line", "half answer", "lost", or bytes in place of the answer. Any
+    other fault cuts the connection before the line.
+    """
+
+    def __init__(self, handler):
+        self.handler = handler
+        self.headers = handler.headers
+        self.faults = {}
+        self.is_complete = False
+        """Whether the package has ended its body."""
+        self.is_over = False
+        handler.server.live_batches.append(self)
+
+    def run(self):
+        mode = self.handler.server.live
+        try:
+            if isinstance(mode, int):
+                self.handler.reply(mode, [], [])
+            if mode in ("lines", "half duplex"):
+                self.relay(is_duplex=mode == "lines")
+            else:
+                self.handler.rfile.read()
+        finally:
+            self.is_over = True
+
+    def relay(self, is_duplex):
+        handler = self.handler
+        path = handler.path[handler.path.index("/v1/") :]
+        with contextlib.closing(http.client.HTTPConnection(handler.server.target)) as upstream:
+            upstream.request("POST", path, headers=dict(self.headers))
+            with upstream.sock.dup() as self.upstream, upstream.getresponse() as response:
+                answers = threading.Thread(target=self.pass_answers, args=(response,))
+                answers.start()
+                try:
+                    self.pass_lines(is_duplex)
+                finally:
+                    if not self.is_complete:
+                        self.cut()
+                    answers.join()
+
+    def pass_lines(self, is_duplex):
+        source = self.handler.rfile
+        is_forwarding = True
+        while size := source.readline():
+            line = source.read(int(size, 16) + 2)[:-2]
+            fault = None
+            if line.strip():
+                fault = self.handler.server.fault(self.handler.record(line, is_line=True))
+                self.faults[json.loads(line)["id"]] = fault
+            if fault == "half line":
+                return self.upstream.sendall(size + line[: len(line) // 2])
+            if not (
+                fault in (None, "silent", "late", "half answer", "lost") or type(fault) is bytes
+            ):
+                return None
+            if is_forwarding and fault != "silent":
+                self.upstream.sendall(size + line + b"\r\n")
+            is_forwarding = is_duplex
+            if not line:
+                self.is_complete = True
+                return None
+
+    def pass_answers(self, response):
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            self.handler.reply(response.status, response.getheaders(), self.answers_in(response))
+            return
+        self.cut()
+
+    def answers_in(self, response):
+        for line in response:
+            fault = self.faults.pop(json.loads(line).get("id"), None) if line.strip() else None
+            time.sleep(0.2 if fault == "late" else 0)
+            if fault == "half answer":
+                yield line[: len(line) // 2]
+            if fault in ("half answer", "lost"):
+                raise ConnectionError
+            # Chunks and lines are unrelated.
+            line = fault if type(fault) is bytes else line
+            yield from filter(None, (line[:9], line[9:]))
+
+    def cut(self):
+        for connection in (self.upstream, self.handler.connection):
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(connection, socket.SHUT_RDWR)

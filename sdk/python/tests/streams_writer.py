@@ -8,10 +8,15 @@ import os
 import sys
 from pathlib import Path
 
+from streamkeeper._client import live_route
 from streamkeeper.streams import StreamError, open_writer
 
 CONTENT_TYPE = os.environ["CONTENT_TYPE"]
 messages = map(str if CONTENT_TYPE == "text/plain" else json.loads, sys.stdin)
+
+if os.environ.get("LIVE") == "eager":
+    live_route._OFTEN = 1
+    live_route._URL_PAUSES["broken"] = live_route._CREDENTIAL_PAUSES["ended"] = 0
 
 
 def opened():

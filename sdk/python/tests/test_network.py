@@ -17,8 +17,14 @@ from kit import LONG, SEED, fetch, until
 from streamkeeper import AnswerError, Answers
 
 
-@pytest.mark.parametrize("hides", [(), ["stream-batch-name"]], ids=["shared", "single"])
-def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(server, name, hides):
+@pytest.mark.parametrize(
+    "way",
+    [{}, {"hides": ["stream-batch-name"]}, {"live": "lines"}],
+    ids=["shared", "single", "live"],
+)
+def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(
+    server, name, way, eager_live_batches
+):
     authority, chance, errors, ends = trustme.CA(), random.Random(SEED), [], []
     front, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     front.verify_mode = ssl.CERT_REQUIRED
@@ -28,6 +34,9 @@ def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(serve
     count = 1000 if LONG else 40
 
     def fault(request):
+        if request.is_line:
+            cuts = ["reset", "half line", "half answer", "lost", "late"]
+            return chance.choice(cuts) if chance.random() < 0.25 else None
         faults = [
             "reset",
             "garbage",
@@ -69,9 +78,10 @@ def test_answers_are_exact_through_a_faulty_proxy_with_client_certificates(serve
     async def main(url):
         await asyncio.gather(*(job(url, f"{name}{n}") for n in range(6)))
 
-    with Gateway(server.url, fault, tls=front, hides=hides) as gateway:
+    with Gateway(server.url, fault, tls=front, **way) as gateway:
         asyncio.run(main(gateway.url))
     assert (errors, ends) == ([], ["done"] * 6)
+    assert any(request.is_line for request in gateway.requests) == ("live" in way)
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ import pytest
 
 import streamkeeper
 from gateway import Gateway
-from kit import HERE, ROOT, install, until
+from kit import HERE, LONG, ROOT, install, until
 from streamkeeper.streams import open_writer
 from writer_kit import ENVIRONMENT, code_of, is_append, run, stored
 
@@ -27,12 +27,21 @@ def url(server, name):
 
 
 # Both kinds of writer have one sender, so each takes one of the two types.
-@pytest.mark.parametrize("kind, trials", [("sync", "^JSON"), ("async", "^text")])
-def test_the_shared_trials_pass(kind, trials):
+@pytest.mark.parametrize(
+    "kind, trials, is_live",
+    [
+        ("sync", "^JSON", False),
+        ("async", "^text", False),
+        ("sync", "^JSON", True),
+        *([("async", "^text", True)] if LONG else []),
+    ],
+)
+def test_the_shared_trials_pass(kind, trials, is_live):
     if not shutil.which("node"):
         pytest.skip("there is no node")
     environment = {
         "STREAMKEEPER_TRIALS": trials,
+        "STREAMKEEPER_TRIALS_LIVE": str(int(is_live)),
         **ENVIRONMENT,
         "STREAMKEEPER_BIN": str(streamkeeper.binary_path()),
     }

@@ -1,7 +1,7 @@
 """One request for the waiting appends of many streams.
 
 A batch is only a quick first attempt. An entry that does not succeed is repeated by its owner as a
-single request, which has all the rules for errors.
+single request, which has all the rules for errors. Frequent batches are lines of a live batch.
 """
 
 from __future__ import annotations
@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Mapping
-from typing import Any, Protocol
+from typing import Protocol
 from weakref import WeakValueDictionary
 
 from .credentials import Access
 from .failure import Failure
+from .live import Result as Result
+from .live import results_in
+from .live_route import LiveRoute
 from .request import attempt
 from .responses import LIMIT_SECONDS, Reply, Request
 from .tasks import spawn
@@ -33,6 +35,12 @@ _LINGER_SECONDS = 0.003
 """Wait for the appends of other writers, if the last request had several. They often arrive in
 step, like the tokens of a model server.
 """
+_MAX_LINES = 32
+_LINE_GAP_SECONDS = 0.004
+"""Least time between two lines of a live batch, if the load is high."""
+_LOAD_SECONDS = 0.02
+_HIGH_LOAD = 32
+"""Entries in `_LOAD_SECONDS` from which on they share lines."""
 _GAP_PER_CREDENTIAL = 0.002
 _MAX_GAP_SECONDS = 0.25
 _REFUSED_SECONDS = 30.0
@@ -45,8 +53,6 @@ _MAX_PROOFS = 1000
 _proofs: dict[object, float] = {}
 """The times until which credentials without a writer are proven."""
 
-Result = Mapping[str, Any]
-
 
 class Member(Protocol):
     """The owner of an entry."""
@@ -58,6 +64,24 @@ class Member(Protocol):
         """Takes the result of the entry. It has no `status` if the whole request has failed."""
 
 
+class _Load:
+    """Counts the entries that have left in the current window of time, and in the one before."""
+
+    def __init__(self) -> None:
+        self._window = 0
+        self._current = 0
+        self._previous = 0
+
+    def is_high_after(self, count: int, now: float) -> bool:
+        window = int(now / _LOAD_SECONDS)
+        if window != self._window:
+            self._previous = self._current if window == self._window + 1 else 0
+            self._current = 0
+            self._window = window
+        self._current += count
+        return max(self._previous, self._current) >= _HIGH_LOAD
+
+
 class Batcher:
     """Sends the entries of one event loop, server and credential."""
 
@@ -67,7 +91,10 @@ class Batcher:
         self._limit = limit
         self._loop = asyncio.get_running_loop()
         self._waiting: deque[Member] = deque()
-        self._requests = 0
+        self._live = LiveRoute(access, url, limit)
+        self._load = _Load()
+        self._in_flight = 0
+        self._max_in_flight = _MAX_REQUESTS
         self._timer: asyncio.Handle | None = None
         self._next_at = 0.0
         self._linger = 0.0
@@ -108,17 +135,20 @@ class Batcher:
         """Lets the entries that wait for others leave now."""
         if not self._waiting:
             return
-        self._next_at = self._linger = 0
-        if self._timer:
+        if self._timer and (self._next_at or self._linger):
             self._timer.cancel()
             self._timer = None
+        self._next_at = self._linger = 0
         self._schedule()
 
     def _schedule(self) -> None:
-        if self._waiting and not self._timer and self._requests < _MAX_REQUESTS:
-            self._timer = self._loop.call_later(
-                max(self._next_at - time.monotonic(), self._linger), self._depart
-            )
+        if not self._waiting or self._timer or self._in_flight >= self._max_in_flight:
+            return
+        pause = max(self._next_at - time.monotonic(), self._linger)
+        if pause > 0:
+            self._timer = self._loop.call_later(pause, self._depart)
+        else:
+            self._timer = self._loop.call_soon(self._depart)
 
     def _depart(self) -> None:
         members: list[Member] = []
@@ -131,18 +161,45 @@ class Batcher:
                 entries.append(entry)
                 size += len(entry)
         if members:
-            self._requests += 1
-            body = f'{{"entries":[{",".join(entries)}]}}'.encode()
-            spawn(self._post(body, len(members))).add_done_callback(
-                lambda task: self._arrive(members, task)
-            )
+            self._send(members, ",".join(entries))
+        if self._waiting:
+            self._next_at = self._linger = 0
+        self._timer = None
+        self._schedule()
+
+    def _send(self, members: list[Member], entries: str) -> None:
+        """Also sets the pace for the next batch."""
+
+        def answered(results: list[Result] | None) -> None:
+            if results is None:
+                self._request(members, entries)
+            else:
+                self._arrive(members, results)
+
+        self._in_flight += 1
+        now = time.monotonic()
+        if live := self._live.for_next_batch():
+            live.send(entries, len(members), answered)
+            self._max_in_flight = _MAX_LINES
+            is_busy = self._load.is_high_after(len(members), now)
+            self._next_at = now + _LINE_GAP_SECONDS if is_busy else 0
+            self._linger = 0
+            return
+        self._request(members, entries)
+        self._max_in_flight = _MAX_REQUESTS
         # With a credential for each user nothing is shared, so their number limits the rate of
         # requests.
         gap = min(max(_GAP_SECONDS, _GAP_PER_CREDENTIAL * len(_batchers)), _MAX_GAP_SECONDS)
-        self._timer = None
-        self._next_at = 0 if self._waiting else time.monotonic() + gap
-        self._linger = _LINGER_SECONDS if len(members) > 1 and not self._waiting else 0
-        self._schedule()
+        self._next_at = now + gap
+        self._linger = _LINGER_SECONDS if len(members) > 1 else 0
+
+    def _request(self, members: list[Member], entries: str) -> None:
+        def ended(request: asyncio.Task[list[Result]]) -> None:
+            has_failed = request.cancelled() or request.exception()
+            self._arrive(members, [{}] * len(members) if has_failed else request.result())
+
+        body = f'{{"entries":[{entries}]}}'.encode()
+        spawn(self._post(body, len(members))).add_done_callback(ended)
 
     async def _post(self, body: bytes, count: int) -> list[Result]:
         headers = {"content-type": "application/json"}
@@ -153,12 +210,7 @@ class Batcher:
         except Failure as failure:
             reply = failure.reply
         else:
-            results = reply.member("results")
-            if (
-                isinstance(results, list)
-                and len(results) == count
-                and all(type(each) is dict for each in results)
-            ):
+            if results := results_in(reply.member("results"), count):
                 return results
         if not reply:
             return [{}] * count
@@ -171,11 +223,8 @@ class Batcher:
         elif failure.status not in (408, 413, 429, 500, 502, 503, 504):
             self._refused_until = time.monotonic() + _REFUSED_SECONDS
 
-    def _arrive(self, members: list[Member], request: asyncio.Task[list[Result]]) -> None:
-        self._requests -= 1
-        results = (
-            [{}] * len(members) if request.cancelled() or request.exception() else request.result()
-        )
+    def _arrive(self, members: list[Member], results: list[Result]) -> None:
+        self._in_flight -= 1
         for member, result in zip(members, results):
             member.settle(result)
         self._schedule()

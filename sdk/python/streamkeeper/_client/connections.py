@@ -12,7 +12,7 @@ import re
 import ssl
 import time
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 from weakref import WeakValueDictionary
 
@@ -67,11 +67,10 @@ class Connection:
         """
         target, host = _parse(url)
         fields = {"host": host, "user-agent": "streamkeeper", **headers}
-        if body or method in ("POST", "PUT"):
-            fields["content-length"] = str(len(body))
+        content = self._content(method, fields, body)
         limits = {"timeout": {"connect": seconds, "read": seconds, "write": seconds}}
         request = httpcore.Request(
-            method, target, headers=list(fields.items()), content=body, extensions=limits
+            method, target, headers=list(fields.items()), content=content, extensions=limits
         )
         self.sockets.limit_reads(None)
         response = await self._send(request)
@@ -84,6 +83,12 @@ class Connection:
         """The next piece of the body, or `None` at its end."""
         self.sockets.limit_reads(seconds)
         return await self._next_piece()
+
+    def _content(self, method: str, fields: dict[str, str], body: bytes) -> Any:
+        """Adds the header that frames the body, and returns the body for httpcore."""
+        if body or method in ("POST", "PUT"):
+            fields["content-length"] = str(len(body))
+        return body
 
     async def _send(self, request: httpcore.Request) -> Any:
         self._response = await self._http.handle_async_request(request)
@@ -112,6 +117,29 @@ class BlockingConnection(Connection):
         if piece is None:
             self._response.close()
         return piece
+
+
+class DuplexConnection(Connection):
+    """A connection for one request, whose body continues while its response arrives.
+
+    httpcore reads a response only after it has sent the whole request. So its last chunk is
+    dropped, and `write` continues the body.
+    """
+
+    sockets: Sockets
+    _output: Callable[[bytes], None]
+
+    def write(self, data: bytes) -> None:
+        """Sends a chunk, once `start` has returned. An empty one ends the body."""
+        self._output(b"%x\r\n%b\r\n" % (len(data), data))
+
+    def _content(self, method: str, fields: dict[str, str], body: bytes) -> Any:
+        async def beginning() -> AsyncIterator[bytes]:
+            yield body
+            self._output = self.sockets.take_output()
+
+        fields["transfer-encoding"] = "chunked"
+        return beginning()
 
 
 class Pool:

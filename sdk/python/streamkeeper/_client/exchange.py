@@ -17,7 +17,7 @@ from .events import has_events
 from .failure import Failure, foreign_response, no_response
 from .responses import Reply, Request, is_from_server
 
-_NETWORK_ERRORS = (
+NETWORK_ERRORS = (
     OSError,
     httpcore.NetworkError,
     httpcore.ProtocolError,
@@ -79,7 +79,7 @@ class Exchange:
             self.head = await connection.start(
                 request.method, url, headers, request.body, self._limit
             )
-        except _NETWORK_ERRORS as error:
+        except NETWORK_ERRORS as error:
             if reused:
                 # The others have been idle for even longer.
                 self._pool.clear()
@@ -113,7 +113,7 @@ class Exchange:
             return None
         try:
             piece = await self._connection.read(self._limit)
-        except _NETWORK_ERRORS as error:
+        except NETWORK_ERRORS as error:
             raise no_response(error) from error
         self._limit = self._idle_seconds
         if piece is None:

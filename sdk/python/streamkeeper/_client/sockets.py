@@ -8,6 +8,7 @@ import asyncio
 import ipaddress
 import socket as sockets
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, cast
 
@@ -78,6 +79,12 @@ class Sockets(httpcore.AsyncNetworkBackend):
         if self._socket:
             self._socket.read_seconds = seconds
 
+    def take_output(self) -> Callable[[bytes], None]:
+        """Ignores what httpcore writes from now on. Returns the function that writes instead."""
+        assert self._socket
+        self._socket.is_output_taken = True
+        return self._socket.send
+
     def close(self) -> None:
         """Closes the socket without waiting, so this also works in a cancelled task."""
         if self._socket:
@@ -115,6 +122,7 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._timer_at = 0.0
         self._unsent = 0
         self.read_seconds: float | None = None
+        self.is_output_taken = False
 
     async def connect(self, address: str, port: int) -> None:
         await self._loop.create_connection(lambda: self, address, port)
@@ -136,11 +144,17 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._wake()
 
     async def write(self, buffer: bytes, timeout: float | None = None) -> None:
-        self._output.append(buffer)
+        if not self.is_output_taken:
+            self._output.append(buffer)
+
+    def send(self, data: bytes) -> None:
+        """Writes at once. If the connection is lost, `read` reports that."""
+        if self._transport and not self._transport.is_closing():
+            self._transport.write(data)
 
     async def read(self, max_bytes: int, timeout: float | None = None) -> bytes:
-        if self._output and self._transport and not self._transport.is_closing():
-            self._transport.write(b"".join(self._output))
+        if self._output:
+            self.send(b"".join(self._output))
             self._output.clear()
         while not self._input and self._transport:
             self._waiter = self._loop.create_future()

@@ -1,0 +1,192 @@
+"""A live batch: one lasting request. Each line of its body is a batch, and each line of its
+response has the results of one, in any order.
+
+It takes lines only for a short time. That one rule ends it when it is idle, when its token has been
+replaced, and before a proxy's time limit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any, Literal, NamedTuple
+
+from .connections import DuplexConnection, pool
+from .credentials import Access
+from .exchange import NETWORK_ERRORS
+from .tasks import spawn
+
+Result = Mapping[str, Any]
+
+Outcome = Literal["confirmed", "unsupported", "denied", "broken", "ended"]
+"""What a live batch has shown about its route. `denied` concerns the credential. `ended` means that
+the server has stopped reading lines in an orderly way.
+"""
+
+_PROBE_SECONDS = 5.0
+_AGE_SECONDS = 30.0
+
+_HEADERS = {
+    "stream-append": "live",
+    "content-type": "application/x-ndjson",
+    "accept-encoding": "identity",
+}
+
+_REFUSALS: dict[int, Outcome] = {
+    401: "denied",
+    403: "denied",
+    429: "broken",
+    502: "broken",
+    503: "broken",
+    504: "broken",
+}
+
+
+class _Line(NamedTuple):
+    entries: int
+    deadline: float
+    answered: Callable[[list[Result] | None], None]
+
+
+def results_in(value: object, count: int) -> list[Result] | None:
+    """The value, if it has the form of the results of so many entries."""
+    if type(value) is list and len(value) == count and all(type(each) is dict for each in value):
+        return value
+    return None
+
+
+class LiveBatch:
+    """It is open once two empty lines are answered, one after the other. So no append waits in a
+    proxy that buffers, or that stops forwarding a request when its response begins.
+    """
+
+    def __init__(
+        self, access: Access, url: str, limit: float, report: Callable[[Outcome], None]
+    ) -> None:
+        self._access = access
+        self._url = url
+        self._limit = limit
+        self._report = report
+        self._loop = asyncio.get_running_loop()
+        self._connection = DuplexConnection(access, url)
+        self._opened_at = time.time()
+        """By the wall clock, because the monotonic one may stop in a frozen function."""
+        self._takes_lines = False
+        self._last_id = 0
+        self._unanswered: dict[int, _Line] = {}
+        """By id, the oldest first."""
+        self._silence: asyncio.Handle | None = None
+        self.task = spawn(self._run())
+        """Ends with the request. `asyncio.run` cancels it."""
+        self.task.add_done_callback(self._close)
+
+    @property
+    def is_old(self) -> bool:
+        return abs(time.time() - self._opened_at) >= _AGE_SECONDS
+
+    @property
+    def is_open(self) -> bool:
+        return self._takes_lines and not self.is_old
+
+    def send(
+        self, entries: str, count: int, answered: Callable[[list[Result] | None], None]
+    ) -> None:
+        """Sends a line while it `is_open`. `answered` receives `None` if the server will never run
+        it, and results without a status if its fate is unknown.
+        """
+        self._last_id += 1
+        deadline = self._loop.time() + self._limit
+        self._unanswered[self._last_id] = _Line(count, deadline, answered)
+        if not self._silence:
+            self._check_silence_at(deadline)
+        self._connection.write(f'{{"id":{self._last_id},"entries":[{entries}]}}\n'.encode())
+
+    async def _run(self) -> None:
+        outcome = await self._probe()
+        self._report(outcome)
+        if outcome != "confirmed":
+            return
+        self._takes_lines = True
+        retirement = self._loop.call_later(_AGE_SECONDS, self._retire)
+        self.task.add_done_callback(lambda _: retirement.cancel())
+        with suppress(*NETWORK_ERRORS, ValueError, RecursionError):
+            await self._read_lines()
+        if self._takes_lines or self._unanswered:
+            self._takes_lines = False
+            self._report("broken")
+
+    async def _probe(self) -> Outcome:
+        headers = {name.lower(): value for name, value in self._access.headers.items()} | _HEADERS
+        # The limit of httpcore must not come first, because silence is no outage here.
+        seconds = 2 * _PROBE_SECONDS
+        try:
+            async with asyncio.timeout(_PROBE_SECONDS):
+                head = await self._connection.start("POST", self._url, headers, b"\n", seconds)
+                if head.status != 200 or head.headers.get("stream-append") != "live":
+                    return _REFUSALS.get(head.status, "unsupported")
+                first = await self._connection.read(seconds)
+                self._connection.write(b"\n")
+                second = await self._connection.read(seconds)
+        except TimeoutError:
+            return "unsupported"
+        except NETWORK_ERRORS:
+            return "broken"
+        return "confirmed" if first == second == b"\n" else "broken"
+
+    async def _read_lines(self) -> None:
+        """Raises a `ValueError` for a line that is not the server's."""
+        rest = b""
+        while (piece := await self._connection.read(_AGE_SECONDS + self._limit)) is not None:
+            *lines, rest = (rest + piece).split(b"\n")
+            for line in filter(None, lines):
+                self._receive(json.loads(line.decode()))
+
+    def _receive(self, answer: object) -> None:
+        match answer:
+            case {"id": int(id), "results": results}:
+                if line := self._unanswered.get(id):
+                    if not (results := results_in(results, line.entries)):
+                        raise ValueError("the results do not match the entries")
+                    del self._unanswered[id]
+                    line.answered(results)
+            case {"end": _, "running": list(running)}:
+                self._retire()
+                self._report("ended")
+                for id in [id for id in self._unanswered if id not in running]:
+                    self._unanswered.pop(id).answered(None)
+            case _:
+                raise ValueError("the line is no answer")
+
+    def _retire(self) -> None:
+        """Ends the body. The server ends the response after its last answer."""
+        if self._takes_lines:
+            self._takes_lines = False
+            self._connection.write(b"")
+
+    def _check_silence_at(self, deadline: float) -> None:
+        """One timer serves all lines. A loop that was blocked first reads what has arrived."""
+        self._silence = self._loop.call_at(deadline, self._loop.call_soon, self._check_silence)
+
+    def _check_silence(self) -> None:
+        self._silence = None
+        if not (oldest := next(iter(self._unanswered.values()), None)):
+            return
+        if self._loop.time() < oldest.deadline:
+            self._check_silence_at(oldest.deadline)
+            return
+        # Whatever has silenced this connection has probably silenced the idle ones, too.
+        pool(self._access, self._url).clear()
+        self._takes_lines = False
+        self._connection.sockets.close()
+
+    def _close(self, _: object) -> None:
+        self._takes_lines = False
+        self._connection.sockets.close()
+        if self._silence:
+            self._silence.cancel()
+        while self._unanswered:
+            line = self._unanswered.pop(next(iter(self._unanswered)))
+            line.answered([{}] * line.entries)

@@ -1,0 +1,227 @@
+"""Frequent appends travel as the lines of one request."""
+
+import asyncio
+import gc
+import time
+
+import pytest
+
+import streamkeeper
+from gateway import Gateway
+from kit import create_key, until
+from streamkeeper._client import live, live_route
+from streamkeeper.streams import open_writer
+from writer_kit import code_of, run, stored
+
+pytestmark = pytest.mark.usefixtures("eager_live_batches")
+
+
+class Job:
+    """A writer of numbers behind a gateway."""
+
+    def __init__(self, gateway, name, **options):
+        self.gateway = gateway
+        self.url = f"http://{gateway.target}/v1/stream/{name}"
+        self.writer = open_writer(f"{gateway.url}/{name}", **options)
+        self.count = 0
+
+    def store(self):
+        """Stores the next number. Returns whether its last attempt was a line."""
+        self.writer.append(self.count)
+        self.count += 1
+        self.writer.flush()
+        return self.gateway.requests[-1].is_line
+
+    def go_live(self):
+        until(self.store, "line")
+        return self
+
+    @property
+    def is_exact(self):
+        return stored(self.url)[0] == list(range(self.count))
+
+
+@pytest.fixture
+def gateway(server):
+    with Gateway(server.url, live="lines") as gateway:
+        yield gateway
+
+
+def once(fault):
+    faults = [fault]
+    return lambda request: faults.pop() if faults and request.is_line else None
+
+
+def test_short_writers_share_one_live_batch(gateway, name):
+    job = Job(gateway, name).go_live()
+    assert all(job.store() for _ in range(20)) and job.is_exact
+    del job
+    gc.collect()
+    assert Job(gateway, f"{name}later").store()
+    assert len(gateway.live_batches) == 1
+
+
+def test_rare_appends_begin_no_live_batch(gateway, name, monkeypatch):
+    monkeypatch.setattr(live_route, "_OFTEN", 16)
+    job = Job(gateway, name)
+    assert not any(job.store() for _ in range(15))
+    assert gateway.live_batches == []
+
+
+@pytest.mark.parametrize("proxy", ["buffer", "half duplex", 200, 307, 401, 404])
+def test_a_route_without_live_batches_holds_no_append_and_is_asked_once(
+    gateway, name, proxy, monkeypatch, caplog
+):
+    monkeypatch.setattr(live, "_PROBE_SECONDS", 0.5)
+    gateway.live = proxy
+    job = Job(gateway, name)
+    until(lambda: job.store() or live_route._pauses, "pause")
+    assert not any(job.store() for _ in range(5)) and job.is_exact
+    until(lambda: gateway.live_batches and gateway.live_batches[0].is_over, "end of the probe")
+    assert (len(gateway.live_batches), caplog.records) == (1, [])
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "reset",
+        "half line",
+        "half answer",
+        "lost",
+        b"<h1>Gateway</h1>\n",
+        b"\xff\n",
+        b"[" * 100_000 + b"\n",
+        b'{"id":1,"results":[]}\n',
+    ],
+    ids=lambda fault: str(fault[:12]),
+)
+def test_a_line_that_breaks_is_stored_once(gateway, name, fault, monkeypatch, caplog):
+    monkeypatch.setitem(live_route._URL_PAUSES, "broken", 30)
+    gateway.fault = once(fault)
+    job = Job(gateway, name)
+    until(lambda: job.store() or any(each.is_line for each in gateway.requests), "line")
+    assert not any(job.store() for _ in range(5)) and job.is_exact
+    assert (len(gateway.live_batches), caplog.records) == (1, [])
+
+
+def test_a_silent_line_delays_no_other_and_is_repeated(gateway, name):
+    slow, quick = (Job(gateway, f"{name}{n}", request_timeout=2).go_live() for n in range(2))
+    gateway.fault = once("silent")
+    slow.writer.append("silent")
+    until(lambda: b"silent" in gateway.requests[-1].body, "line")
+    assert quick.store()
+    # The answers to other lines do not extend its time.
+    until(lambda: quick.store() is not None and stored(slow.url)[0][-1] == "silent", "repetition")
+    assert quick.is_exact and stored(slow.url)[0].count("silent") == 1
+
+
+def test_an_idle_live_batch_ends_its_body(gateway, name, monkeypatch):
+    monkeypatch.setattr(live, "_AGE_SECONDS", 1)
+    job = Job(gateway, name).go_live()
+    until(lambda: gateway.live_batches[-1].is_over, "end")
+    assert gateway.live_batches[-1].is_complete and not live_route._pauses
+    assert job.go_live().is_exact
+
+
+def test_a_process_that_was_frozen_uses_no_old_live_batch(gateway, name, monkeypatch):
+    job = Job(gateway, name).go_live()
+    now = time.time
+    monkeypatch.setattr(time, "time", lambda: now() + 40)
+    assert not job.store()
+    assert job.go_live().is_exact and len(gateway.live_batches) == 2
+
+
+def test_a_line_that_the_server_does_not_run_becomes_a_request(name):
+    with (
+        streamkeeper.TestServer("--max-body", "1KiB") as server,
+        Gateway(server.url, live="lines") as gateway,
+    ):
+        job = Job(gateway, name).go_live()
+        gateway.requests.clear()
+        job.writer.append("x" * 2000)
+        assert code_of(job.writer.flush) == "too_large"
+    ways = [(each.is_batch, each.is_line) for each in gateway.requests]
+    assert ways == [(True, True), (True, False), (False, False)]
+
+
+def test_a_new_token_has_its_own_live_batch(tmp_path, name):
+    keys = [create_key(tmp_path / "keys", "--grant", "*:*") for _ in range(2)]
+    tokens = [f"Bearer {key}" for key in keys]
+    current = {"authorization": tokens[0]}
+    with (
+        streamkeeper.TestServer("--keys", tmp_path / "keys") as server,
+        Gateway(server.url, live="lines") as gateway,
+    ):
+        job = Job(gateway, name, headers=current.copy).go_live()
+        current["authorization"] = tokens[1]
+        until(lambda: job.store() and len(gateway.live_batches) == 2, "second live batch")
+        job.go_live()
+        assert [each.headers["authorization"] for each in gateway.live_batches] == tokens
+        assert gateway.requests[-1].headers["authorization"] == tokens[1]
+
+
+def test_many_users_have_a_limited_number_of_live_batches(gateway, name, monkeypatch):
+    monkeypatch.setattr(live_route, "_MAX_CONNECTIONS", 2)
+    monkeypatch.setattr(live_route, "_MAX_REMEMBERED", 3)
+    monkeypatch.setattr(live_route, "_connections", {})
+    monkeypatch.setattr(live_route, "_counts", {})
+    jobs = [Job(gateway, f"{name}{n}", headers={"x-user": str(n)}) for n in range(6)]
+    until(lambda: sum(job.store() for job in jobs) == 2, "lines")
+    assert sum(job.store() for job in jobs) == len(gateway.live_batches) == 2
+    assert len(live_route._counts) <= 3
+
+
+def test_a_live_batch_passes_a_forward_proxy(server, gateway, name, monkeypatch):
+    monkeypatch.setenv("http_proxy", gateway.url.removesuffix("/v1/stream"))
+    monkeypatch.setenv("no_proxy", "")
+    job = Job(gateway, name)
+    job.writer = open_writer(f"{server.url}/{name}", trust_env=True)
+    assert job.go_live().is_exact
+    assert gateway.requests[-1].path == f"{server.url}/__ds/batch"
+
+
+def test_the_end_of_an_event_loop_ends_its_live_batch(gateway, name):
+    async def main():
+        async with streamkeeper.Answers(gateway.url).writer(name) as answer:
+            while not gateway.requests[-1].is_line:
+                await answer.send("token")
+                await asyncio.sleep(0.02)
+
+    asyncio.run(asyncio.wait_for(main(), 60))
+    until(lambda: gateway.live_batches[0].is_over, "end", seconds=15)
+    gc.collect()
+
+
+PROGRAM = """
+import os, sys
+from streamkeeper._client import live_route
+from streamkeeper.streams import open_writer
+
+live_route._OFTEN = 1
+writer = open_writer(sys.argv[1])
+
+def go_live():
+    while not any(each.is_open for each in live_route._connections.copy().values()):
+        writer.append(None)
+        writer.flush()
+
+go_live()
+if child := os.fork():
+    os.waitpid(child, 0)
+go_live()
+writer.append("parent" if child else "child")
+writer.flush()
+writer.append("last")
+"""
+
+
+@pytest.mark.parametrize("prefix", ["", "import gevent.monkey; gevent.monkey.patch_all()"])
+def test_a_fork_has_its_own_live_batch_and_none_delays_the_exit(server, gateway, name, prefix):
+    began = time.monotonic()
+    result = run(prefix + PROGRAM, f"{gateway.url}/{name}")
+    assert time.monotonic() - began < live._AGE_SECONDS
+    assert result.returncode == 0, result.stderr
+    messages = list(filter(None, stored(f"{server.url}/{name}")[0]))
+    assert messages == ["child", "last", "parent", "last"]
+    lines = [each for each in gateway.requests if each.is_line and b"null" not in each.body]
+    assert (len(lines), len({each.peer for each in lines})) == (4, 2)
