@@ -210,7 +210,7 @@ class Writer:
             with waiting() as wake:
                 sender.after_flush(wake)
         finally:
-            if wake:
+            if wake is not None:
                 sender.flushes.end(wake)
         sender.check()
         return sender.offset
