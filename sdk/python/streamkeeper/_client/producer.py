@@ -34,9 +34,10 @@ class Queue:
         return self.pushed - self.taken
 
     def push(self, message: bytes) -> None:
-        # CPython runs no signal handler between these lines, because no call ends there.
+        # A flush would wait for ever for a message that is counted but not queued. CPython runs
+        # neither a signal handler nor a profiler between the two, because there is no call.
         self.pushed += len(message) + 1
-        self.messages.append(message)
+        self.messages += (message,)
 
     def take(self, limit: int) -> list[bytes]:
         """Removes as many messages as fit, and at least one if there is any."""
