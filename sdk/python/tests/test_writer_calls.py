@@ -231,6 +231,7 @@ def test_an_exception_at_any_point_of_a_call_leaves_the_writer_exact(url, flushe
     messages, _ = stored(url)
     assert messages == sorted(set(messages))
     assert (writer.count, messages[-1]) == (len(messages), 199)
+    assert threading.main_thread().is_alive()
 
 
 def test_a_flush_that_is_given_up_leaves_nothing_behind(outage, url):

@@ -36,6 +36,9 @@ EXIT_SECONDS = 25.0
 _registered: set[tuple[int, Callable[[], None]]] = set()
 """With the process id, because the child of a fork may lose its handlers."""
 
+_is_ending = False
+"""Whether step 1 has begun."""
+
 
 class _Status:
     """Sets the exit status when it is released. As a codec search function that finds nothing, it
@@ -120,6 +123,10 @@ def fail_exit() -> None:
 
 def is_exit_handler() -> bool:
     """Whether the caller runs in the main thread after its end."""
+    # Before Python 3.13, an exception from a signal handler in `is_alive` marks the thread as
+    # ended. Python would then skip the first two steps of the end.
+    if not _is_ending:
+        return False
     main = threading.main_thread()
     return threading.get_ident() == main.ident and not main.is_alive()
 
@@ -154,8 +161,13 @@ def _when_main_thread_ends(handler: Callable[[], None]) -> bool:
         if os.getpid() == pid:
             handler()
 
+    return _when_any_main_thread_ends(in_this_process)
+
+
+def _when_any_main_thread_ends(handler: Callable[[], None]) -> bool:
+    """The same, also in the child of a fork."""
     try:
-        getattr(threading, "_register_atexit", atexit.register)(in_this_process)
+        getattr(threading, "_register_atexit", atexit.register)(handler)
     except RuntimeError:
         return False
     return True
@@ -219,6 +231,14 @@ def _flush_files() -> None:
 def _forget_failure() -> None:
     _status.has_failed = False
 
+
+def _note_ending() -> None:
+    global _is_ending
+    _is_ending = True
+
+
+if not _when_any_main_thread_ends(_note_ending):
+    _note_ending()
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_forget_failure)
