@@ -176,8 +176,9 @@ def test_a_live_batch_passes_a_forward_proxy(server, gateway, name, monkeypatch)
     monkeypatch.setenv("no_proxy", "")
     job = Job(gateway, name)
     job.writer = open_writer(f"{server.url}/{name}", trust_env=True)
-    assert job.go_live().is_exact
+    job.go_live()
     assert gateway.requests[-1].path == f"{server.url}/__ds/batch"
+    assert job.is_exact
 
 
 def test_the_end_of_an_event_loop_ends_its_live_batch(gateway, name):
