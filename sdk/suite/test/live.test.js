@@ -2,8 +2,10 @@
 // Whatever happens on that way, each answer is whole.
 
 import assert from "node:assert/strict"
+import { delimiter, join } from "node:path"
 import { afterEach, test } from "node:test"
 import {
+  EAGER,
   IS_LONG,
   Program,
   Tap,
@@ -12,13 +14,23 @@ import {
   randomOf,
 } from "../../js/test/kit/index.mjs"
 import { Chat } from "../kit/client.js"
+import { PYTHON_ENV } from "../kit/install.js"
 import { Model } from "../kit/provider.js"
 import { DEPLOYED, startBalancer, startProxy } from "../kit/proxies.js"
 import { isOk, startCluster, startServer } from "../kit/servers.js"
-import { LANGUAGES, startWorker } from "../setups/index.js"
+import { startWorker } from "../setups/index.js"
 import { newKey } from "./site.js"
 
 const ANSWERS = 3
+
+/** Other runtimes than Node.js and Python have no live batch. */
+const LANGUAGES = ["hono", "uvicorn"]
+
+/** On a busy machine, the workers might not append often enough. */
+const EAGER_ENV = {
+  ...EAGER,
+  PYTHONPATH: [PYTHON_ENV.PYTHONPATH, join(import.meta.dirname, "../kit/eager")].join(delimiter),
+}
 
 afterEach(Program.endAll)
 
@@ -33,7 +45,7 @@ async function writeAnswers(startWay, during, env) {
   const ways = await Promise.all(LANGUAGES.map(startWay))
   const options = { startTimeout: 60 }
   const workers = await Promise.all(
-    LANGUAGES.map((name, at) => startWorker(name, ways[at], options, env)),
+    LANGUAGES.map((name, at) => startWorker(name, ways[at], options, { ...EAGER_ENV, ...env })),
   )
   for (const worker of workers) worker.log = ""
   let isEnding = false
@@ -115,8 +127,7 @@ test("the nodes of a cluster restart one by one", async () => {
         await patiently("the node is ready", () => isOk(`${node.url}/readyz`))
       }
       assert.ok(first.every(({ isClosed }) => isClosed))
-      // A probe that meets a stopped node is repeated only after half a minute.
-      if (IS_LONG) await untilLines(taps)
+      await untilLines(taps)
     },
   )
 })

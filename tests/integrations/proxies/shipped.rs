@@ -180,7 +180,8 @@ async fn each_line_of_a_live_batch_is_answered_at_once(proxy: SocketAddr) {
     let name = &stream.path[MOUNT.len() + 1..];
     // Together they exceed the limit that nginx has for a body by default.
     let entry = json!({ "stream": name, "contentType": "text/plain", "text": "x".repeat(250_000) });
-    let mut batch = LiveBatch::open(proxy).await;
+    let request = LiveBatch::request().header("Connection", "close");
+    let mut batch = LiveBatch::open_with(proxy, &request).await;
     for id in 0..5 {
         batch.send(id, std::slice::from_ref(&entry)).await;
         assert_eq!(batch.statuses(id).await, [204]);

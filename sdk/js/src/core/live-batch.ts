@@ -13,6 +13,8 @@ const HEADERS = {
   "stream-append": "live",
   "content-type": "application/x-ndjson",
   "accept-encoding": "identity",
+  // Otherwise a proxy in Go, such as Traefik, holds the response back until the body has ended.
+  connection: "close",
 }
 
 /**
