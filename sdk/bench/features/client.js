@@ -21,8 +21,6 @@ const STREAMS_PER_READ = 100
 const PIPELINE = 1000
 const CONCURRENCY = 16
 const TURNS = 20
-/** The messages of `awaited` before its clocks start. */
-const WARM_UP = 2000
 /** The rows with `single`: the messages of each inbox, and the slots of a worker. */
 const INBOX = { messages: 5, slots: 50 }
 /** The fleet of `delay`, and the pause between appends. Writers would gather appends 20 ms apart. */
@@ -132,9 +130,9 @@ async function runFleet(store, { workers, concurrency, steps, stepMs }) {
   assert.equal(left, 0)
 }
 
-/** Times messages that are stored one after the other. */
+/** Times messages that are stored one after the other, after as many for a warm-up. */
 async function oneByOne(/** @type {(n: number) => Promise<unknown>} */ store) {
-  for (let n = 0; n < WARM_UP; n++) await store(n)
+  for (let n = 0; n < N; n++) await store(n)
   await timed(async () => {
     for (let n = 0; n < N; n++) await store(n)
   })
@@ -247,7 +245,7 @@ const functions = {
       await writer.append(message(n))
       await writer.flush()
     })
-    await assertStored(NEW, WARM_UP + N)
+    await assertStored(NEW, 2 * N)
   },
 
   async jobs() {
@@ -385,7 +383,7 @@ const functions = {
   async redis_awaited() {
     const redis = await connectRedis()
     await oneByOne((n) => redis.xadd(NEW, "*", "m", JSON.stringify(message(n))))
-    assert.equal(await redis.xlen(NEW), WARM_UP + N)
+    assert.equal(await redis.xlen(NEW), 2 * N)
   },
 
   async redis_jobs() {

@@ -33,7 +33,6 @@ STREAMS_PER_READ = 100
 PIPELINE = 1000
 CONCURRENCY = 16
 TURNS = 20
-WARM_UP = 500
 REDIS_CONNECTIONS = 64
 INBOX_MESSAGES = 5
 INBOX_SLOTS = 50
@@ -139,7 +138,7 @@ def write() -> None:
 
 
 def one_by_one(store: Callable[[int], object]) -> None:
-    for n in range(WARM_UP):
+    for n in range(N):
         store(n)
     with timed():
         for n in range(N):
@@ -147,7 +146,7 @@ def one_by_one(store: Callable[[int], object]) -> None:
 
 
 async def one_by_one_async(store: Callable[[int], Awaitable[object]]) -> None:
-    for n in range(WARM_UP):
+    for n in range(N):
         await store(n)
     with timed():
         for n in range(N):
@@ -161,7 +160,7 @@ def awaited() -> None:
 
     with streams.open_writer(f"{URL}/{NEW}") as writer:
         one_by_one(store)
-    assert stored(NEW) == WARM_UP + N
+    assert stored(NEW) == 2 * N
 
 
 async def awaited_async() -> None:
@@ -171,7 +170,7 @@ async def awaited_async() -> None:
 
     async with streams.open_writer(f"{URL}/{NEW}") as writer:
         await one_by_one_async(store)
-    assert stored(NEW) == WARM_UP + N
+    assert stored(NEW) == 2 * N
 
 
 async def run_jobs(write: Callable[[int, int], Awaitable[object]]) -> None:
@@ -290,13 +289,13 @@ def redis_write() -> None:
 def redis_awaited() -> None:
     client = redis.Redis(**REDIS)
     one_by_one(lambda n: client.xadd(NEW, {"m": json.dumps(message(n))}))
-    assert client.xlen(NEW) == WARM_UP + N
+    assert client.xlen(NEW) == 2 * N
 
 
 async def redis_awaited_async() -> None:
     async with redis.asyncio.Redis(**REDIS) as client:
         await one_by_one_async(lambda n: client.xadd(NEW, {"m": json.dumps(message(n))}))
-        assert await client.xlen(NEW) == WARM_UP + N
+        assert await client.xlen(NEW) == 2 * N
 
 
 async def redis_jobs() -> None:
