@@ -33,6 +33,8 @@ _HEADERS = {
     "stream-append": "live",
     "content-type": "application/x-ndjson",
     "accept-encoding": "identity",
+    # Otherwise Go's HTTP server, as in Traefik, holds the response until the request has ended.
+    "connection": "close",
 }
 
 _REFUSALS: dict[int, Outcome] = {
