@@ -130,6 +130,14 @@ async function runFleet(store, { workers, concurrency, steps, stepMs }) {
   assert.equal(left, 0)
 }
 
+/** Times messages that are stored one after the other, after as many for a warm-up. */
+async function oneByOne(/** @type {(n: number) => Promise<unknown>} */ store) {
+  for (let n = 0; n < N; n++) await store(n)
+  await timed(async () => {
+    for (let n = 0; n < N; n++) await store(n)
+  })
+}
+
 /** Runs the jobs, whose starts are spread over one pause. */
 const runJobs = (/** @type {(job: number, n: number) => Promise<unknown>} */ write) =>
   Promise.all(
@@ -229,6 +237,15 @@ const functions = {
       await writer.close()
     })
     await assertStored(NEW)
+  },
+
+  async awaited() {
+    const writer = await load("streamkeeper/streams").openWriter(`${STREAM_URL}/${NEW}`)
+    await oneByOne(async (n) => {
+      await writer.append(message(n))
+      await writer.flush()
+    })
+    await assertStored(NEW, 2 * N)
   },
 
   async jobs() {
@@ -361,6 +378,12 @@ const functions = {
     })
     assert.equal(await redis.xlen(NEW), N)
     await redis.del(NEW)
+  },
+
+  async redis_awaited() {
+    const redis = await connectRedis()
+    await oneByOne((n) => redis.xadd(NEW, "*", "m", JSON.stringify(message(n))))
+    assert.equal(await redis.xlen(NEW), 2 * N)
   },
 
   async redis_jobs() {
