@@ -105,7 +105,8 @@ impl Consumer {
     }
 
     /// Waits until the consumer has fixed and stored its start, so that it handles every message
-    /// that is appended from then on. Returns `false` if the consumer ends first. Cancellation safe.
+    /// that is appended from then on. Returns `false` if the consumer ends first. Cancellation
+    /// safe.
     ///
     /// `start` returns before the first read. So a consumer [`from`](ConsumerBuilder::from) `now`
     /// may miss a message that you append before this moment.

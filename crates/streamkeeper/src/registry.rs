@@ -25,8 +25,8 @@
 //!
 //! # A crash
 //!
-//! 1. The actor panics or is killed. Its drop calls `SlotGuard::actor_ended`, which moves the unread
-//!    requests from the mailbox to the slot's queue. A task answers the commits in flight.
+//! 1. The actor panics or is killed. Its drop calls `SlotGuard::actor_ended`, which moves the
+//!    unread requests from the mailbox to the slot's queue. A task answers the commits in flight.
 //! 2. New requests and readers join that queue (`slots/visits.rs`).
 //! 3. The supervisor asks the restart policy, and `observer.rs` applies the verdict.
 //! 4. `child.rs` loads the stream and starts the next actor. `Slots::actor_started` moves the queue

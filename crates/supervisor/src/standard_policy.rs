@@ -24,9 +24,9 @@ pub enum OnExhausted {
 
 /// The built-in policy: a restart type, an intensity and a backoff.
 ///
-/// The delay grows with each [consecutive](Incident::consecutive_restarts) restart, by default up to 30 s.
-/// So a child with a high limit can outlast an outage of something that it needs. If its callers
-/// wait for each restart, use [`FittedDelays`] instead.
+/// The delay grows with each [consecutive](Incident::consecutive_restarts) restart, by default up
+/// to 30 s. So a child with a high limit can outlast an outage of something that it needs. If its
+/// callers wait for each restart, use [`FittedDelays`] instead.
 ///
 /// If the delays of a backoff that you have set do not fit into the period, the limit cannot stop a
 /// child that keeps crashing, and [`warning`](RestartPolicy::warning) says so.

@@ -154,7 +154,8 @@ impl<O> ConsumerBuilder<O> {
     ///
     /// By default, the consumer fails with [`ReadError::NotFound`](crate::ReadError::NotFound). It
     /// also fails if it has read the stream before, because then the stream was deleted. The
-    /// handler can then [continue](BatchHandler::handle_lost_offset) with the next stream of that name.
+    /// handler can then [continue](BatchHandler::handle_lost_offset) with the next stream of that
+    /// name.
     ///
     /// Messages that are trimmed before the consumer first reads the new stream are not reported.
     pub fn wait_for_stream(mut self) -> Self {

@@ -2,7 +2,8 @@
 //!
 //! JetStream finds a message by its sequence number at once, but searches the next message of a
 //! subject block by block. So the owner of a shard knows where each group is. A long list of places
-//! is *folded*: a stretch of them is stored as an *index page*, and replaced by the place of that page.
+//! is *folded*: a stretch of them is stored as an *index page*, and replaced by the place of that
+//! page.
 
 use std::ops::RangeInclusive;
 

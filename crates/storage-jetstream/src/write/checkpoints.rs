@@ -235,9 +235,9 @@ impl Checkpoints {
 
     /// Records a stored index page, which replaces a stretch of places.
     ///
-    /// If the sweeper has changed the stretch meanwhile, nothing refers to the page. This checkpoint
-    /// must then list it as garbage, because a new owner does not look for unused pages that
-    /// precede a checkpoint.
+    /// If the sweeper has changed the stretch meanwhile, nothing refers to the page. This
+    /// checkpoint must then list it as garbage, because a new owner does not look for unused pages
+    /// that precede a checkpoint.
     pub(crate) fn page_written(
         &mut self,
         incarnation: &Incarnation,

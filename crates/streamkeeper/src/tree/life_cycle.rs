@@ -1,8 +1,8 @@
 //! The life cycle of a system: the activations of its tree, and its end.
 //!
-//! An *activation* lasts from the start of the tree until its storage is released. One task outside of the
-//! tree performs all activations, so each end takes the same steps, on the system's runtime, even if its
-//! caller is dropped. The system's [`Owner`] starts activations and stops them.
+//! An *activation* lasts from the start of the tree until its storage is released. One task outside
+//! of the tree performs all activations, so each end takes the same steps, on the system's runtime,
+//! even if its caller is dropped. The system's [`Owner`] starts activations and stops them.
 //!
 //! ```text
 //!           start                 stop, shutdown or failure
@@ -12,8 +12,8 @@
 //!   +----------------------------------------------------------------------+
 //! ```
 //!
-//! Handles refer to the system, not to an activation, so they remain valid across restarts. If the runtime
-//! ends first, it drops the task, which ends the system without waiting.
+//! Handles refer to the system, not to an activation, so they remain valid across restarts. If the
+//! runtime ends first, it drops the task, which ends the system without waiting.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
@@ -275,7 +275,8 @@ impl Runner {
         }
     }
 
-    /// Frees the tasks of a tree that has ended, and the storage unless the next activation needs it.
+    /// Frees the tasks of a tree that has ended, and the storage unless the next activation needs
+    /// it.
     async fn release(&self, ending: Ending, report: &mut ShutdownReport) {
         let System { runtime, registry, .. } = &*self.system;
         self.system.begin_end(self.owner.error_after_failure());

@@ -1,5 +1,5 @@
-//! The owner of a system, which starts its activations and stops them: its handles, a parent actor, or a
-//! supervisor of the application.
+//! The owner of a system, which starts its activations and stops them: its handles, a parent actor,
+//! or a supervisor of the application.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,8 +75,9 @@ impl Starter {
         (Self(sender), requests)
     }
 
-    /// Starts an activation once the previous one has ended. Fails with [`ChildStartError::Ignored`] if the
-    /// system has ended for good. If the future is dropped, the activation stops again.
+    /// Starts an activation once the previous one has ended. Fails with
+    /// [`ChildStartError::Ignored`] if the system has ended for good. If the future is dropped, the
+    /// activation stops again.
     pub(crate) async fn start(self) -> Result<Activation, StartError> {
         let (started, result) = oneshot::channel();
         let (stop, stop_requested) = oneshot::channel();

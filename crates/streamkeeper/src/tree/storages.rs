@@ -1,4 +1,5 @@
-//! The storages of a system across its activations: those that stay open, and a log that each activation opens.
+//! The storages of a system across its activations: those that stay open, and a log that each
+//! activation opens.
 
 use std::sync::{Arc, Weak};
 

@@ -40,10 +40,10 @@ impl Worker {
     /// Returns the worker as a child for your supervisor. It works like
     /// [`run_concurrently`](Self::run_concurrently), and clones `handle` for each batch.
     ///
-    /// An error or a panic of `handle` fails only its stream. If the subscription is missing, or the
-    /// server refuses the worker, the child reports [`WorkerEvent::Interrupted`], and tries again at
-    /// least every 10 s. So you can create the subscription after the start. The child ends
-    /// normally when its embedded system has ended.
+    /// An error or a panic of `handle` fails only its stream. If the subscription is missing, or
+    /// the server refuses the worker, the child reports [`WorkerEvent::Interrupted`], and tries
+    /// again at least every 10 s. So you can create the subscription after the start. The child
+    /// ends normally when its embedded system has ended.
     ///
     /// At a shutdown, the child has its [`grace`](Self::grace) and 5 s more to stop.
     ///

@@ -1,7 +1,7 @@
 //! Writes a compacted segment and makes reads use it, for compaction, merging and erasing.
 //!
-//! The messages of a stream are its stretches in the replaced segments, followed by its chunks from the
-//! journal. Compaction replaces no segments, and a merge has no chunks.
+//! The messages of a stream are its stretches in the replaced segments, followed by its chunks from
+//! the journal. Compaction replaces no segments, and a merge has no chunks.
 
 use std::io;
 use std::ops::Range;
@@ -70,7 +70,8 @@ impl Engine {
                 }
                 continue;
             };
-            // The stretches come first: those that are dropped in between end before the kept position.
+            // The stretches come first: those that are dropped in between end before the kept
+            // position.
             let stretches = stretches_in(replaced, &stream);
             let StateToCompact { encoded, kept, unread, producers } =
                 self.state_to_compact(&stream)?;

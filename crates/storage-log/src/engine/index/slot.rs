@@ -18,8 +18,8 @@ const REPLAYED_STEPS: u64 = 16;
 
 /// The in-memory data of a stream that is active.
 ///
-/// Change its state, its stretches and its entries only through the [`Ledger`](super::ledger::Ledger),
-/// which counts the garbage.
+/// Change its state, its stretches and its entries only through the
+/// [`Ledger`](super::ledger::Ledger), which counts the garbage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Slot {
     state: State,

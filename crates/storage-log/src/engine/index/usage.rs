@@ -71,7 +71,8 @@ impl Usage {
     }
 }
 
-/// The bytes of a stretch that lie neither before the position `kept` nor in sorted `unread` ranges.
+/// The bytes of a stretch that lie neither before the position `kept` nor in sorted `unread`
+/// ranges.
 pub(crate) fn needed_bytes(stretch: &Stretch, kept: u64, unread: &[Range<u64>]) -> u64 {
     let rest = kept.max(stretch.first)..stretch.end;
     let bytes =

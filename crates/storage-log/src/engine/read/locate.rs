@@ -13,8 +13,8 @@ use crate::env::NoWait;
 use crate::files::compacted::{CompactedReader, Source, Stretch};
 use crate::files::journal::Segment;
 
-/// Maximum number of stretches and records for a page. Records may be as small as a byte, and each one
-/// costs time and memory in addition to its bytes.
+/// Maximum number of stretches and records for a page. Records may be as small as a byte, and each
+/// one costs time and memory in addition to its bytes.
 const MAX_LOCATIONS: usize = 4096;
 
 /// If a range ends within this many records of a group, the rest of the group is not read. The

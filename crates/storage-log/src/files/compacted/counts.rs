@@ -17,8 +17,8 @@ const MAX_BYTES: u64 = 8 << 20;
 /// Typical size of an entry in bytes.
 const STRETCH_BYTES: u64 = 8 << 10;
 
-/// The boundaries between the blocks of a stretch, including both ends. Their numbers count from the
-/// beginning of the stretch.
+/// The boundaries between the blocks of a stretch, including both ends. Their numbers count from
+/// the beginning of the stretch.
 type Boundaries = Arc<[Numbered]>;
 
 /// The boundaries of the stretches that were used last.

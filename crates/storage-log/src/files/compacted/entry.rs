@@ -134,8 +134,8 @@ fn encode_gaps(stretches: &[Stretch]) -> Vec<u8> {
     bytes
 }
 
-/// Moves the gaps before a state, if there are any, to their places among the stretches. Returns the
-/// state.
+/// Moves the gaps before a state, if there are any, to their places among the stretches. Returns
+/// the state.
 fn take_gaps<'a>(state: &'a [u8], stretches: &mut Vec<Stretch>) -> Result<&'a [u8], Malformed> {
     let Some((&GAPS, rest)) = state.split_first() else { return Ok(state) };
     let mut r = Reader(rest);

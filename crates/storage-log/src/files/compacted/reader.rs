@@ -142,8 +142,8 @@ impl CompactedReader {
         if block::is_sparse(&body) { Err(StorageError::NotFound) } else { self.block(&body) }
     }
 
-    /// Reads the index of a stretch: the place of each block, and the encoded numbers of messages in
-    /// them. Older versions write no numbers.
+    /// Reads the index of a stretch: the place of each block, and the encoded numbers of messages
+    /// in them. Older versions write no numbers.
     pub(super) fn index(&self, stretch: &Stretch) -> Result<Index, StorageError> {
         let mut header = [0; frame::HEADER_BYTES];
         journal::read_full(&*self.file, &mut header, stretch.index).map_err(unavailable)?;
