@@ -7,6 +7,7 @@ use http::Request;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use streamkeeper::Streamkeeper;
+use streamkeeper::protocol::subscription::BacklogPage;
 use tower::ServiceExt;
 
 use crate::{Access, Action, Authorizer, Denied, HttpConfig, Resource, StreamService};
@@ -73,10 +74,10 @@ async fn only_those_who_may_read_a_stream_see_its_error() {
 #[tokio::test]
 async fn a_stream_that_is_denied_below_an_allowed_prefix_is_neither_listed_nor_skipped() {
     let app = failing().await;
-    let (_, mut page) = send(&app, "GET ID/backlog?stream=in/secret", None, Value::Null).await;
-    let secret = page["streams"][0].take();
+    let (_, page) = send(&app, "GET ID/backlog?stream=in/secret", None, Value::Null).await;
+    let secret = serde_json::from_value::<BacklogPage>(page).unwrap().streams.remove(0);
     let skip =
-        json!({"stream": "in/secret", "from": secret["acked_offset"], "to": secret["tail_offset"]});
+        json!({"stream": secret.path, "from": secret.acked_offset, "to": secret.tail_offset});
     for (line, body) in [
         ("GET ID/backlog", Value::Null),
         ("GET ID/backlog?stream=in/secret", Value::Null),
