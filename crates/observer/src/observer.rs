@@ -211,6 +211,7 @@ impl ObserverState {
                     @let href = if tab.is_empty() { home.to_owned() } else { format!("{root}{tab}") };
                     a href=(href) aria-current=[(*tab == current).then_some("page")] { (name) }
                 }
+                (sign_in::sign_out_button(&*self.gate, request, path))
             }
             label.refresh {
                 "Refresh "
@@ -222,7 +223,6 @@ impl ObserverState {
                     option value="0" { "paused" }
                 }
             }
-            (sign_in::sign_out_button(&*self.gate, request, path))
         };
         let content = html! {
             p.notice.bad id="outdated" role="alert" {}

@@ -128,6 +128,8 @@ fn back(form: &Form) -> String {
         ("check", _) => "retention".to_owned(),
         ("kill-node", _) => tree::link(&form.name),
         ("retry" | "skip", _) => format!("subscriptions/{}", format::segment(&form.subscription)),
+        // The form of the log names no act.
+        ("", _) => "log".to_owned(),
         ("release", _) => "tree".to_owned(),
         ("lift", _) => "events".to_owned(),
         ("kill" | "compact", Ok(name)) => format!("streams/{}", format::path(&name)),
