@@ -68,7 +68,7 @@ const ROWS: &[Row] = &[
     row("POST", "/__ds/subscriptions/T/seek", "subscribe,read:T/ append:T/wake", 204).with(
         "",
         &[],
-        r#"{"stream":"T/b","from":"0000000000000000_0000000000000000",
+        r#"{"stream":"T/late","from":"0000000000000000_0000000000000000",
             "to":"0000000000000000_0000000000000000"}"#,
     ),
 ];
@@ -134,6 +134,8 @@ async fn prepared<'a>(server: &'a Running, root: &Secret, row: &'a Row) -> Case<
     let path = case.named("/v1/stream/__ds/subscriptions/T");
     let put = server.request("PUT", &path).bearer_auth(root.reveal());
     assert_eq!(send(put.body(case.named(PULL))).await.status(), 201);
+    // Its cursor is at its start.
+    server.create(root, &case.named("T/late")).await;
     let path = case.named("/v1/stream/__ds/subscriptions/T/streams");
     let link = server.request("POST", &path).bearer_auth(root.reveal());
     let linked = send(link.body(case.named(r#"{"streams":["T/b"]}"#))).await;
