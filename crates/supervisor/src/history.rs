@@ -80,7 +80,7 @@ impl History {
             fits_delays: self.fits_delays,
             child,
             exit,
-            past: if counts { Past::Recorded { restarts: recent, now } } else { Past::NONE },
+            past: if counts { Past::Actual { restarts: recent, now } } else { Past::NONE },
             restarts: self.restarts,
             uptime,
             chance: rng.random(),

@@ -32,7 +32,7 @@ pub struct Incident<'a> {
 /// The restarts that count for an incident.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Past<'a> {
-    Recorded { restarts: &'a RecentRestarts, now: Duration },
+    Actual { restarts: &'a RecentRestarts, now: Duration },
     Regular { count: u32, interval: Duration },
 }
 
@@ -77,7 +77,7 @@ impl<'a> Incident<'a> {
     /// the attempt number for a backoff. It is exact up to 1,000, and may be too high beyond that.
     pub fn consecutive_restarts(&self, period: Duration) -> u32 {
         match self.past {
-            Past::Recorded { restarts, .. } => restarts.consecutive(period),
+            Past::Actual { restarts, .. } => restarts.consecutive(period),
             Past::Regular { count, interval } if interval < period => count,
             Past::Regular { .. } => 0,
         }
@@ -87,7 +87,7 @@ impl<'a> Incident<'a> {
     #[doc(hidden)]
     pub fn longest_period(&self) -> Option<Duration> {
         match self.past {
-            Past::Recorded { restarts, .. } => restarts.longest_period(),
+            Past::Actual { restarts, .. } => restarts.longest_period(),
             Past::Regular { .. } => None,
         }
     }
@@ -95,7 +95,7 @@ impl<'a> Incident<'a> {
     /// The restarts within the period of a limit. The count can reach that limit, however high.
     pub(crate) fn restarts_against(&self, limit: Intensity) -> u32 {
         match self.past {
-            Past::Recorded { restarts, now } => restarts.within(limit, now),
+            Past::Actual { restarts, now } => restarts.within(limit, now),
             Past::Regular { count, interval } => {
                 let fitting = limit.period.as_nanos().checked_div(interval.as_nanos());
                 fitting.and_then(|fitting| fitting.try_into().ok()).unwrap_or(count).min(count)

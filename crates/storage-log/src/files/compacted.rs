@@ -5,9 +5,8 @@
 //! header   magic and format (8), first journal segment covered (8), last (8), generation (8)
 //! salt     twice: salt (8), CRC-32C of the header and the salt (4), zeros (4)
 //! blocks   stream after stream; frames with messages (see `block`)
-//! indexes  for each stretch of several blocks: frame of (varint: count, (position, offset, size)
-//! each,
-//!          number of messages in each)
+//! indexes  for each stretch of several blocks: frame of (varint: count,
+//!          (position, offset, size) each, number of messages in each)
 //! copies   behind each stream:
 //!          salted frame of (tag, varint: ordinal, the stream's entry of the footer)
 //! footer   frame of the streams: id, state or tombstone, stretches
