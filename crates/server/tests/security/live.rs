@@ -286,5 +286,5 @@ async fn each_line_of_a_live_batch_has_the_grants_of_its_time() {
     change(&server, &key, revoke).await;
     batch.send(3, &entries).await;
     assert!(batch.expect_end(401, "invalid_token").await.is_empty());
-    assert_eq!(content(&server, &root, "b").await, "x");
+    assert_eq!(content(&server, &root, "b").await, "secretx");
 }

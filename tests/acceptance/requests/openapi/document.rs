@@ -110,8 +110,10 @@ impl Document {
         let kind = response.header("content-type").unwrap_or_default();
         if !response.body.is_empty() && content["*/*"].is_null() {
             match (content.get(kind), serde_json::from_slice(&response.body)) {
+                // A single line is also JSON, but the document describes lines as text.
+                (Some(_), _) if kind.ends_with("ndjson") => {}
                 (Some(media), Ok(body)) => validate(root, &media["schema"], &body, &mut wrong),
-                (Some(_), Err(_)) if !kind.ends_with("json") || kind.ends_with("ndjson") => {}
+                (Some(_), Err(_)) if !kind.ends_with("json") => {}
                 _ => wrong.push(format!("lacks this body of {kind}")),
             }
         }
