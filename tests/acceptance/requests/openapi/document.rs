@@ -83,7 +83,9 @@ impl Document {
                 wrong.push(format!("lacks the {name}"));
             }
         }
-        if let Some(schema) = operation.pointer("/requestBody/content/application~1json/schema") {
+        let has_lines = sent.headers.iter().any(|(_, value)| value.ends_with("ndjson"));
+        let schema = operation.pointer("/requestBody/content/application~1json/schema");
+        if let Some(schema) = schema.filter(|_| !has_lines) {
             validate(root, schema, &serde_json::from_str(sent.body).unwrap(), &mut wrong);
         }
 
