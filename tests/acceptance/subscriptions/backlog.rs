@@ -6,9 +6,7 @@ use serde_json::{Value, json};
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
-use streamkeeper_testkit::{
-    DEADLINE, Holder, Receiver, Request, Response, Server, Subscription, until,
-};
+use streamkeeper_testkit::{DEADLINE, Holder, Receiver, Request, Response, Subscription, until};
 
 /// A lease and a pause that never end in a test.
 const LONG: u64 = 600_000;
