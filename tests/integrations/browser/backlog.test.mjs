@@ -114,6 +114,16 @@ test("an operator retries a stream, and then skips its message", async () => {
   assert.match(server.log, /audit.*act="?skip"? .* from=\S+ to=\S+/)
 })
 
+test("a large message is cut before a skip, and the page says how much it omits", async () => {
+  const large = new Subscription(server, "large")
+  await large.create()
+  await large.add("a", ["x".repeat(120 * 1024)])
+  const page = await open(large.page)
+  await page.getByRole("link", { name: "Skip…" }).click()
+  assert.match((await page.locator("pre.quoted").textContent()).slice(-30), /x … 100\.0 KiB more$/)
+  await everyLook(page, "observer-skip-large")
+})
+
 test("pending streams are shown page by page", async () => {
   const many = new Subscription(server, "many")
   await many.create()

@@ -100,7 +100,7 @@ fn delivery(subscription: &Description) -> Html {
         @match &subscription.config.delivery {
             Delivery::Webhook { url } => { "webhook " (url) },
             Delivery::PullWake { wake_stream: Some(stream) } => { "events in " (stream) },
-            Delivery::PullWake { wake_stream: None } => "workers ask",
+            Delivery::PullWake { wake_stream: None } => "answering their requests",
         }
     }
 }

@@ -15,7 +15,8 @@ const SHOWN_BYTES: usize = 20 << 10;
 /// The message at an offset, as an operator sees it before skipping it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NextMessage {
-    /// Its first 20 KiB, with escapes if they are no text. `None` if it is no longer stored.
+    /// Its first 20 KiB, with escapes if they are no text, and then the size of the rest. `None` if
+    /// it is no longer stored.
     pub text: Option<String>,
     /// The offset after it, or after all messages that retention has removed with it.
     pub end: Offset,
@@ -44,11 +45,16 @@ impl NextMessage {
 }
 
 fn text_of(data: &[u8]) -> String {
-    let text = match std::str::from_utf8(data) {
-        Ok(text) => text[..text.floor_char_boundary(SHOWN_BYTES)].to_owned(),
-        Err(_) => data[..data.len().min(SHOWN_BYTES)].escape_ascii().to_string(),
+    let text = std::str::from_utf8(data).ok();
+    let end = text.map_or(data.len().min(SHOWN_BYTES), |it| it.floor_char_boundary(SHOWN_BYTES));
+    let shown = match text {
+        Some(text) => text[..end].to_owned(),
+        None => data[..end].escape_ascii().to_string(),
     };
-    if data.len() > SHOWN_BYTES { text + " …" } else { text }
+    match data.len() - end {
+        0 => shown,
+        omitted => format!("{shown} … {} more", format::bytes(omitted as u64)),
+    }
 }
 
 /// Returns the link to this page from that of the subscription.
@@ -142,6 +148,7 @@ mod tests {
     fn a_message_is_cut_between_characters_and_other_bytes_are_escaped() {
         assert_eq!(text_of(b"a\xff"), "a\\xff");
         let long = format!("x{}", "é".repeat(SHOWN_BYTES));
-        assert_eq!(text_of(long.as_bytes()), format!("{} …", &long[..SHOWN_BYTES - 1]));
+        let shown = &long[..SHOWN_BYTES - 1];
+        assert_eq!(text_of(long.as_bytes()), format!("{shown} … 20.0 KiB more"));
     }
 }
