@@ -3,6 +3,8 @@
 // Each message has a temporary producer of its own. If its outcome is unknown, the same content is sent with the same
 // producer again, so the server stores it once.
 
+import { restoreDraft } from "./draft.js"
+
 const by = (id) => document.getElementById(id)
 const { url, type, query, incarnation } = by("stream").dataset
 
@@ -68,6 +70,8 @@ function say(text, kind = "") {
   answer.textContent = text
   answer.dataset.kind = kind
 }
+
+if (restoreDraft()) say("You typed this text for an earlier stream with this name. It is not appended to this one.")
 
 let isSending = false
 form?.addEventListener("submit", async (event) => {

@@ -5,6 +5,7 @@ import "./append.js"
 import { Answer, partsOf } from "./answer.js"
 import { styled } from "./colours.js"
 import { Conversation } from "./conversation.js"
+import { keepDraft } from "./draft.js"
 import { Events } from "./events.js"
 import { measure } from "./facts.js"
 import { hex, hexColumns } from "./hex.js"
@@ -462,6 +463,7 @@ function showRefusal({ code, message }) {
   const isDeleted = code === "deleted" || code === "not_found"
   const cause = code === "unauthorized" ? "Your key or link is no longer valid. Reload to sign in" : message
   update({ end: isDeleted ? "Deleted" : cause })
+  if (isDeleted || code === "replaced") keepDraft()
   by("append")?.remove()
   if (isDeleted) reloadWhenCreated(target).catch(showRefusal)
   // A newer answer, for example, has the name now.

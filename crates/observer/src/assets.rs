@@ -19,9 +19,9 @@ const FILES: &[(&str, &str, &str)] = files! {
     "image/svg+xml": "icon.svg";
     "text/css; charset=utf-8": "style.css";
     "text/javascript; charset=utf-8": "answer.js" "append.js" "chart.js" "colours.js"
-        "conversation.js" "events.js" "facts.js" "hex.js" "home.js" "json.js" "line.js"
+        "conversation.js" "draft.js" "events.js" "facts.js" "hex.js" "home.js" "json.js" "line.js"
         "missing.js" "observer.js" "offsets.js" "replace.js" "screen.js" "share.js" "sign-in.js"
-        "stream.js" "streams.js" "terminal.js" "text.js" "visible.js" "waiting.js";
+        "sign-out.js" "stream.js" "streams.js" "terminal.js" "text.js" "visible.js" "waiting.js";
 };
 
 /// `GET /assets/{file}`.

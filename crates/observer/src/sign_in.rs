@@ -84,7 +84,9 @@ impl SignInForm<'_> {
 pub(crate) fn sign_out_button(gate: &dyn Gate, request: &Parts, path: &str) -> Html {
     html! {
         @if gate.sign_in_cookie().is_some_and(|cookie| has_cookie(&request.headers, cookie)) {
-            form.sign-out action={ (layout::root_of(path)) "sign-out" } method="post" {
+            @let root = layout::root_of(path);
+            form.sign-out action={ (root) "sign-out" } method="post" {
+                script src={ (root) "assets/sign-out.js" } type="module" {}
                 input type="hidden" name="page" value=(way_back(request, path));
                 button title="Your sign-in can read, but not change anything" { "Sign out" }
             }

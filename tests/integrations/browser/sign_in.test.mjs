@@ -55,6 +55,20 @@ test("each refused credential leads back to the form, and a visitor can sign out
   assert.deepEqual(page.wrong, [])
 })
 
+test("a sign-out also ends the browser's other tabs", async () => {
+  for (const [url, credential, content] of [
+    [log.page, owner, "for members"],
+    [server.admin, operator, "Healthy"],
+  ]) {
+    const page = await open(url, REFUSED)
+    await signIn(page, credential)
+    const other = await open(`${url}#main`, { context: page.context(), ...REFUSED })
+    await other.getByText(content).waitFor()
+    await page.getByRole("button", { name: "Sign out" }).click()
+    await other.getByLabel("API key or token").waitFor()
+  }
+})
+
 test("a server that conceals streams offers the form too", async () => {
   const concealing = await Program.server("--storage", "memory", "--keys", keys, "--conceal").start()
   const page = await open((await created(concealing, "team/log")).page, REFUSED)

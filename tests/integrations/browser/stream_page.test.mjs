@@ -95,6 +95,30 @@ test("the form neither creates a stream nor appends to its successor, and goes w
   assert.equal(await field(page).count(), 0)
 })
 
+test("typed text remains if its stream is created again, whether or not the page sees the deletion", async () => {
+  const stream = await created("again")
+  const page = await open(stream.page, BROKEN)
+  const shows = (text) => until(page, "the stream", () => page.locator(".line").allTextContents().then(String), text)
+  for (const [isHidden, first] of [[false, "1"], [true, "2"]]) {
+    await isLive(page)
+    await field(page).fill(`"draft ${first}"`)
+    await setHidden(page, isHidden)
+    await fetch(stream.url, { method: "DELETE" })
+    if (!isHidden) await page.getByText("Deleted", { exact: true }).waitFor()
+    await stream.create("application/json", first)
+    if (isHidden) await setHidden(page, false)
+    await shows(first)
+    assert.equal(await field(page).inputValue(), `"draft ${first}"`)
+    await page.getByText("You typed this text for an earlier stream").waitFor()
+  }
+  await everyLook(page, "stream-draft")
+  await press(page)
+  await shows('2,"draft 2"')
+  await page.reload()
+  await isLive(page)
+  assert.equal(await field(page).inputValue(), "")
+})
+
 test("hidden tabs leave their connections to the visible one, and catch up when they are shown", async () => {
   const stream = await created("tabs")
   const first = await open(stream.page)
