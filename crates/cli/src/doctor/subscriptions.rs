@@ -36,7 +36,9 @@ async fn list(client: &Client) -> Result<Vec<ListedSubscription>, Failure> {
     listing.all().try_collect().await.map_err(|error| match error {
         ListError::NotOffered { .. } | ListError::Request(RequestError::Network { .. }) => {
             let reason = format!("{} does not list them", client.url());
-            Failure::general(reason).then("Pass the URL at which clients reach the streams")
+            Failure::general(reason)
+                .then("Pass the URL at which clients reach the streams, and no key with a tenant")
+                .then("Listing may also be disabled")
         }
         error => error.into(),
     })
@@ -48,7 +50,11 @@ fn judge(found: &[ListedSubscription], max_wait: Duration) -> Vec<(Severity, Str
     let max_wait = humantime::format_duration(max_wait);
     if late.is_empty() {
         let count = found.len();
-        let text = format!("subscriptions: {count}, and no work has waited more than {max_wait}");
+        // A listing does not show whether the server has omitted subscriptions.
+        let text = format!(
+            "subscriptions: {count}, and no work has waited more than {max_wait}. \
+             Only those that your credentials may see were checked"
+        );
         return vec![(Severity::Ok, text)];
     }
     late.sort_by_key(|found| Reverse(found.backlog.map(|backlog| backlog.oldest)));

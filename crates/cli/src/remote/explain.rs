@@ -416,6 +416,10 @@ impl From<SubscriptionError> for Failure {
                 ),
                 "Otherwise check --url",
             ),
+            SubscriptionError::NoBacklog { context } => Self::general(format!(
+                "{}: the server is too old to retry or skip. Upgrade it to Streamkeeper 0.3 or later",
+                context.url
+            )),
             SubscriptionError::Conflict { context, code: Some(code), .. }
                 if code == "from_required" =>
             {

@@ -46,12 +46,15 @@ enum Action {
     },
     /// Try a pending stream again now: end its pause, or abort its hanging handler
     ///
-    /// The stream's attempts are counted from 1 again.
+    /// The stream's attempts are counted from 1 again. Each run aborts the handler that is running
+    /// then, also with --at, because a retry does not change the offset.
     Retry(seek::Selection),
-    /// Pass over the next message of a pending stream, and print that message
+    /// Print the next message of a pending stream, and pass over it
     ///
     /// A handler that is running for the stream is aborted. The message remains in its stream, and
     /// other subscriptions still receive it.
+    ///
+    /// The message is printed first, so only the exit code 0 confirms that it was skipped.
     Skip(seek::Selection),
     /// Delete a subscription that has no pending work
     #[command(visible_alias = "rm")]
@@ -185,9 +188,13 @@ async fn delete(client: &Client, id: &str, force: bool) -> Result<(), Failure> {
         Err(SubscriptionError::NotFound { .. }) => note(format_args!(
             "nothing to delete: the subscription {quoted} does not exist. `streamkeeper sub list` shows the existing ones"
         )),
-        Err(SubscriptionError::PendingWork { detail, .. }) => {
-            return Err(Failure::new(Code::Conflict, format!("{id}: {detail}"))
-                .with_outcome(Some(Outcome::Unchanged))
+        Err(SubscriptionError::PendingWork { detail, is_certain, .. }) => {
+            let refusal = Failure::new(Code::Conflict, format!("{id}: {detail}"))
+                .with_outcome(Some(Outcome::Unchanged));
+            if !is_certain {
+                return Err(refusal.then("Add --force to delete it, and give up any pending work"));
+            }
+            return Err(refusal
                 .then(format!("`streamkeeper sub show {quoted}` shows the backlog"))
                 .then("Let the workers finish, or add --force to give that work up"));
         }

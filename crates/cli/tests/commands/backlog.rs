@@ -1,7 +1,7 @@
 //! The backlog of a subscription: `sub show`, `list`, `retry`, `skip` and `delete`, and `doctor`.
 #![allow(clippy::unwrap_used, reason = "a failed test panics")]
 
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
@@ -30,8 +30,12 @@ fn cursor(server: &Server) -> String {
 }
 
 fn assert_refused(output: &Output, reason: &str) {
+    assert_refused_after(output, "", reason);
+}
+
+fn assert_refused_after(output: &Output, printed: &str, reason: &str) {
     let said = text(&output.stderr);
-    assert_eq!((output.status.code(), &*output.stdout), (Some(4), &b""[..]), "{said}");
+    assert_eq!((output.status.code(), &*output.stdout), (Some(4), printed.as_bytes()), "{said}");
     assert!(said.contains(reason) && said.contains("Nothing was changed"), "{said}");
 }
 
@@ -146,7 +150,7 @@ fn a_skip_of_trimmed_data_keeps_the_message_after_it() {
 
 #[test]
 fn neither_command_acts_if_the_cursor_moves_while_it_runs() {
-    for verb in ["skip", "retry"] {
+    for (verb, printed) in [("skip", "\"first\"\n"), ("retry", "")] {
         let server = server();
         let proxy = Proxy::start(&server.url);
         let url = server.url.clone();
@@ -157,7 +161,8 @@ fn neither_command_acts_if_the_cursor_moves_while_it_runs() {
             None
         });
         let late = command(&proxy.origin, &["sub", verb, "s", "in/a"]).output().unwrap();
-        assert_refused(&late, "cursor has moved");
+        assert_refused_after(&late, printed, "cursor has moved");
+        assert_eq!(text(&late.stderr).contains("not skipped: "), verb == "skip", "{late:?}");
         assert_eq!(server.does(&["sub", "skip", "s", "in/a"]), "\"second\"\n");
     }
 }
@@ -168,8 +173,32 @@ fn a_skip_with_an_unknown_outcome_says_how_to_repeat_it() {
     let proxy = Proxy::start(&server.url);
     proxy.set(|head| head.starts_with("POST").then_some(("504 Timeout", "text/plain", "")));
     let failed = command(&proxy.origin, &["sub", "skip", "s", "in/a"]).output().unwrap();
-    assert_eq!((failed.status.code(), &*failed.stdout), (Some(6), &b""[..]), "{failed:?}");
+    assert_eq!((failed.status.code(), &*text(&failed.stdout)), (Some(6), "\"first\"\n"));
+    assert!(text(&failed.stderr).contains("possibly skipped: "), "{failed:?}");
     assert!(text(&failed.stderr).contains(&format!("--at {}", cursor(&server))), "{failed:?}");
+}
+
+#[test]
+fn a_retry_with_an_unknown_outcome_says_what_a_repeat_does() {
+    let server = server();
+    let proxy = Proxy::start(&server.url);
+    proxy.set(|head| head.starts_with("POST").then_some(("504 Timeout", "text/plain", "")));
+    let failed = command(&proxy.origin, &["sub", "retry", "s", "in/a"]).output().unwrap();
+    let said = text(&failed.stderr);
+    assert_eq!(failed.status.code(), Some(6), "{said}");
+    assert!(said.contains("A repeat aborts the attempt") && !said.contains("safe"), "{said}");
+}
+
+#[test]
+fn a_message_that_cannot_be_printed_is_not_skipped() {
+    let server = server();
+    let before = cursor(&server);
+    let (reader, writer) = io::pipe().unwrap();
+    drop(reader);
+    let failed = server.command(&["sub", "skip", "s", "in/a"]).stdout(writer).output().unwrap();
+    assert_eq!(cursor(&server), before);
+    assert_eq!(failed.status.code(), Some(1), "{failed:?}");
+    assert!(text(&failed.stderr).contains("not skipped: "), "{failed:?}");
 }
 
 #[test]
@@ -183,6 +212,23 @@ fn a_proxy_that_drops_parameters_makes_no_command_give_up_more_work() {
         assert!(!output.status.success() && output.stdout.is_empty(), "{line}: {output:?}");
     }
     assert_eq!(cursor(&server), before);
+}
+
+#[test]
+fn a_skip_is_refused_if_a_proxy_drops_only_the_page_size() {
+    let server = server();
+    server.does(&["create", "in/text", "--data", "first"]);
+    server.does(&["append", "in/text", "second"]);
+    let bytes = || shown(&server, &[])["backlog"]["bytes"].clone();
+    let before = bytes();
+    let proxy = Proxy::start(&server.url);
+    proxy.keep_only(&["offset", "stream"]);
+    for stream in ["in/a", "in/text"] {
+        let failed = command(&proxy.origin, &["sub", "skip", "s", stream]).output().unwrap();
+        assert_eq!((failed.status.code(), &*failed.stdout), (Some(1), &b""[..]), "{failed:?}");
+        assert!(text(&failed.stderr).contains("A proxy must pass the query on"), "{failed:?}");
+    }
+    assert_eq!(bytes(), before);
 }
 
 #[test]
@@ -212,8 +258,50 @@ fn a_server_without_backlogs_is_not_taken_for_an_idle_one() {
     let other = Recorder::start("200 OK", body);
     let printed = succeeded(&mut command(&other.url, &["sub", "show", "s"]));
     assert!(printed.starts_with("id: s\n") && !printed.contains("backlog"), "{printed}");
-    assert_refused(&command(&other.url, &["sub", "delete", "s"]).output().unwrap(), "--force");
+    let refusal = command(&other.url, &["sub", "delete", "s"]).output().unwrap();
+    assert_refused(&refusal, "--force");
+    assert!(!text(&refusal.stderr).contains("sub show"), "{refusal:?}");
     assert!(!other.seen().contains("DELETE"));
+}
+
+#[test]
+fn a_server_without_the_route_of_backlogs_is_called_too_old() {
+    let server = server();
+    let old = Proxy::start(&server.url);
+    // The response of 0.2.0.
+    let status = "404 Not Found\r\nStream-Server: streamkeeper";
+    let no_route = (status, "application/problem+json", r#"{"code":"reserved_name"}"#);
+    old.set(move |head| head.contains("/backlog").then_some(no_route));
+    for verb in ["skip", "retry"] {
+        let failed = command(&old.origin, &["sub", verb, "s", "in/a"]).output().unwrap();
+        let said = text(&failed.stderr);
+        assert_eq!(failed.status.code(), Some(1), "{said}");
+        assert!(said.contains("too old") && !said.contains("does not exist"), "{said}");
+        let nameless = server.run(&["sub", verb, "", "in/a"]);
+        assert!(!nameless.status.success(), "{nameless:?}");
+        assert!(!text(&nameless.stderr).contains("too old"), "{nameless:?}");
+    }
+}
+
+#[test]
+fn a_key_that_sees_no_subscription_is_not_told_that_there_is_none() {
+    let home = tempfile::tempdir().unwrap();
+    let keys = home.path().join("keys.json").display().to_string();
+    let key =
+        |flags: &[&str]| succeeded(command("", &["key", "create", "--keys", &keys]).args(flags));
+    let owner = key(&["--grant", "*:*"]);
+    let narrow = key(&["--grant", "subscribe,read:in/a"]);
+    let tenant = key(&["--grant", "*:*", "--tenant", "acme/"]);
+    let server = Server::in_memory(&["--keys", &keys]);
+    let create = ["sub", "create", "s", "--pattern", "in/*"];
+    succeeded(server.command(&create).env("STREAM_AUTH", &owner));
+    for (key, cause) in [(narrow, "your credentials may see"), (tenant, "key with a tenant")] {
+        for line in [&["doctor"][..], &["sub", "list"]] {
+            let output = server.command(line).env("STREAM_AUTH", &key).output().unwrap();
+            let said = text(&output.stdout) + &text(&output.stderr);
+            assert!(said.contains(cause), "{line:?}: {said}");
+        }
+    }
 }
 
 #[test]

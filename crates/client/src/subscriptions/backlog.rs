@@ -8,7 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::wire::offset;
 use super::{Backlog, Subscription, SubscriptionError, parse};
-use crate::request::Repeatable;
+use crate::error::BufferedResponse;
+use crate::request::{Call, Repeatable};
 use crate::{RequestError, StreamOffset};
 
 /// A listing of the pending streams of a subscription, oldest first. The server must support it, as
@@ -116,7 +117,8 @@ impl Subscription {
     /// [`Conflict`](SubscriptionError::Conflict) has the code `cursor_moved` or `invalid_offset`.
     ///
     /// A request whose response is lost is not repeated, because it would report its own effect as
-    /// a moved cursor. You may repeat it with the same offsets.
+    /// a moved cursor. If you repeat it with the same offsets, a skip takes effect only once. But a
+    /// retry aborts the attempt that the first request has started.
     pub async fn seek(
         &self,
         path: &str,
@@ -126,7 +128,7 @@ impl Subscription {
         let body = SeekBody { stream: path, from: from.as_str(), to: to.as_str() };
         let mut call = self.with_body(Method::POST, "/seek", None, &body)?;
         call.repeatable = Repeatable::IfNotExecuted;
-        self.send(&call).await.map(drop)
+        self.send_to_backlog(&call).await.map(drop)
     }
 
     /// Deletes the subscription, unless it has pending work. The server checks that in the same
@@ -140,14 +142,30 @@ impl Subscription {
         let mut call = self.call(Method::DELETE, "");
         call.parameters.push(("keep", "pending".to_owned()));
         // Another server would ignore the parameter, and a proxy may drop it.
-        let detail = match self.get().await?.backlog {
+        let backlog = self.get().await?.backlog;
+        let detail = match backlog {
             Some(Backlog { streams: 0, .. }) => return self.send(&call).await.map(drop),
             Some(Backlog { streams, bytes, .. }) => {
                 format!("the subscription has pending work (streams: {streams}, bytes: {bytes})")
             }
             None => "the server does not say whether the subscription has pending work".to_owned(),
         };
-        Err(SubscriptionError::PendingWork { context: call.context(), detail })
+        let is_certain = backlog.is_some();
+        Err(SubscriptionError::PendingWork { context: call.context(), detail, is_certain })
+    }
+
+    /// Tells the 404 of an unknown route from that of a missing subscription.
+    async fn send_to_backlog(&self, call: &Call) -> Result<BufferedResponse, SubscriptionError> {
+        let response = self.client.execute(call).await?;
+        if response.status.is_success() {
+            return Ok(response);
+        }
+        if response.code().as_deref() == Some("reserved_name") {
+            // An id such as the empty one has no route on any server.
+            self.get().await?;
+            return Err(SubscriptionError::NoBacklog { context: call.context() });
+        }
+        Err(SubscriptionError::from_response(call.context(), &response))
     }
 }
 
@@ -180,7 +198,7 @@ impl ListBacklog {
         call.parameters.extend(self.stream.clone().map(|path| ("stream", path)));
         call.parameters.extend(self.after.clone().map(|next| ("after", next)));
         call.parameters.extend(self.page_size.map(|streams| ("limit", streams.to_string())));
-        let page: ListedBacklog = parse(&call, &self.subscription.send(&call).await?)?;
+        let page: ListedBacklog = parse(&call, &self.subscription.send_to_backlog(&call).await?)?;
         if let Some(path) = &self.stream
             && page.streams.iter().any(|entry| entry.path != *path)
         {

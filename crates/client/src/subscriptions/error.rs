@@ -42,6 +42,13 @@ pub enum SubscriptionError {
         /// The failed request.
         context: RequestContext,
     },
+    /// The server is too old to list a [`backlog`](crate::Subscription::backlog) or to
+    /// [`seek`](crate::Subscription::seek).
+    #[error("{context}: the server has no backlogs. Upgrade it to Streamkeeper 0.3 or later")]
+    NoBacklog {
+        /// The failed request.
+        context: RequestContext,
+    },
     /// The subscription exists with another configuration, or its state does not allow the request.
     #[error("{context}: conflict: {detail}")]
     Conflict {
@@ -73,6 +80,8 @@ pub enum SubscriptionError {
         context: RequestContext,
         /// The amount of work.
         detail: String,
+        /// `false` if the server does not report whether work is pending.
+        is_certain: bool,
     },
     /// The lease has expired, and another worker may have claimed the work.
     #[error("{context}: the lease has ended, another worker may have the work")]
@@ -103,7 +112,7 @@ impl SubscriptionError {
                     Some("FENCED") => Self::Fenced { context },
                     Some("NO_PENDING_WORK") => Self::NoPendingWork { context },
                     Some("PENDING_WORK") => {
-                        Self::PendingWork { context, detail: response.detail() }
+                        Self::PendingWork { context, detail: response.detail(), is_certain: true }
                     }
                     Some("ALREADY_CLAIMED") => {
                         let holder = response.member("current_holder");

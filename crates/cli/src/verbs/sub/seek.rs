@@ -3,9 +3,12 @@
 
 use clap::Args;
 use serde_json::json;
-use streamkeeper_client::{Client, ReadError, StreamOffset, Subscription, SubscriptionError};
+use streamkeeper_client::{
+    Client, ReadError, RequestError, Stream, StreamOffset, Subscription, SubscriptionError,
+};
 
 use crate::messages::items::{Item, Items, Split, is_json};
+use crate::messages::position::PAGE_SIZE;
 use crate::messages::printer::{Form, Printer};
 use crate::remote::connection::{Connection, Format};
 use crate::remote::nearest::or_other_url;
@@ -47,7 +50,7 @@ struct Next {
 impl Selection {
     pub(super) async fn retry(self) -> Result<(), Failure> {
         let cursor = self.cursor().await?;
-        cursor.move_to(&cursor.offset).await?;
+        cursor.move_to(&cursor.offset).await.map_err(|failure| cursor.failed_retry(failure))?;
         let Cursor { path, offset, .. } = &cursor;
         match self.connection.output {
             Format::Text => note(format_args!("retrying: {path} at {offset}")),
@@ -64,14 +67,16 @@ impl Selection {
     pub(super) async fn skip(self) -> Result<(), Failure> {
         let cursor = self.cursor().await?;
         let Next { message, end } = cursor.next().await.map_err(unchanged)?;
-        cursor.move_to(&end).await?;
-        // First, because these offsets find the message again if it cannot be printed.
+        // A cursor cannot move back, so it passes only what has been printed.
+        match &message {
+            Some(message) => {
+                print(&cursor.path, message, self.connection.output).map_err(not_printed)?;
+            }
+            None => note("there is no message to print, because the next data was trimmed"),
+        }
+        cursor.move_to(&end).await.map_err(|failure| cursor.failed_skip(failure))?;
         note(format_args!("skipped: {} from {} to {end}", cursor.path, cursor.offset));
-        let Some(message) = message else {
-            note("there is no message to print, because that data was trimmed");
-            return Ok(());
-        };
-        print(&cursor.path, &message, self.connection.output)
+        Ok(())
     }
 
     async fn cursor(&self) -> Result<Cursor, Failure> {
@@ -94,7 +99,7 @@ impl Selection {
 impl Cursor {
     /// Reads the message at the cursor.
     async fn next(&self) -> Result<Next, Failure> {
-        let stream = self.client.stream(&self.path).with_parameter("page-size", "1");
+        let stream = self.client.stream(&self.path).with_parameter(PAGE_SIZE, "1");
         let batch = match stream.read(self.offset.clone()).await {
             Ok(batch) => batch,
             Err(ReadError::Gone { earliest, .. }) => {
@@ -103,6 +108,9 @@ impl Cursor {
             Err(error) => return Err(error.into()),
         };
         let has_values = is_json(&stream.head().await?.content_type);
+        if !has_values {
+            check_page_size(self.client.stream(&self.path)).await?;
+        }
         let split = if has_values { Split::Values } else { Split::Batches };
         let end = batch.next_offset;
         let items = Items::new(split, false, None).push(&batch.data, Some(&end))?;
@@ -120,27 +128,65 @@ impl Cursor {
 
     async fn move_to(&self, to: &StreamOffset) -> Result<(), Failure> {
         let Self { subscription, path, offset, .. } = self;
-        let failure = match subscription.seek(path, offset, to).await {
+        let reason = match subscription.seek(path, offset, to).await {
             Ok(()) => return Ok(()),
             Err(SubscriptionError::Conflict { code: Some(code), .. }) if code == "cursor_moved" => {
-                let reason = format!("{path}: the cursor has moved from {offset} meanwhile");
-                return Err(refused(subscription.id(), reason));
+                format!("{path}: the cursor has moved from {offset} meanwhile")
             }
-            Err(SubscriptionError::Conflict { detail, .. }) => {
-                return Err(refused(subscription.id(), format!("{path}: {detail}")));
-            }
-            Err(SubscriptionError::NoPendingWork { .. }) => {
-                return Err(refused(subscription.id(), format!("{path} is no longer pending")));
-            }
-            Err(error) => Failure::from(error),
+            Err(SubscriptionError::Conflict { detail, .. }) => format!("{path}: {detail}"),
+            Err(SubscriptionError::NoPendingWork { .. }) => format!("{path} is no longer pending"),
+            Err(error) => return Err(error.into()),
         };
-        if failure.may_have_changed() {
-            return Err(
-                failure.then(format!("With --at {offset}, you can safely repeat the command"))
-            );
-        }
-        Err(failure)
+        Err(refused(subscription.id(), reason))
     }
+
+    /// A retry leaves the cursor where it is, so `--at` cannot prevent a second one.
+    fn failed_retry(&self, failure: Failure) -> Failure {
+        if !failure.may_have_changed() {
+            return failure;
+        }
+        let id = for_shell(self.subscription.id());
+        failure
+            .then("A repeat aborts the attempt that this command may have started")
+            .then(format!("`streamkeeper sub show {id}` shows whether the stream is running"))
+    }
+
+    /// The output already contains the message, so the failure must say what became of it.
+    fn failed_skip(&self, failure: Failure) -> Failure {
+        if !failure.may_have_changed() {
+            return failure.after("not skipped");
+        }
+        failure.after("possibly skipped").then(format!(
+            "Repeat the command with --at {}. It then skips the same message, or exits with 4 if \
+             the stream has moved past it",
+            self.offset
+        ))
+    }
+}
+
+/// Fails if `page-size` does not reach the server, which refuses a size of 0. Only in JSON does a
+/// page itself show how many messages it contains.
+async fn check_page_size(stream: Stream) -> Result<(), Failure> {
+    let url = stream.url().to_owned();
+    match stream.with_parameter(PAGE_SIZE, "0").read("now").await {
+        Err(ReadError::Request(RequestError::Server { code: Some(code), .. }))
+            if code == "invalid_page_size" =>
+        {
+            Ok(())
+        }
+        Err(error) => Err(error.into()),
+        Ok(_) => Err(Failure::general(format!(
+            "{url}: the parameter {PAGE_SIZE} is ignored, so the end of the message is unknown"
+        ))
+        .then("A proxy must pass the query on")),
+    }
+}
+
+/// Unlike other commands, this one also reports a closed pipe, because its job remains undone.
+fn not_printed(failure: Failure) -> Failure {
+    let failure =
+        if failure.is_quiet() { Failure::general("standard output is closed") } else { failure };
+    unchanged(failure.after("not skipped"))
 }
 
 fn print(path: &str, message: &Item, format: Format) -> Result<(), Failure> {

@@ -151,7 +151,10 @@ pub(super) async fn list(prefix: &str, connection: &Connection) -> Result<(), Fa
     let listing = connection.client()?.subscriptions(prefix).page_size(MAX_PAGE);
     let found: Vec<ListedSubscription> = listing.all().try_collect().await.map_err(not_listed)?;
     if found.is_empty() {
-        note("there are no such subscriptions; `streamkeeper sub create` creates one");
+        note(
+            "there are no such subscriptions that your credentials may see; \
+             `streamkeeper sub create` creates one",
+        );
         return Ok(());
     }
     let lines = match connection.output {
@@ -173,9 +176,11 @@ fn listed_object(found: &ListedSubscription) -> Value {
 fn not_listed(error: ListError) -> Failure {
     match error {
         ListError::NotOffered { context, detail } => Failure::general(format!(
-            "{}: the server does not list its subscriptions: {detail}. `streamkeeper sub show NAME` shows one.",
+            "{}: the server does not list its subscriptions: {detail}",
             context.url
-        )),
+        ))
+        .then("A key with a tenant cannot use them, so use a key without one")
+        .then("If listing is disabled, `streamkeeper sub show NAME` shows one"),
         error => error.into(),
     }
 }
