@@ -73,6 +73,9 @@ pub trait BatchHandler: Send + 'static {
     /// Called before the consumer skips the messages between two offsets, which retention has
     /// removed. It does so with [`skip_ahead`](crate::ConsumerBuilder::skip_ahead), and if it
     /// has handled none of the messages that it found at a start from `-1`, `last(n)` or `back(n)`.
+    ///
+    /// A later error of the handler does not repeat the call, so commit what you record here. A
+    /// restart repeats it, unless an offset after the gap is stored.
     fn handle_gap(
         &mut self,
         from: &StreamOffset,
@@ -82,14 +85,18 @@ pub trait BatchHandler: Send + 'static {
         async { Ok(()) }
     }
 
-    /// Called if the consumer cannot read at its offset: the stream was replaced, or trimmed past
-    /// the offset, or the offset is invalid. With
-    /// [`wait_for_stream`](crate::ConsumerBuilder::wait_for_stream), also called after a deletion.
+    /// Called if the consumer cannot read at its offset: the stream is missing, deleted, replaced,
+    /// or trimmed past the offset, or the offset is invalid. Not called while the consumer
+    /// [waits for its stream](crate::ConsumerBuilder::wait_for_stream).
     ///
     /// Return the offset at which to continue. For example, clear your result and its offset, and
-    /// return [`StreamOffset::beginning`]. With the default `None`, the error goes to
-    /// [`handle_error`](Self::handle_error). A supervised consumer then waits, and asks again after
-    /// each [backoff](crate::ConsumerBuilder::backoff).
+    /// return [`StreamOffset::beginning`]. If the stream does not exist, the consumer then waits
+    /// for the next stream of that name.
+    ///
+    /// With the default `None`, or if you repeat a choice that has just failed, the error goes to
+    /// [`handle_error`](Self::handle_error). A supervised consumer then ends if its stream is
+    /// missing or deleted, unless it has `wait_for_stream`. Otherwise it waits, and asks again
+    /// after each [backoff](crate::ConsumerBuilder::backoff).
     fn handle_lost_offset(
         &mut self,
         error: &ReadError,
@@ -182,6 +189,14 @@ impl ConsumerError {
 
     pub(super) fn is_deletion(&self) -> bool {
         matches!(self, Self::Read(ReadError::NotFound { .. } | ReadError::Deleted { .. }))
+    }
+
+    /// Whether the consumer cannot read at its offset, but perhaps at another one.
+    pub(super) fn is_lost_offset(&self) -> bool {
+        use ReadError::{Gone, InvalidOffset, Replaced};
+
+        self.is_deletion()
+            || matches!(self, Self::Read(Gone { .. } | Replaced { .. } | InvalidOffset { .. }))
     }
 
     /// Whether a supervised consumer that exits with this error has nothing left to consume.

@@ -1,5 +1,8 @@
 //! The position of a consumer, and what its handler and its offset store know of it. Pure.
 
+use std::mem;
+use std::ops::RangeInclusive;
+
 use crate::{DataBatch, StreamOffset};
 
 #[derive(Debug, Default)]
@@ -21,6 +24,13 @@ pub(super) struct Progress {
     own_offset: Option<StreamOffset>,
     /// Whether the handler has returned its offset since the start, or since its last error.
     has_asked_handler: bool,
+    /// Whether the handler has chosen the position in place of a lost one, and no read has
+    /// succeeded since.
+    is_untried_choice: bool,
+    /// Whether the position is lost, so that the application may have cleared the stored offset.
+    is_lost: bool,
+    /// The latest gap that the handler knows of. Its own offset may still be in there.
+    gap: Option<RangeInclusive<StreamOffset>>,
 }
 
 /// The kind of a position, which decides whether a trim ends the consumer.
@@ -74,17 +84,54 @@ impl Progress {
     /// Takes the handler's offset. Beside an offset store, an unchanged one is ignored, because
     /// such a handler may always return the offset with which it was created.
     pub(super) fn own_offset_is(&mut self, own: Option<StreamOffset>) {
+        let is_cleared = own.is_none() && (!self.is_in_handler || self.has_own_offset());
+        if mem::take(&mut self.is_lost) && is_cleared {
+            // As after a restart, the offset store or else the builder decides.
+            let handled = self.handled.take().filter(|_| !self.is_in_handler);
+            *self = Self { handled, ..Self::new(self.is_in_handler) };
+        }
         self.has_asked_handler = true;
         if own.is_some() && (self.is_in_handler || own != self.own_offset) {
-            self.position.clone_from(&own);
+            self.return_to(own.clone());
             self.own_offset = own;
             self.origin = Origin::Fixed;
         } else if self.is_in_handler && self.own_offset.take().is_some() {
             // The handler has rolled back all its batches.
-            self.position.clone_from(&self.start);
+            self.return_to(self.start.clone());
             self.handled = None;
             self.is_unsaved = true;
         }
+    }
+
+    /// Sets the position, but not into a gap that the handler would be told about a second time.
+    fn return_to(&mut self, offset: Option<StreamOffset>) {
+        self.position = match (offset, &self.gap) {
+            (Some(offset), Some(gap)) if offset == *gap.start() || gap.contains(&offset) => {
+                Some(gap.end().clone())
+            }
+            (offset, _) => offset,
+        };
+    }
+
+    /// Moves past a gap that the handler knows of.
+    pub(super) fn skip(&mut self, from: StreamOffset, until: StreamOffset) {
+        let adjacent = self.gap.take().filter(|gap| *gap.end() == from);
+        let start = adjacent.map_or(from, |gap| gap.into_inner().0);
+        self.gap = Some(start..=until.clone());
+        self.move_to(until);
+    }
+
+    /// Notes that the position is lost, so that the stored offset is loaded again. A position that
+    /// the handler has chosen remains, because the stored offset may be the one that it replaces.
+    pub(super) fn position_is_lost(&mut self) {
+        if !self.is_untried_choice {
+            self.is_lost = true;
+            self.has_asked_handler = false;
+        }
+    }
+
+    pub(super) fn is_untried_choice(&self) -> bool {
+        self.is_untried_choice
     }
 
     /// Begins again at the offset that the handler has chosen in place of a lost one.
@@ -95,6 +142,7 @@ impl Progress {
             position: Some(chosen),
             own_offset: self.own_offset.take().filter(|_| !self.is_in_handler),
             has_asked_handler: true,
+            is_untried_choice: true,
             ..Self::new(self.is_in_handler)
         };
     }
@@ -106,7 +154,7 @@ impl Progress {
     }
 
     /// Sets a position that must be stored.
-    pub(super) fn move_to(&mut self, position: StreamOffset) {
+    fn move_to(&mut self, position: StreamOffset) {
         self.is_unsaved |= self.position.as_ref() != Some(&position);
         self.position = Some(position);
     }
@@ -121,6 +169,7 @@ impl Progress {
     /// thereby resolved once, and not again after an error or a restart.
     pub(super) fn received(&mut self, batch: &DataBatch) {
         self.has_found_stream = true;
+        self.is_untried_choice = false;
         if batch.data.is_empty() {
             self.move_to(batch.next_offset.clone());
         } else if let Some(start) = batch.start_offset.as_ref().or(batch.earliest_offset.as_ref()) {
@@ -154,6 +203,7 @@ impl Progress {
     pub(super) fn stream_is_missing(&mut self) {
         if self.position.as_ref().is_some_and(StreamOffset::is_from_end) {
             self.move_to(StreamOffset::beginning());
+            self.start = Some(StreamOffset::beginning());
         }
     }
 }

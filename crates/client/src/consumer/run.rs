@@ -126,6 +126,9 @@ impl<H: BatchHandler> ConsumerLoop<H> {
         }
         let stream = self.options.stream.url();
         if is_blocked {
+            if error.is_lost_offset() {
+                self.progress.position_is_lost();
+            }
             tracing::error!(stream, %error, "consumer is blocked, and waits");
             self.publish(ConsumerState::Blocked(Arc::new(error)));
         } else {
@@ -145,19 +148,20 @@ impl<H: BatchHandler> ConsumerLoop<H> {
     /// remains.
     async fn replace_lost_offset(&mut self, error: ConsumerError) -> Result<(), ConsumerError> {
         let ConsumerError::Read(lost) = &error else { return Err(error) };
-        let is_lost = matches!(
-            lost,
-            ReadError::Gone { .. } | ReadError::Replaced { .. } | ReadError::InvalidOffset { .. }
-        );
-        if !(is_lost || (error.is_deletion() && self.options.waits_for_stream)) {
+        if !error.is_lost_offset() {
             return Err(error);
         }
         let chosen = self.handler.handle_lost_offset(lost).await.map_err(handler_error)?;
         let Some(chosen) = chosen else { return Err(error) };
+        if !self.progress.is_untried_choice() {
+            self.backoff.reset();
+        } else if self.progress.position().as_ref() == Some(&chosen) {
+            // This very choice has just failed.
+            return Err(error);
+        }
         tracing::warn!(stream = self.options.stream.url(), %error, %chosen, "consumer begins again");
         self.options.from = chosen.clone();
         self.progress.replace_lost(chosen);
-        self.backoff.reset();
         self.status.send_replace(Status::default());
         Ok(())
     }
@@ -199,9 +203,9 @@ impl<H: BatchHandler> ConsumerLoop<H> {
                 ReadError::Gone { offset, earliest, .. } if may_skip => {
                     tracing::warn!(stream = self.options.stream.url(), %earliest, "data was removed, skipping ahead");
                     self.handler.handle_gap(&offset, &earliest).await.map_err(handler_error)?;
-                    self.progress.move_to(earliest);
+                    self.progress.skip(offset, earliest);
                 }
-                ReadError::NotFound { .. } if self.may_wait_for_stream() => {
+                error if self.waits_after(&error) => {
                     self.progress.stream_is_missing();
                     self.save().await?;
                     let state = ConsumerState::WaitingForStream;
@@ -228,8 +232,16 @@ impl<H: BatchHandler> ConsumerLoop<H> {
         Ok(self.progress.origin() == Origin::ChosenStart)
     }
 
-    fn may_wait_for_stream(&self) -> bool {
-        self.options.waits_for_stream && self.progress.is_before_stream(&self.options.from)
+    /// Whether the error means that the expected stream does not exist yet. A handler that has
+    /// chosen an offset after a deletion expects the next stream of that name.
+    fn waits_after(&self, error: &ReadError) -> bool {
+        let is_choice = self.progress.is_untried_choice();
+        let may_wait = match error {
+            ReadError::NotFound { .. } => is_choice || self.options.waits_for_stream,
+            ReadError::Deleted { .. } => is_choice,
+            _ => false,
+        };
+        may_wait && self.progress.is_before_stream(&self.options.from)
     }
 
     /// Returns the offset of the next read: from the handler, the offset store or the builder, in

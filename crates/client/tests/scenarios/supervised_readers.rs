@@ -21,15 +21,15 @@ use streamkeeper_testkit::within;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
-const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
 /// A sum in memory. It publishes its total.
 #[derive(Clone, Default)]
-struct Sum {
+pub(crate) struct Sum {
     total: u64,
     offset: Option<StreamOffset>,
     published: watch::Sender<u64>,
-    begins_again: Arc<AtomicBool>,
+    pub(crate) begins_again: Arc<AtomicBool>,
     /// Whether the next batch fails, and stops the consumer.
     gives_up: Arc<AtomicBool>,
 }
@@ -70,14 +70,14 @@ impl BatchHandler for Sum {
 }
 
 impl Sum {
-    async fn reaches(&self, total: u64) {
+    pub(crate) async fn reaches(&self, total: u64) {
         let mut published = self.published.subscribe();
         let reached = published.wait_for(|published| *published == total);
         tokio::time::timeout(2 * MINUTE, reached).await.expect("the total").unwrap();
     }
 
     /// A child that would be restarted after any exit, if its policy were asked.
-    fn child(
+    pub(crate) fn child(
         &self,
         stream: &Stream,
         options: fn(Builder) -> Builder,
@@ -91,21 +91,21 @@ impl Sum {
     }
 }
 
-type Builder = ConsumerBuilder<WithoutOffsets>;
+pub(crate) type Builder = ConsumerBuilder<WithoutOffsets>;
 
-async fn system() -> (Streamkeeper, Client) {
+pub(crate) async fn system() -> (Streamkeeper, Client) {
     let keeper = Streamkeeper::builder().memory().start().await.unwrap();
     let service = StreamService::confined(keeper.clone(), HttpConfig::default());
     (keeper, Client::embedded(service).unwrap())
 }
 
-async fn create(client: &Client, data: &'static str) -> Stream {
+pub(crate) async fn create(client: &Client, data: &'static str) -> Stream {
     let stream = client.stream("scores");
     stream.create().content_type("application/json").data(data).await.unwrap();
     stream
 }
 
-async fn blocked(monitor: &ConsumerMonitor) -> ReadError {
+pub(crate) async fn blocked(monitor: &ConsumerMonitor) -> ReadError {
     let state = monitor.wait_for(|state| matches!(state, ConsumerState::Blocked(_))).await;
     let ConsumerState::Blocked(error) = state else { panic!("{state:?}") };
     let ConsumerError::Read(error) = &*error else { panic!("{error}") };
