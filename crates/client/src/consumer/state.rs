@@ -20,11 +20,12 @@ pub enum ConsumerState {
     /// A step has failed, and is repeated after a delay.
     Retrying(Arc<ConsumerError>),
     /// It has met an error that no restart can cure: for example, its stream was replaced, or
-    /// trimmed past its offset. It keeps checking whether it can continue.
+    /// trimmed past its offset. It keeps checking whether it can continue, so you can correct or
+    /// clear its stored offset.
     Blocked(Arc<ConsumerError>),
-    /// It has crashed or was stopped, and its supervisor may start it again.
+    /// It has crashed, was stopped or is quarantined, and its supervisor may start it again.
     Down,
-    /// It will not run again.
+    /// It will not run again. A `DynamicSupervisor` accepts a new child with its key.
     Ended,
 }
 
@@ -69,11 +70,14 @@ impl ConsumerMonitor {
     }
 
     /// Like [`Consumer::started`](super::Consumer::started). It also returns `false` if the
-    /// consumer is [blocked](ConsumerState::Blocked) first.
+    /// consumer is [blocked](ConsumerState::Blocked) or [down](ConsumerState::Down) first. It does
+    /// not wait for a restart, which a quarantine may prevent.
     pub async fn started(&self) -> bool {
+        use ConsumerState::{Blocked, Down, Ended};
+
         let mut status = self.0.clone();
         let decided = status.wait_for(|Status { state, has_started }| {
-            *has_started || matches!(state, ConsumerState::Blocked(_) | ConsumerState::Ended)
+            *has_started || matches!(state, Blocked(_) | Down | Ended)
         });
         decided.await.is_ok_and(|status| status.has_started)
     }

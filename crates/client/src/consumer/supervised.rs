@@ -3,12 +3,11 @@
 //! Nothing passes from one start to the next, so an offset cannot outlive the result that it
 //! describes. Only an error that a new handler or store may cure reaches the restart policy.
 
-use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::Arc;
 
-use streamkeeper_supervisor::{ChildFailure, ChildSpec, FittedDelays, StandardPolicy, TaskContext};
-use tokio::sync::{Semaphore, watch};
+use streamkeeper_supervisor::{ChildFailure, ChildSpec, StandardPolicy, TaskContext};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::builder::HasOffsets;
 use super::run::{self, Options};
@@ -16,6 +15,7 @@ use super::state::{Status, StatusSender};
 use super::{
     BatchHandler, Consumer, ConsumerBuilder, ConsumerExit, ConsumerMonitor, ConsumerState,
 };
+use crate::task;
 
 impl Consumer {
     /// Returns a consumer as a child for your supervisor, and a view of its state.
@@ -29,11 +29,12 @@ impl Consumer {
     /// |---|---|
     /// | the handler panics, or [stops](super::OnError::Stop) at an error that it could retry | crashes, and its policy decides. Default: five restarts a minute |
     /// | the stream is replaced or trimmed past the offset, or another error is final | logs it, and is [blocked](ConsumerState::Blocked). The handler can [choose another offset](BatchHandler::handle_lost_offset) |
-    /// | the stream is missing or deleted | ends normally. With [`wait_for_stream`](ConsumerBuilder::wait_for_stream), it waits for a missing stream, and a deletion blocks it |
+    /// | the stream is missing or deleted | ends normally, unless the handler chooses an offset in the next stream of that name. With [`wait_for_stream`](ConsumerBuilder::wait_for_stream), it waits for a missing stream, and a deletion blocks it |
     /// | the stream is closed and handled, or the embedded system has ended | ends normally |
     ///
-    /// The policy is not asked about a normal end. At a shutdown, the child has 5 s to finish its
-    /// batch. A kill ends the handler at its next await point.
+    /// The policy is not asked about a normal end. Its default delays are
+    /// [shortened](streamkeeper_supervisor::FittedDelays), also if you replace it. At a shutdown,
+    /// the child has 5 s to finish its batch. A kill ends the handler at its next await point.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -75,9 +76,10 @@ impl Consumer {
             (Options { is_supervised: true, ..builder.into_options() }, handler)
         };
         let (status, monitor) = ConsumerMonitor::new();
-        let child = Arc::new(Child { make: Box::new(make), status, turn: Semaphore::new(1) });
-        let policy = FittedDelays::new(StandardPolicy::transient());
-        (ChildSpec::task(id, policy, move |context| child.clone().run(context)), monitor)
+        let turn = Arc::new(Semaphore::new(1));
+        let child = Arc::new(Child { make: Box::new(make), status, turn });
+        let policy = StandardPolicy::transient();
+        (ChildSpec::task(id, policy, move |context| child.clone().start(context)), monitor)
     }
 }
 
@@ -85,20 +87,46 @@ struct Child<H> {
     make: Box<dyn Fn() -> (Options, H) + Send + Sync>,
     status: StatusSender,
     /// One permit, so that a handler never runs beside a predecessor that is still being killed.
-    turn: Semaphore,
+    turn: Arc<Semaphore>,
+}
+
+/// Publishes the last state of a start when it is dropped, and so also after a kill or a panic.
+struct LastState {
+    status: StatusSender,
+    has_ended: bool,
+    /// Released after the state is published, so that it cannot replace that of a successor.
+    turn: Option<OwnedSemaphorePermit>,
+}
+
+impl Drop for LastState {
+    fn drop(&mut self) {
+        self.status.send_modify(|status| {
+            status.has_started &= self.has_ended;
+            status.state = if self.has_ended { ConsumerState::Ended } else { ConsumerState::Down };
+        });
+    }
 }
 
 impl<H: BatchHandler> Child<H> {
-    async fn run(self: Arc<Self>, context: TaskContext) -> Result<(), ChildFailure> {
-        let _turn = self.turn.acquire().await;
+    /// Prepares a start. The monitor shows it as soon as the supervisor reports it.
+    fn start(
+        self: Arc<Self>,
+        context: TaskContext,
+    ) -> impl Future<Output = Result<(), ChildFailure>> {
+        context.task().fit_restart_delays();
         self.status.send_replace(Status::default());
-        // Also set after a kill or a panic.
-        let mut last_state = DropGuard::new(ConsumerState::Down, |state| {
-            self.status.send_modify(|status| {
-                status.has_started &= matches!(state, ConsumerState::Ended);
-                status.state = state;
-            });
-        });
+        let last_state = LastState { status: self.status.clone(), has_ended: false, turn: None };
+        self.run(context, last_state)
+    }
+
+    async fn run(
+        self: Arc<Self>,
+        context: TaskContext,
+        mut last_state: LastState,
+    ) -> Result<(), ChildFailure> {
+        last_state.turn = self.turn.clone().acquire_owned().await.ok();
+        // The predecessor may have published its last state meanwhile.
+        self.status.send_replace(Status::default());
         match self.consume(&context).await {
             ConsumerExit::Stopped { .. } => return Ok(()),
             ConsumerExit::EndOfStream { .. } => {}
@@ -107,7 +135,11 @@ impl<H: BatchHandler> Child<H> {
             ConsumerExit::Panicked(panic) => std::panic::resume_unwind(Box::new(panic)),
         }
         context.task().finish_for_good();
-        *last_state = ConsumerState::Ended;
+        last_state.has_ended = true;
+        // The supervisor must learn of the end first. Otherwise it would refuse the key to an
+        // application that reacts to `Ended` with a new child.
+        let reported = async move { context.task().wait().await };
+        drop(task::spawn(reported, move |_| drop(last_state)));
         Ok(())
     }
 

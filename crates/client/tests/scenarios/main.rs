@@ -23,6 +23,10 @@ mod replacing;
 mod resuming;
 mod retrying;
 #[cfg(all(feature = "ractor", feature = "tower"))]
+mod rollbacks;
+#[cfg(all(feature = "ractor", feature = "tower"))]
+mod supervised_failures;
+#[cfg(all(feature = "ractor", feature = "tower"))]
 mod supervised_readers;
 #[cfg(feature = "ractor")]
 mod supervising;

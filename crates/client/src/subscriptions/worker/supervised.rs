@@ -7,7 +7,7 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use streamkeeper_supervisor::{ChildSpec, FittedDelays, Shutdown, StandardPolicy, TaskContext};
+use streamkeeper_supervisor::{ChildSpec, Shutdown, StandardPolicy, TaskContext};
 use tokio::time::{Instant, sleep};
 
 use super::run::STOP_TIMEOUT;
@@ -77,8 +77,9 @@ impl Worker {
         F: for<'a> SendHandler<'a> + Clone + Send + Sync + 'static,
     {
         let timeout = self.grace.saturating_add(STOP_TIMEOUT);
-        let policy = FittedDelays::new(StandardPolicy::transient());
+        let policy = StandardPolicy::transient();
         let spec = ChildSpec::task(id, policy, move |context| {
+            context.task().fit_restart_delays();
             let working = self.clone().run_as_child(concurrency, handle.clone(), context);
             async move {
                 working.await;

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use streamkeeper_supervisor::{ChildFailure, ChildSpec, FittedDelays, StandardPolicy, TaskContext};
+use streamkeeper_supervisor::{ChildFailure, ChildSpec, StandardPolicy, TaskContext};
 use tokio::sync::Semaphore;
 
 use super::{Options, Shared, new_shared, task};
@@ -30,8 +30,9 @@ impl Drop for Child {
 pub(in crate::writer) fn child_spec(id: String, options: Options) -> (ChildSpec, Writer) {
     let shared = new_shared(options);
     let child = Arc::new(Child { shared: shared.clone(), turn: Semaphore::new(1) });
-    let policy = FittedDelays::new(StandardPolicy::transient());
+    let policy = StandardPolicy::transient();
     let spec = ChildSpec::task(id, policy, move |context| {
+        context.task().fit_restart_delays();
         let child = child.clone();
         async move {
             let result = child.run(&context).await;
