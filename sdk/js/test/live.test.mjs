@@ -14,7 +14,7 @@ const server = await Program.server().start()
 after(() => Program.endAll())
 
 // A busy machine may neither make many requests in a second, nor answer a probe in time.
-const USUAL = structuredClone(Object.assign(LIVE, { often: 2, probeMs: 60_000 }))
+const USUAL = structuredClone(Object.assign(LIVE, { often: 2, probeMs: 60_000, ageMs: 30_000 }))
 afterEach(() => Object.assign(LIVE, structuredClone(USUAL)))
 
 /** A writer of the numbers from 0, which it awaits one by one. */

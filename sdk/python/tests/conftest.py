@@ -5,7 +5,7 @@ import pytest
 import streamkeeper
 from kit import Application, new_tag
 from site_kit import Site
-from streamkeeper._client import live_route
+from streamkeeper._client import live, live_route
 
 
 @pytest.fixture(scope="session")
@@ -41,6 +41,7 @@ def name():
 def eager_live_batches(monkeypatch):
     """The first batch begins a live batch, also after one has broken."""
     monkeypatch.setattr(live_route, "_OFTEN", 1)
+    monkeypatch.setattr(live, "_AGE_SECONDS", 30)
     monkeypatch.setitem(live_route._URL_PAUSES, "broken", 0)
     # An earlier gateway may have had the same port.
     monkeypatch.setattr(live_route, "_pauses", {})

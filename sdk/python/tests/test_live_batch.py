@@ -195,9 +195,10 @@ def test_the_end_of_an_event_loop_ends_its_live_batch(gateway, name):
 
 PROGRAM = """
 import os, sys
-from streamkeeper._client import live_route
+from streamkeeper._client import live, live_route
 from streamkeeper.streams import open_writer
 
+live._AGE_SECONDS = 30
 live_route._OFTEN = 1
 writer = open_writer(sys.argv[1])
 

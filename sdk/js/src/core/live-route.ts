@@ -13,10 +13,10 @@ export const LIVE = {
   most: 64,
   probeMs: 5000,
   /**
-   * Below the minute after which many proxies end a request or an idle connection. This limit also
-   * ends the live batch of a token that was renewed, and lets a load balancer choose again.
+   * Short, because a proxy that stops waits for open requests. This limit also ends the live batch
+   * of a token that was renewed, and lets a load balancer choose again.
    */
-  ageMs: 30_000,
+  ageMs: 5000,
   /** The time without another attempt, by the reason for the end of the last one. */
   pauseMs: { aged: 0, ended: 1000, broken: 30_000, denied: 300_000, unsupported: 300_000 },
 }

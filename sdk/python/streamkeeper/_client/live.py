@@ -27,7 +27,7 @@ the server has stopped reading lines in an orderly way.
 """
 
 _PROBE_SECONDS = 5.0
-_AGE_SECONDS = 30.0
+_AGE_SECONDS = 5.0
 
 _HEADERS = {
     "stream-append": "live",

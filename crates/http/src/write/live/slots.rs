@@ -54,7 +54,9 @@ impl LiveAppends {
 
     /// Takes a slot for a new live append.
     pub(super) fn admit(self: &Arc<Self>) -> Result<LiveAppendSlot, Problem> {
-        self.admit_below(self.most)
+        self.admit_below(self.most).inspect_err(|_| {
+            metrics::counter!("streamkeeper_live_appends_refused_total").increment(1);
+        })
     }
 
     /// Takes a slot for a new live batch. Its client can do without it, so it leaves half of the
@@ -69,7 +71,6 @@ impl LiveAppends {
         metrics::gauge!("streamkeeper_live_appends").increment(1.0);
         let slot = LiveAppendSlot(self.clone());
         if self.most > 0 && open >= limit {
-            metrics::counter!("streamkeeper_live_appends_refused_total").increment(1);
             let detail = format!(
                 "the server has reached its limit of {limit} live appends; append without Stream-Append, or retry later"
             );
