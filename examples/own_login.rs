@@ -186,7 +186,7 @@ mod tests {
             send(app, BOB, request()).await.expect(403);
             send(app, "", request()).await.expect(401);
         }
-        send(app, BOB, Request::new("GET", "/observer/feed")).await.expect(403);
+        send(app, BOB, Request::new("GET", "/observer/subscriptions")).await.expect(403);
         let delete = Request::new("POST", "/observer/act").body("act=delete&name=bob/notes");
         send(app, ALICE, delete).await.expect(403);
         send(app, BOB, Request::new("GET", "/my/notes")).await.expect(200);

@@ -30,7 +30,7 @@ const EXAMPLES: &[(&str, [&str; 2])] = &[
     ("sub list", ["sub list", "sub list mail"]),
     ("sub show", ["sub show mail", "sub show mail --output json | jq .backlog"]),
     ("sub retry", ["sub retry mail orders/7", r#"sub retry mail orders/7 --at "$OFFSET""#]),
-    ("sub skip", ["sub skip mail orders/7", "sub skip mail orders/7 >> skipped.jsonl"]),
+    ("sub skip", ["sub skip mail orders/7", "sub skip mail orders/7 | tee -a skipped.jsonl"]),
     ("sub delete", ["sub delete mail", "sub delete mail --force"]),
     ("sub work", ["sub work mail -- ./send-mail", "sub work mail -- sh -c 'cat >> orders.jsonl'"]),
     ("doctor", ["doctor", "doctor ./streamkeeper-data"]),

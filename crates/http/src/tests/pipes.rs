@@ -57,7 +57,7 @@ async fn a_live_append_that_never_pauses_ends_with_its_credential() {
     let Ok(response) = service.serve(append(64 << 10, a_second_passes)).await;
     assert_eq!(response.status(), 401);
     let problem = to_bytes(response.into_body(), usize::MAX).await.unwrap();
-    assert!(String::from_utf8_lossy(&problem).contains("expired during the live append"));
+    assert!(String::from_utf8_lossy(&problem).contains("expired during the request"));
 }
 
 #[tokio::test(start_paused = true)]

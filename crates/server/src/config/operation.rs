@@ -89,7 +89,7 @@ pub struct OperationConfig {
     /// Subscription whose backlog has its own series in the metrics. All others share one.
     ///
     /// May be repeated, or be a list with commas. Example: `mail`
-    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = SubscriptionId::stored)]
+    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = value::subscription_id)]
     pub metrics_subscription: Vec<SubscriptionId>,
 
     /// Reaction to a crash of a stream's actor, such as `restarts=100,then=escalate:orders/`.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use http::Uri;
+use streamkeeper::protocol::subscription::SubscriptionId;
 
 use super::path::{bare, written};
 
@@ -101,6 +102,12 @@ pub fn public_url(text: &str) -> Result<String, String> {
     } else {
         Err(refused.to_owned())
     }
+}
+
+/// Parses the id of a subscription, which need not exist yet.
+pub fn subscription_id(text: &str) -> Result<SubscriptionId, String> {
+    SubscriptionId::stored(bare(text))
+        .map_err(|error| format!("{error}; expected the id of a subscription, such as mail"))
 }
 
 /// Parses a URL path below which streams live, and drops slashes at its end. `/` is the empty path.
