@@ -212,7 +212,7 @@ async fn a_child_with_nothing_left_to_consume_ends_alone_whatever_its_policy() {
         rooms.start_child(1, child).await.unwrap();
         sum.reaches(10).await;
         match end {
-            "delete" => drop(stream.delete().await.unwrap()),
+            "delete" => stream.delete().await.unwrap(),
             "close" => drop(stream.close().await.unwrap()),
             _ => drop(keeper.shutdown(MINUTE).await),
         }
