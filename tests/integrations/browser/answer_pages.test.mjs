@@ -194,7 +194,7 @@ test("a history is a conversation, and its content stays text", async () => {
   await everyLook(page, "stream-chat")
 
   await add({ from: 0, messages: [...Array(600).keys(), null, { parts: [null], role: 1 }] })
-  await page.getByText("Older messages are not shown").waitFor()
+  await page.getByText('Older messages are not shown. "JSON"').waitFor()
   assert.equal(await page.locator(".turn").count(), 500)
   await add({ price: 7 })
   await page.waitForURL(/view=json/)
