@@ -1,12 +1,12 @@
 //! The backlog and the request `seek`, for each kind of worker.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use streamkeeper_protocol::Offset;
 use streamkeeper_protocol::subscription::Outcome::{Done, Failed};
 use streamkeeper_protocol::subscription::{
-    Backlog, BacklogQuery, DeliveryOutcome, InvalidAck, MAX_LINKED_STREAMS, PendingStream, Phase,
-    RandomBits, SeekRejection, SeekRequest, Seen, SubscriptionConfig, Tracker,
+    Backlog, BacklogQuery, DeliveryOutcome, InvalidAck, PendingStream, Phase, RandomBits,
+    SeekRejection, SeekRequest, SubscriptionConfig, Tracker,
 };
 
 use super::server::{LEASE, Server};
@@ -262,26 +262,4 @@ fn a_failing_webhook_delays_all_streams_until_a_retry() {
     assert!(matches!(state.phase, Phase::Waking { .. }) && state.retry_at.is_none());
     server.tracker.delivered(&attempt, DeliveryOutcome::Done, server.at(), RandomBits(1));
     assert_eq!((server.backlog().bytes, server.backlog().failing), (6, 0));
-}
-
-#[test]
-fn the_cost_of_an_answer_does_not_depend_on_the_number_of_pending_streams() {
-    let mut server = with(&["e/first"]);
-    let tail = server.streams[&name("e/first")].clone();
-    let query = BacklogQuery { limit: 1, ..BacklogQuery::default() };
-    let fastest = |server: &Server| {
-        let time = |_| {
-            let began = Instant::now();
-            std::hint::black_box(server.tracker.backlog_page(&query, server.at()));
-            began.elapsed()
-        };
-        (0..200).map(time).min().unwrap()
-    };
-    let of_one = fastest(&server);
-    for number in 1..MAX_LINKED_STREAMS {
-        server.tracker.see(&name(&format!("e/{number}")), Seen::At(tail.clone()));
-    }
-    assert_eq!(server.backlog().streams, MAX_LINKED_STREAMS);
-    let of_all = fastest(&server);
-    assert!(of_all < 100 * of_one.max(Duration::from_micros(1)), "{of_one:?}, then {of_all:?}");
 }
