@@ -77,7 +77,8 @@ async fn a_listing_of_subscriptions_shows_only_what_one_may_read() {
         let rest = r#""status":"active","type":"pull-wake""#;
         format!(r#"{{"backlog":{backlog},"id":"{id}","pattern":"{pattern}",{rest}}}"#)
     };
-    let (first, third) = (entry("1", "a/*"), entry("3", "a/x/**"));
+    let first = entry("1", "a/*");
+    let third = entry("3", "a/x/**");
     for (query, expected) in [
         ("", format!(r#"{{"subscriptions":[{first},{third}]}}"#)),
         ("?limit=1", format!(r#"{{"subscriptions":[{first}],"next":"1"}}"#)),
