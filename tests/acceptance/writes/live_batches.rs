@@ -94,6 +94,15 @@ async fn a_line_that_cannot_be_read_ends_the_request_and_stores_nothing() {
 }
 
 #[tokio::test]
+async fn the_end_at_an_invalid_line_says_which_lines_were_not_run() {
+    let server = Setup::default().start().await;
+    let mut batch = LiveBatch::open(server.address).await;
+    batch.write("nonsense\n").await;
+    let end = format!("{:?}", batch.line().await);
+    assert!(end.contains("this line and later ones were not run"), "{end}");
+}
+
+#[tokio::test]
 async fn a_wrong_head_is_refused_before_the_body() {
     let server = Setup::default().start().await;
     let with = |method, append, content_type| {

@@ -90,7 +90,8 @@ pub(super) fn handle(
 
 async fn answer(api: &Arc<Api>, batch: Box<Target>, body: ReadBody) -> Result<Response, Problem> {
     check_head(&batch.request)?;
-    let BatchRequest { entries } = BatchRequest::parse(&body.bytes).map_err(refusal)?;
+    let BatchRequest { entries } =
+        BatchRequest::parse(&body.bytes).map_err(|error| refusal(error, "nothing was done"))?;
     // From here on, each entry has its own permit.
     drop(body);
     let results = run_entries(api, batch, entries).await;
@@ -179,18 +180,18 @@ fn check_options(request: &Parts) -> Result<(), Problem> {
     let mut names = request.headers.keys().filter(|name| **name != header::STREAM_BATCH);
     if let Some(name) = names.find(|name| strict_headers::is_of_protocol(name)) {
         let reason = format!("it has the header {name}, but only entries have options");
-        return Err(refusal(InvalidBatch::Malformed(reason)));
+        return Err(refusal(InvalidBatch::Malformed(reason), "nothing was done"));
     }
     strict_headers::unconditional(&request.headers)
 }
 
-fn refusal(error: InvalidBatch) -> Problem {
+fn refusal(error: InvalidBatch, consequence: &str) -> Problem {
     let (status, code) = match error {
         InvalidBatch::TooManyEntries => (StatusCode::PAYLOAD_TOO_LARGE, "too_many_entries"),
         InvalidBatch::Malformed(_) => (StatusCode::BAD_REQUEST, "invalid_batch"),
     };
     metrics::counter!("streamkeeper_batches_refused_total", "code" => code).increment(1);
-    Problem::new(status, code, format!("{error}; nothing was done"))
+    Problem::new(status, code, format!("{error}; {consequence}"))
 }
 
 /// The form in which results are sent.

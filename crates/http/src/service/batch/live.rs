@@ -234,7 +234,8 @@ async fn next_batch(
         && let Some(line) = lines.next().await?
     {
         if !line.trim_ascii().is_empty() {
-            return Ok(Some((BatchLine::parse(&line).map_err(super::refusal)?, place)));
+            let refusal = |error| super::refusal(error, "this line and later ones were not run");
+            return Ok(Some((BatchLine::parse(&line).map_err(refusal)?, place)));
         }
         place.send(Bytes::from_static(b"\n"));
     }
