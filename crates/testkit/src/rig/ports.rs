@@ -2,9 +2,11 @@
 
 use std::env;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::path::PathBuf;
+
+use tokio::net::TcpSocket;
 
 /// Below the ephemeral ports, so that the system assigns none of them to another socket.
 const PORTS: Range<u16> = 10_000..30_000;
@@ -42,7 +44,10 @@ pub fn fixed_address(port: u16) -> Option<SocketAddr> {
 
 fn keep_if_free(port: u16, lock: File) -> Option<SocketAddr> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    TcpListener::bind(address).ok()?;
+    // It does not listen. A child that another thread forks now would keep a listener until its exec.
+    let probe = TcpSocket::new_v4().ok()?;
+    probe.set_reuseaddr(true).ok()?;
+    probe.bind(address).ok()?;
     // The lock ends with the process.
     std::mem::forget(lock);
     Some(address)
@@ -67,5 +72,12 @@ mod tests {
     #[test]
     fn a_port_is_reserved_although_it_is_not_bound() {
         assert_ne!(port(), port());
+    }
+
+    #[test]
+    fn a_port_with_a_listener_is_not_free() {
+        let listener = std::net::TcpListener::bind(address()).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        assert_eq!(keep_if_free(port, File::open(lock_dir()).unwrap()), None);
     }
 }
