@@ -124,8 +124,9 @@ export class Program {
     for (const output of [child.stdout, child.stderr]) output.on("data", record)
     this.#exited = new Promise((resolve) => {
       child.on("error", record).on("close", resolve)
-      // Children that no kill reaches may keep the output open.
-      if (!detached) child.on("exit", resolve)
+      // Children that no kill reaches may keep the output open. The program's own last output may
+      // arrive after the event "exit", in the next turn of the event loop.
+      if (!detached) child.on("exit", () => setImmediate(() => setImmediate(resolve)))
     }).then(() => running.delete(this))
   }
 
