@@ -38,15 +38,15 @@ if (IS_LONG) {
   const { installNpm } = await import("../../../sdk/suite/kit/install.js")
   const parent = installNpm(
     "next-guide",
-    line(/^npm install \.\//)
+    line(/^npm install ai@/)
       .split(" ")
-      .slice(3)
+      .slice(2)
       .concat(line(/^npm install next/).split(" ")[2]),
   )
   const unpack = "tar -xzf streamkeeper-*.tgz --transform=s,^package,node_modules/streamkeeper,"
   const built = project(
     parent,
-    `${line(/^npm pack/)} --silent`,
+    /\$\((npm pack .*)\)/.exec(guide)[1],
     unpack,
     line(/^cp .*server\.js/),
     line(/^cp .*instrumentation/),

@@ -15,7 +15,7 @@ const guide = readFileSync(join(root, "docs/ai/answers-devices.md"), "utf8")
 const sources = join(root, "examples/answers-aisdk")
 const [, chatJs] = /^## The routes$[^]*?^```js\n([^]*?)^```$/m.exec(guide)
 const [copyCommand] = /^cp .*$/m.exec(guide)
-const packages = [.../^npm install \S+ (.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [
+const packages = [.../^npm install (ai@.*)$/m.exec(guide)[1].matchAll(/(\S+)@(\S+)/g)].map(([, name, version]) => [
   name,
   version,
 ])
