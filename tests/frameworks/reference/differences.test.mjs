@@ -1,4 +1,4 @@
-// Tries what docs/start/coming-from.md says about the reference server: each difference, and the commands that copy.
+// Tries what the manual says about the reference server: each difference, and the commands that copy.
 
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
@@ -8,7 +8,8 @@ import { test } from "node:test"
 import { promisify } from "node:util"
 import { ours, reference } from "./servers.mjs"
 
-const PAGE = readFileSync(new URL("../../../docs/start/coming-from.md", import.meta.url), "utf8")
+const DIFFERENCES = readFileSync(new URL("../../../docs/reference/differences.md", import.meta.url), "utf8")
+const COMING_FROM = readFileSync(new URL("../../../docs/start/coming-from.md", import.meta.url), "utf8")
 const JSON_TYPE = { "content-type": "application/json" }
 const TEXT_TYPE = { "content-type": "text/plain" }
 const LONG = "x".repeat(257)
@@ -55,7 +56,7 @@ async function attempt(base, { name = "a", read = name, body = "1", create, appe
 }
 
 test("each listed difference exists", async () => {
-  const table = PAGE.split("### Differences from the reference")[1].match(/^\| .*/gm)
+  const table = DIFFERENCES.split("## Input")[1].match(/^\| .*/gm)
   const rows = table.slice(1).map((row) => row.slice(2).split(" | "))
   assert.deepEqual(
     rows.map(([input]) => input),
@@ -95,7 +96,7 @@ test("the commands copy all data, and a saved offset is refused", async () => {
     offsets.push((await fetch(`${reference}/orders`, request)).headers.get("stream-next-offset"))
   }
 
-  await shell(PAGE.split("### Move from")[1].match(/```sh\n(.*?)```/s)[1])
+  await shell(COMING_FROM.split("### Move from")[1].match(/```sh\n(.*?)```/s)[1])
 
   assert.deepEqual(await (await fetch(`${ours}/orders`)).json(), [...orders, "Great \ufffd"])
   assert.equal(await (await fetch(`${ours}/build-log`)).text(), log)

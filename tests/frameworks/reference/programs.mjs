@@ -1,5 +1,5 @@
 // Generates programs that write a stream with the official client. They avoid the differences that
-// docs/start/coming-from.md lists, except for halves of surrogate pairs.
+// docs/reference/differences.md lists, except for halves of surrogate pairs.
 
 import * as fc from "fast-check"
 
