@@ -4,6 +4,7 @@ import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { randomUUID } from "node:crypto"
 import { after, afterEach, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import { openWriter } from "streamkeeper/streams"
 import { LIVE } from "../dist/core/live-route.js"
@@ -68,6 +69,20 @@ test("a lone writer that appends often sends lines, and so does its successor", 
   await next.close()
   assert.ok(tap.lines > before + 21)
   assert.equal(tap.live.length, 1)
+})
+
+test("messages that nobody awaits share lines, even at a low load", async () => {
+  const { tap, counter } = await startLive()
+  const other = await Counter.open(tap)
+  const before = tap.lines
+  const began = performance.now()
+  for (let n = 0; n < 100; n++) {
+    await counter.writer.append(counter.count++)
+    await sleep(2)
+  }
+  const lines = tap.lines - before
+  assert.ok(lines > 0 && lines <= 1 + (performance.now() - began) / 10, `${lines} lines`)
+  await Promise.all([counter.close(), other.close()])
 })
 
 test("rare appends, and those with the application's `fetch`, open no live batch", async () => {

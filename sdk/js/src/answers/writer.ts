@@ -68,6 +68,7 @@ export class Writer extends Producer<string> {
   constructor(incarnation: Incarnation, options: Options) {
     super(incarnation, options.producer ?? uniqueId())
     this.#options = options
+    this.batcher.hasTokens = true
     if (options.remembersProof) this.batcher.rememberProof()
     this.feed = new Feed(incarnation, () => this.add(options.heartbeat))
   }

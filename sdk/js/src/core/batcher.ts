@@ -100,6 +100,8 @@ export class Batcher {
    */
   isProven = false
   #remembersProof = false
+  /** Whether an answer has joined, whose tokens reach their client only after they are stored. */
+  hasTokens = false
 
   constructor(key: string, { batch, stream }: Incarnation) {
     this.#key = key
@@ -188,7 +190,7 @@ export class Batcher {
   #pause() {
     if (this.#isUrgent || this.#hasEnough) return 0
     const idleMs = performance.now() - this.#sentAt
-    if (this.#live?.isOpen) return this.#live.paceMs - idleMs
+    if (this.#live?.isOpen) return this.#live.paceMs(this.hasTokens) - idleMs
     return this.#wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
   }
 
