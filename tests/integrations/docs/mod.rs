@@ -3,6 +3,7 @@
 mod console;
 mod page;
 mod python;
+mod readme;
 mod rehearsals;
 mod typescript;
 
