@@ -16,12 +16,13 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 from weakref import WeakValueDictionary
 
+import h11
 import httpcore
 import httpx
 
 from .credentials import Access
 from .responses import Reply
-from .sockets import BlockingSockets, Sockets
+from .sockets import BlockingSockets, Socket, Sockets
 from .tasks import spawn
 
 _IDLE_SECONDS = 55.0
@@ -127,16 +128,41 @@ class DuplexConnection(Connection):
     """
 
     sockets: Sockets
-    _output: Callable[[bytes], None]
+    _socket: Socket
 
     def write(self, data: bytes) -> None:
         """Sends a chunk, once `start` has returned. An empty one ends the body."""
-        self._output(b"%x\r\n%b\r\n" % (len(data), data))
+        self._socket.send(b"%x\r\n%b\r\n" % (len(data), data))
+
+    async def read_all(self, receive: Callable[[bytes], None]) -> None:
+        """Passes each piece of the body to a function as it arrives, until the body or the
+        connection ends. It begins with the pieces that `read` has returned, and has no time limit.
+
+        It uses httpcore's parser directly, which saves a turn of the event loop for each piece.
+        """
+        parser = h11.Connection(h11.CLIENT)
+        # The parser only needs to know that the response has a body.
+        parser.send(h11.Request(method="POST", target="/", headers=[("host", "")]))
+
+        def parse(data: bytes) -> bool:
+            parser.receive_data(data)
+            while (event := parser.next_event()) is not h11.NEED_DATA:
+                if type(event) is h11.Data:
+                    receive(event.data)
+                elif type(event) is h11.EndOfMessage:
+                    return True
+            return False
+
+        try:
+            await self._socket.take_input(parse)
+        except h11.RemoteProtocolError as error:
+            raise httpcore.RemoteProtocolError(error) from error
 
     def _content(self, method: str, fields: dict[str, str], body: bytes) -> Any:
         async def beginning() -> AsyncIterator[bytes]:
             yield body
-            self._output = self.sockets.take_output()
+            self._socket = self.sockets.current
+            self._socket.take_output()
 
         fields["transfer-encoding"] = "chunked"
         return beginning()

@@ -81,6 +81,7 @@ class LiveBatch:
         self._unanswered: dict[int, _Line] = {}
         """By id, the oldest first."""
         self._silence: asyncio.Handle | None = None
+        self._incomplete_line = b""
         self.task = spawn(self._run())
         """Ends with the request. `asyncio.run` cancels it."""
         self.task.add_done_callback(self._close)
@@ -114,8 +115,10 @@ class LiveBatch:
         self._takes_lines = True
         retirement = self._loop.call_later(_AGE_SECONDS, self._retire)
         self.task.add_done_callback(lambda _: retirement.cancel())
+        # Lines have their own deadlines. This later one is for a response that never ends.
         with suppress(*NETWORK_ERRORS, ValueError, RecursionError):
-            await self._read_lines()
+            async with asyncio.timeout(2 * _AGE_SECONDS + self._limit):
+                await self._connection.read_all(self._read_lines)
         if self._takes_lines or self._unanswered:
             self._takes_lines = False
             self._report("broken")
@@ -138,13 +141,11 @@ class LiveBatch:
             return "broken"
         return "confirmed" if first == second == b"\n" else "broken"
 
-    async def _read_lines(self) -> None:
+    def _read_lines(self, piece: bytes) -> None:
         """Raises a `ValueError` for a line that is not the server's."""
-        rest = b""
-        while (piece := await self._connection.read(_AGE_SECONDS + self._limit)) is not None:
-            *lines, rest = (rest + piece).split(b"\n")
-            for line in filter(None, lines):
-                self._receive(json.loads(line.decode()))
+        *lines, self._incomplete_line = (self._incomplete_line + piece).split(b"\n")
+        for line in filter(None, lines):
+            self._receive(json.loads(line.decode()))
 
     def _receive(self, answer: object) -> None:
         match answer:

@@ -97,7 +97,7 @@ def _remember(table: dict[K, V], key: K, value: V) -> None:
 
 
 def _forget_parent() -> None:
-    """The parent's loops do not run in the child, so its connections remain untouched."""
+    """The parent's loops do not run in the child, so nothing else would remove these."""
     _connections.clear()
     _probes.clear()
 

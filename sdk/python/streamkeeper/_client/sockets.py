@@ -6,11 +6,13 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+import os
 import socket as sockets
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, cast
+from weakref import WeakSet
 
 import httpcore
 
@@ -20,6 +22,9 @@ _BUFFER_BYTES = 1 << 16
 """Unread input from which on the server has to wait."""
 _NEXT_ADDRESS_SECONDS = 0.25
 """Time after which the next address of a host is tried as well (RFC 8305)."""
+
+_taken: WeakSet[Socket] = WeakSet()
+"""The sockets that have been taken from httpcore."""
 
 
 class Sockets(httpcore.AsyncNetworkBackend):
@@ -79,11 +84,11 @@ class Sockets(httpcore.AsyncNetworkBackend):
         if self._socket:
             self._socket.read_seconds = seconds
 
-    def take_output(self) -> Callable[[bytes], None]:
-        """Ignores what httpcore writes from now on. Returns the function that writes instead."""
+    @property
+    def current(self) -> Socket:
+        """The socket of the request that is being sent."""
         assert self._socket
-        self._socket.is_output_taken = True
-        return self._socket.send
+        return self._socket
 
     def close(self) -> None:
         """Closes the socket without waiting, so this also works in a cancelled task."""
@@ -122,7 +127,10 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._timer_at = 0.0
         self._unsent = 0
         self.read_seconds: float | None = None
-        self.is_output_taken = False
+        self._is_output_taken = False
+        self._response = b""
+        """A copy of the input between `take_output` and `take_input`."""
+        self._receiver: _Receiver | None = None
 
     async def connect(self, address: str, port: int) -> None:
         await self._loop.create_connection(lambda: self, address, port)
@@ -132,6 +140,8 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
 
     def data_received(self, data: bytes) -> None:
         self._input += data
+        if self._is_output_taken:
+            self._response += data
         if len(self._input) > _BUFFER_BYTES and self._transport:
             self._transport.pause_reading()
         self._wake()
@@ -141,11 +151,31 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._error = self._error or exc
         if self._timer:
             self._timer.cancel()
+        if self._receiver:
+            self._receiver.end()
         self._wake()
 
     async def write(self, buffer: bytes, timeout: float | None = None) -> None:
-        if not self.is_output_taken:
+        if not self._is_output_taken:
             self._output.append(buffer)
+
+    def take_output(self) -> None:
+        """Ignores what httpcore writes from now on. `send` writes instead."""
+        self._is_output_taken = True
+        self._response = self._input
+        _taken.add(self)
+
+    async def take_input(self, receive: Callable[[bytes], bool]) -> None:
+        """Passes all input since `take_output` to a function, until that returns `True` or the
+        connection ends. Raises the function's exception. httpcore cannot read afterwards.
+        """
+        receiver = self._receiver = _Receiver(self, receive)
+        receiver.pass_on(self._response)
+        if self._transport:
+            self._transport.set_protocol(receiver)
+        else:
+            receiver.end()
+        await receiver.ended
 
     def send(self, data: bytes) -> None:
         """Writes at once. If the connection is lost, `read` reports that."""
@@ -199,6 +229,16 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
             self._transport.abort()
             self.connection_lost(None)
 
+    def disown(self) -> None:
+        """Closes the copy in the child of a fork. `close` would also remove the socket from the
+        selector, which the parent shares. The number remains in use, because the transport may
+        still close it.
+        """
+        socket = self.get_extra_info("socket")
+        if socket and (number := socket.fileno()) >= 0:
+            with open(os.devnull, "rb") as nothing:
+                os.dup2(nothing.fileno(), number, inheritable=False)
+
     def _wake(self) -> None:
         if self._waiter and not self._waiter.done():
             self._waiter.set_result(None)
@@ -229,6 +269,42 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         else:
             self._error = TimeoutError("timed out")
             self.close()
+
+
+class _Receiver(asyncio.BufferedProtocol):
+    """Calls a function for each input, without waking a task. It has its own buffer, because
+    asyncio would allocate 256 KiB for each read, which can take three system calls.
+    """
+
+    def __init__(self, socket: Socket, receive: Callable[[bytes], bool]) -> None:
+        self._socket = socket
+        self._receive = receive
+        self._buffer = memoryview(bytearray(_BUFFER_BYTES))
+        self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self.pass_on(self._buffer[:nbytes].tobytes())
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._socket.connection_lost(exc)
+
+    def pass_on(self, data: bytes) -> None:
+        try:
+            if not self.ended.done() and self._receive(data):
+                self.end()
+        except Exception as error:
+            self.end(error)
+
+    def end(self, error: Exception | None = None) -> None:
+        if self.ended.done():
+            return
+        if error:
+            self.ended.set_exception(error)
+        else:
+            self.ended.set_result(None)
 
 
 class BlockingSockets(httpcore.NetworkBackend, httpcore.NetworkStream):
@@ -280,3 +356,14 @@ class BlockingSockets(httpcore.NetworkBackend, httpcore.NetworkStream):
         if self._is_connected:
             self._is_connected = False
             self._socket.close()
+
+
+def _disown_taken() -> None:
+    """Otherwise the server would keep a request open that the parent has given up."""
+    for socket in _taken:
+        socket.disown()
+    _taken.clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_disown_taken)
