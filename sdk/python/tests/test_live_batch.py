@@ -2,16 +2,22 @@
 
 import asyncio
 import gc
+import json
+import subprocess
+import sys
+import threading
 import time
+from unittest.mock import Mock
 
 import pytest
 
 import streamkeeper
-from gateway import Gateway
+from gateway import Gateway, LineRelay
 from kit import create_key, until
-from streamkeeper._client import live, live_route
+from streamkeeper._client import batcher, live, live_route
+from streamkeeper._client.loop import background, call
 from streamkeeper.streams import open_writer
-from writer_kit import code_of, run, stored
+from writer_kit import ENVIRONMENT, code_of, run, stored
 
 pytestmark = pytest.mark.usefixtures("eager_live_batches")
 
@@ -25,10 +31,13 @@ class Job:
         self.writer = open_writer(f"{gateway.url}/{name}", **options)
         self.count = 0
 
-    def store(self):
-        """Stores the next number. Returns whether its last attempt was a line."""
+    def append(self):
         self.writer.append(self.count)
         self.count += 1
+
+    def store(self):
+        """Stores the next number. Returns whether its last attempt was a line."""
+        self.append()
         self.writer.flush()
         return self.gateway.requests[-1].is_line
 
@@ -104,6 +113,15 @@ def test_a_line_that_breaks_is_stored_once(gateway, name, fault, monkeypatch, ca
     assert (len(gateway.live_batches), caplog.records) == (1, [])
 
 
+def test_a_broken_chunk_ends_the_live_batch(gateway, name, monkeypatch, caplog):
+    monkeypatch.setitem(live_route._URL_PAUSES, "broken", 30)
+    job = Job(gateway, name).go_live()
+    gateway.live_batches[0].handler.wfile.write(b"no size\r\n")
+    until(lambda: gateway.live_batches[0].is_over, "end", seconds=15)
+    assert not job.store() and job.is_exact
+    assert caplog.records == []
+
+
 def test_a_silent_line_delays_no_other_and_is_repeated(gateway, name):
     slow, quick = (Job(gateway, f"{name}{n}", request_timeout=2).go_live() for n in range(2))
     gateway.fault = once("silent")
@@ -121,6 +139,66 @@ def test_an_idle_live_batch_ends_its_body(gateway, name, monkeypatch):
     until(lambda: gateway.live_batches[-1].is_over, "end")
     assert gateway.live_batches[-1].is_complete and not live_route._pauses
     assert job.go_live().is_exact
+
+
+def test_a_response_that_never_ends_is_closed(gateway, name, monkeypatch):
+    may_end = threading.Event()
+    answers_in = LineRelay.answers_in
+
+    def endless(relay, response):
+        yield from answers_in(relay, response)
+        may_end.wait()
+
+    monkeypatch.setattr(LineRelay, "answers_in", endless)
+    monkeypatch.setattr(live, "_AGE_SECONDS", 1)
+    monkeypatch.setattr(live_route, "_connections", {})
+    try:
+        job = Job(gateway, name, request_timeout=2).go_live()
+        until(lambda: not live_route._connections, "end")
+    finally:
+        may_end.set()
+    assert job.is_exact
+
+
+@pytest.fixture
+def pausing_jobs(gateway, name, monkeypatch):
+    """Writers whose last append nobody has waited for. The first one's next append waits in a
+    batcher that pauses after each line.
+    """
+    jobs = [Job(gateway, f"{name}{n}").go_live() for n in range(4)]
+    for job in jobs:
+        job.append()
+    until(lambda: all(job.writer.count == job.count for job in jobs), "appends")
+    monkeypatch.setattr(batcher, "_HIGH_LOAD", 1)
+    monkeypatch.setattr(batcher, "_LINE_GAP_SECONDS", 60)
+    jobs[0].append()
+    until(lambda: jobs[0].writer.count == jobs[0].count, "append")
+    jobs[0].append()
+    call(asyncio.sleep(0))
+    return jobs
+
+
+def test_appends_during_a_pause_share_its_line_and_do_not_wake_the_loop(
+    gateway, pausing_jobs, monkeypatch
+):
+    wake = Mock(wraps=background().call_soon_threadsafe)
+    monkeypatch.setattr(background(), "call_soon_threadsafe", wake)
+    for job in pausing_jobs[1:]:
+        job.append()
+    wake.assert_not_called()
+    pausing_jobs[0].writer.flush()
+    assert all(job.is_exact for job in pausing_jobs)
+    assert len(json.loads(gateway.requests[-1].body)["entries"]) == len(pausing_jobs)
+
+
+@pytest.mark.parametrize("call_name", ["flush", "close", "detach"])
+def test_a_call_that_waits_ends_the_pause(pausing_jobs, call_name):
+    job = pausing_jobs[1]
+    began = time.monotonic()
+    job.append()
+    getattr(job.writer, call_name)()
+    assert time.monotonic() - began < batcher._LINE_GAP_SECONDS / 2
+    assert job.is_exact
 
 
 def test_a_process_that_was_frozen_uses_no_old_live_batch(gateway, name, monkeypatch):
@@ -193,7 +271,7 @@ def test_the_end_of_an_event_loop_ends_its_live_batch(gateway, name):
     gc.collect()
 
 
-PROGRAM = """
+LIVE_WRITER = """
 import os, sys
 from streamkeeper._client import live, live_route
 from streamkeeper.streams import open_writer
@@ -208,6 +286,9 @@ def go_live():
         writer.flush()
 
 go_live()
+"""
+
+BOTH_WRITE = """
 if child := os.fork():
     os.waitpid(child, 0)
 go_live()
@@ -216,14 +297,31 @@ writer.flush()
 writer.append("last")
 """
 
+PARENT_DIES = """
+if not os.fork():
+    sys.stdin.read()
+os._exit(0)
+"""
 
-@pytest.mark.parametrize("prefix", ["", "import gevent.monkey; gevent.monkey.patch_all()"])
+PREFIXES = ["", "import gevent.monkey; gevent.monkey.patch_all()"]
+
+
+@pytest.mark.parametrize("prefix", PREFIXES)
 def test_a_fork_has_its_own_live_batch_and_none_delays_the_exit(server, gateway, name, prefix):
     began = time.monotonic()
-    result = run(prefix + PROGRAM, f"{gateway.url}/{name}")
+    result = run(prefix + LIVE_WRITER + BOTH_WRITE, f"{gateway.url}/{name}")
     assert time.monotonic() - began < live._AGE_SECONDS
     assert result.returncode == 0, result.stderr
     messages = list(filter(None, stored(f"{server.url}/{name}")[0]))
     assert messages == ["child", "last", "parent", "last"]
     lines = [each for each in gateway.requests if each.is_line and b"null" not in each.body]
     assert (len(lines), len({each.peer for each in lines})) == (4, 2)
+
+
+@pytest.mark.parametrize("prefix", PREFIXES)
+def test_a_fork_does_not_keep_the_live_batch_of_its_parent_open(gateway, name, prefix):
+    command = [sys.executable, "-c", prefix + LIVE_WRITER + PARENT_DIES, f"{gateway.url}/{name}"]
+    # The child lives until the end of the block closes its input.
+    with subprocess.Popen(command, stdin=subprocess.PIPE, env=ENVIRONMENT) as parent:
+        assert parent.wait() == 0
+        until(lambda: gateway.live_batches[-1].is_over, "end", seconds=15)

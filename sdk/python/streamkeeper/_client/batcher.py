@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
+from collections.abc import Callable
 from typing import Protocol
 from weakref import WeakValueDictionary
 
@@ -96,6 +97,9 @@ class Batcher:
         self._in_flight = 0
         self._max_in_flight = _MAX_REQUESTS
         self._timer: asyncio.Handle | None = None
+        self._is_pausing = False
+        """Whether the timer waits for a later time, and not only for the next turn of the loop."""
+        self._after_pause: deque[Callable[[], None]] = deque()
         self._next_at = 0.0
         self._linger = 0.0
         self._refused_until = 0.0
@@ -131,11 +135,21 @@ class Batcher:
         elif not self._timer:
             self._schedule()
 
+    def call_after_pause(self, callback: Callable[[], None]) -> bool:
+        """If a batch waits for its time, calls a function just before it leaves. So other threads
+        need not wake the loop for each entry. After `False`, the call is late or never happens.
+        """
+        if not self._is_pausing:
+            return False
+        # In this order, either `_depart` sees the function, or the test sees the end of the pause.
+        self._after_pause.append(callback)
+        return self._is_pausing
+
     def hurry(self) -> None:
         """Lets the entries that wait for others leave now."""
         if not self._waiting:
             return
-        if self._timer and (self._next_at or self._linger):
+        if self._timer and self._is_pausing:
             self._timer.cancel()
             self._timer = None
         self._next_at = self._linger = 0
@@ -145,12 +159,16 @@ class Batcher:
         if not self._waiting or self._timer or self._in_flight >= self._max_in_flight:
             return
         pause = max(self._next_at - time.monotonic(), self._linger)
-        if pause > 0:
+        self._is_pausing = pause > 0
+        if self._is_pausing:
             self._timer = self._loop.call_later(pause, self._depart)
         else:
             self._timer = self._loop.call_soon(self._depart)
 
     def _depart(self) -> None:
+        self._is_pausing = False
+        while self._after_pause:
+            self._after_pause.popleft()()
         members: list[Member] = []
         entries = []
         size = 0

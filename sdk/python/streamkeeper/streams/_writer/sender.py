@@ -179,7 +179,10 @@ class Sender(Producer):
         """Runs in any thread."""
         try:
             self._is_idle = False
-            self._loop.call_soon_threadsafe(self._resume)
+            # An urgent append must end the batcher's pause.
+            shared = None if self._was_awaited else self._batcher
+            if not (shared and shared.call_after_pause(self._resume)):
+                self._loop.call_soon_threadsafe(self._resume)
         except BaseException:
             self._is_idle = True
             raise
