@@ -12,7 +12,7 @@ async fn scrape(address: &str) -> String {
 }
 
 /// Returns the address of a server's listener for operators.
-async fn operators_of(server: &Server) -> String {
+pub(super) async fn operators_of(server: &Server) -> String {
     eventually("the address for operators is logged", async || server.log().contains("/observer/"))
         .await;
     let log = server.log();

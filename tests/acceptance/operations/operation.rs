@@ -10,6 +10,8 @@ use streamkeeper_testkit::shared::start;
 use streamkeeper_testkit::{Connection, Request, Server, Stream, binary, eventually, within};
 use tokio::task::spawn_blocking;
 
+use super::metrics::operators_of;
+
 /// Starts the binary by a line of bash, in which `"$@"` is the server with its flags.
 fn by_shell(line: &str, flags: &[&str]) -> Server {
     let mut command = Command::new("bash");
@@ -83,6 +85,22 @@ async fn lines_that_repeat_are_few_and_the_rest_is_counted() {
     eventually("the number of lines left out is logged", async || {
         connection.send(&stream.post("x".repeat(4000))).await.expect(507);
         server.log().contains("similar log events were left out")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn each_of_many_changes_by_an_operator_is_logged() {
+    let server = start(&["--admin-listen", "127.0.0.1:0", "--admin-actions"]);
+    let mut client = Connection::open(server.address()).await;
+    let mut operator = Connection::open(operators_of(&server).await.parse().unwrap()).await;
+    for number in 0..100 {
+        client.send(&Request::stream("PUT", &number.to_string())).await.expect(201);
+        let kill = Request::new("DELETE", format!("/v1/admin/processes/{number}"));
+        operator.send(&kill).await.expect(204);
+    }
+    eventually("all changes are logged", async || {
+        server.log().matches("an operator changed the system").count() == 100
     })
     .await;
 }

@@ -24,8 +24,11 @@ const BURST: u32 = 20;
 /// Time after which a place may log another event.
 const REFILL: Duration = Duration::from_secs(1);
 
-/// A filter for events of the levels `info` and above. Events of `debug`, of the access log and
-/// about single settings are not limited.
+/// The target of the changes that operators make.
+const AUDIT_LOG: &str = "streamkeeper::audit";
+
+/// A filter for events of the levels `info` and above. Events of `debug`, of the access log, of the
+/// audit log and about single settings are not limited.
 pub(super) struct RepeatLimit {
     writer: LogWriter,
     call_sites: Mutex<HashMap<(Identifier, Code), CallSite>>,
@@ -100,7 +103,8 @@ impl<S> Filter<S> for RepeatLimit {
 
     fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        let is_exempt = metadata.target() == ACCESS_LOG || metadata.name() == SETTING_EVENT;
+        let is_exempt =
+            matches!(metadata.target(), ACCESS_LOG | AUDIT_LOG) || metadata.name() == SETTING_EVENT;
         if *metadata.level() > Level::INFO || is_exempt {
             return true;
         }
