@@ -169,8 +169,7 @@ def pausing_jobs(gateway, name, monkeypatch):
     for job in jobs:
         job.append()
     until(lambda: all(job.writer.count == job.count for job in jobs), "appends")
-    monkeypatch.setattr(batcher, "_HIGH_LOAD", 1)
-    monkeypatch.setattr(batcher, "_LINE_GAP_SECONDS", 60)
+    monkeypatch.setattr(batcher, "_GAP_SECONDS", 60)
     jobs[0].append()
     until(lambda: jobs[0].writer.count == jobs[0].count, "append")
     jobs[0].append()
@@ -197,7 +196,7 @@ def test_a_call_that_waits_ends_the_pause(pausing_jobs, call_name):
     began = time.monotonic()
     job.append()
     getattr(job.writer, call_name)()
-    assert time.monotonic() - began < batcher._LINE_GAP_SECONDS / 2
+    assert time.monotonic() - began < batcher._GAP_SECONDS / 2
     assert job.is_exact
 
 

@@ -31,17 +31,19 @@ _FULL_BYTES = 512 << 10
 _MAX_ENTRIES = 1000
 _MAX_REQUESTS = 4
 _GAP_SECONDS = 0.012
-"""Least time between two requests. A request costs more processor time than ten events do."""
+"""Least time between two requests, or two lines without tokens. A request costs more processor time
+than ten events do, and each line needs a sync.
+"""
 _LINGER_SECONDS = 0.003
 """Wait for the appends of other writers, if the last request had several. They often arrive in
 step, like the tokens of a model server.
 """
 _MAX_LINES = 32
-_LINE_GAP_SECONDS = 0.004
-"""Least time between two lines of a live batch, if the load is high."""
+_TOKEN_GAP_SECONDS = 0.004
+"""Least time between two lines of a live batch with the tokens of answers, if the load is high."""
 _LOAD_SECONDS = 0.02
 _HIGH_LOAD = 32
-"""Entries in `_LOAD_SECONDS` from which on they share lines."""
+"""Entries in `_LOAD_SECONDS` from which on tokens share lines."""
 _GAP_PER_CREDENTIAL = 0.002
 _MAX_GAP_SECONDS = 0.25
 _REFUSED_SECONDS = 30.0
@@ -108,6 +110,8 @@ class Batcher:
         self._remembers_proof = False
         self.is_proven = False
         """Whether the last append with this credential was stored."""
+        self.has_tokens = False
+        """Whether an answer has joined, whose client receives a token only after it is stored."""
 
     @property
     def is_usable(self) -> bool:
@@ -199,8 +203,7 @@ class Batcher:
         if live := self._live.for_next_batch():
             live.send(entries, len(members), answered)
             self._max_in_flight = _MAX_LINES
-            is_busy = self._load.is_high_after(len(members), now)
-            self._next_at = now + _LINE_GAP_SECONDS if is_busy else 0
+            self._next_at = now + self._gap_after_line(len(members), now)
             self._linger = 0
             return
         self._request(members, entries)
@@ -210,6 +213,11 @@ class Batcher:
         gap = min(max(_GAP_SECONDS, _GAP_PER_CREDENTIAL * len(_batchers)), _MAX_GAP_SECONDS)
         self._next_at = now + gap
         self._linger = _LINGER_SECONDS if len(members) > 1 else 0
+
+    def _gap_after_line(self, entries: int, now: float) -> float:
+        if not self.has_tokens:
+            return _GAP_SECONDS
+        return _TOKEN_GAP_SECONDS if self._load.is_high_after(entries, now) else 0
 
     def _request(self, members: list[Member], entries: str) -> None:
         def ended(request: asyncio.Task[list[Result]]) -> None:

@@ -47,8 +47,10 @@ class AnswerProducer(Producer):
         self._options = incarnation.stream.options
         route = incarnation.route
         self._share(batcher(self._options, route.url) if route else None, route)
-        if self._batcher and self._options.run_ahead:
-            self._batcher.remember_proof()
+        if self._batcher:
+            self._batcher.has_tokens = True
+            if self._options.run_ahead:
+                self._batcher.remember_proof()
         self._first_event = 1
         """The number of the append that will have the first event."""
         self._is_awaited = True
