@@ -63,7 +63,9 @@ impl Stored {
         }
         let looked_at = check(&dir, Repair::Nothing, &mut |_, _| {}).unwrap();
         assert!(looked_at.is_clean(), "{directory}: {:#?}", looked_at.findings);
-        let mut server = Server::open(&dir, written_at(&recorded)).await;
+        // A start after the last append applies retention at once, but the recording precedes that.
+        // So the clock must not reach that append during a slow start.
+        let mut server = Server::open(&dir, written_at(&recorded) - 60_000).await;
         let asked = recorded["answers"].as_array().unwrap().len();
         let wrong = answers::compare(&mut server.connection, &recorded).await;
         assert!(
