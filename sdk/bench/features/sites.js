@@ -104,6 +104,12 @@ export async function many(site) {
   await shell(site, "mkdir files; cd files; seq $N | xargs touch")
 }
 
+/** The subscription `jobs` has work in all its streams, and no worker. */
+export async function backlog(/** @type {Site} */ site) {
+  await empty(site)
+  await shell(site, "NEW=jobs node_client inboxes ours $N")
+}
+
 /** @type {Start} */
 export const webhooks = (site) => empty(site, ["--webhook-allow-localhost"])
 

@@ -132,6 +132,14 @@ export const GROUPS = [
     row("webhooks", "node_client webhooks", ["creating them", "node_client create $NEW"]),
     row("sub work", "work $NEW wc -c", ["xargs", "seq $N | xargs -I N wc -c /dev/null"], "node_client subscribe"),
   ] },
+  { name: "backlog", size: 50_000, unit: "streams", start: sites.backlog, rows: [
+    row("sub list", "streamkeeper sub list", PEERS.health),
+    row("sub show", "streamkeeper sub show jobs", PEERS.health),
+    row("sub retry", "streamkeeper sub retry jobs jobs/1", PEERS.oneAppend),
+    row("sub skip", "streamkeeper sub skip jobs jobs/2", PEERS.oneAppend, "streamkeeper append jobs/2 --json 1"),
+    row("/metrics", "curl $STREAM_ADMIN_URL/metrics", PEERS.health),
+    row("observer", "curl $STREAM_ADMIN_URL/observer/subscriptions/jobs", PEERS.health),
+  ] },
   { name: "20 ms away", size: 100, unit: "streams", start: sites.distant, rows: [
     row("list -l", "streamkeeper list -l s/ --url $FAR", PEERS.parallel),
     row("log export", "streamkeeper log export $FAR --prefix s/", PEERS.parallel),
