@@ -408,6 +408,7 @@ fn a_damaged_format_does_not_stop_the_tools() {
         if is_older || bit % 48 == 3 {
             assert_eq!(contents(&disk).expect("it opens"), before, "bit {bit}");
         }
-        assert!(disk.read_file(&format).expect("it is there") == base[&format]);
+        let expected = if is_older { &files } else { &base };
+        assert!(disk.read_file(&format).expect("it is there") == expected[&format], "bit {bit}");
     }
 }
