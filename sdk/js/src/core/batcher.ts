@@ -190,7 +190,8 @@ export class Batcher {
   #pause() {
     if (this.#isUrgent || this.#hasEnough) return 0
     const idleMs = performance.now() - this.#sentAt
-    if (this.#live?.isOpen) return this.#live.paceMs(this.hasTokens) - idleMs
+    // Each line needs a sync, so only tokens are worth more lines than there would be requests.
+    if (this.hasTokens && this.#live?.isOpen) return this.#live.paceMs - idleMs
     return this.#wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
   }
 

@@ -21,18 +21,12 @@ export const LIVE = {
   pauseMs: { aged: 0, ended: 1000, broken: 30_000, denied: 300_000, unsupported: 300_000 },
 }
 
-/** Entries within `LOAD_MS` from which the tokens of answers wait for each other. */
+/** Entries within `LOAD_MS` from which tokens wait for each other. */
 const BUSY = 40
 const LOAD_MS = 20
 
 /** Their longest wait. */
-const TOKEN_PACE_MS = 4
-
-/**
- * The longest wait of messages that their writer does not await. Each line needs a sync, so more
- * lines would cost more than ordinary requests.
- */
-const MESSAGE_PACE_MS = 12
+const PACE_MS = 4
 
 /** Credentials, and servers, whose state is remembered. */
 const REMEMBERED = 1000
@@ -84,10 +78,9 @@ export class LiveRoute {
     return this.#batch?.isOpen ?? false
   }
 
-  /** The least time between two lines. */
-  paceMs(hasTokens: boolean) {
-    if (!hasTokens) return MESSAGE_PACE_MS
-    return this.#entries.at(performance.now()) >= BUSY ? TOKEN_PACE_MS : 0
+  /** The least time between two lines with the tokens of answers. */
+  get paceMs() {
+    return this.#entries.at(performance.now()) >= BUSY ? PACE_MS : 0
   }
 
   /** Counts entries that leave now. Returns the live batch for them, if one is open. */
