@@ -92,11 +92,6 @@ const FLAGS: &[(&[&str], &[&str], &str)] = &[
     (&["read", "cat", "tail"], &["--since"], "--from @2026-01-31T12:00:00Z begins at a time"),
     (&["tail"], &["--fold"], "to read a table, use `streamkeeper read --fold`"),
     (&["append", "pub"], &["--file", "-f"], "to append a file, use --input FILE"),
-    (
-        &["append", "pub"],
-        &["--epoch-file"],
-        "--epoch-file is removed. Omit it: --producer takes its next epoch from the server",
-    ),
     (&["create"], &["--type"], "to choose a content type, use --content-type, or --json"),
     (&["list", "ls"], &["--prefix"], "the prefix needs no flag: streamkeeper list logs/"),
     (

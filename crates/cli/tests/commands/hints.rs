@@ -21,8 +21,6 @@ fn a_mistake_gets_the_command_that_was_meant() {
         ("xtrim room", "streamkeeper trim STREAM"),
         ("craete room", "'create'"),
         ("trim room --maxlen 2", "--before now-50"),
-        ("append room a --producer p --epoch-file epoch", "--epoch-file is removed. Omit it"),
-        ("pub room --producer p --epoch-file=epoch", "--epoch-file is removed. Omit it"),
         ("read a b", "streamkeeper tail A B"),
         ("read room --from message:0", "by `trim` or by retention"),
         ("export room", "streamkeeper log export"),
