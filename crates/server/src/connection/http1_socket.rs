@@ -81,6 +81,8 @@ pub(super) struct Http1Socket<S> {
     timer: Option<Pin<Box<Sleep>>>,
     /// Whether the first byte of the next write was sent already.
     is_ahead: bool,
+    /// Whether a write has had to wait since the last complete flush.
+    has_waited: bool,
 }
 
 impl<S: ByteStream> Http1Socket<S> {
@@ -91,6 +93,7 @@ impl<S: ByteStream> Http1Socket<S> {
             used: Instant::now(),
             timer: None,
             is_ahead: false,
+            has_waited: false,
         }
     }
 
@@ -160,6 +163,7 @@ impl<S: ByteStream> AsyncWrite for Http1Socket<S> {
         }
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, pieces);
         self.used = Instant::now();
+        self.has_waited |= written.is_pending();
         written
     }
 
@@ -170,6 +174,11 @@ impl<S: ByteStream> AsyncWrite for Http1Socket<S> {
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.stream).poll_flush(context))?;
         self.stream.socket().activity().flushed();
+        // While hyper holds output, it may read the next request, but does not run its handler. It
+        // does not look at that request again after the flush, and no other wake-up would follow.
+        if std::mem::take(&mut self.has_waited) {
+            context.waker().wake_by_ref();
+        }
         Poll::Ready(self.check_client(context))
     }
 

@@ -2,6 +2,7 @@
 
 mod flags;
 mod parking;
+mod pipelining;
 mod reopening;
 mod running;
 mod subscriptions;

@@ -9,7 +9,7 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use streamkeeper_server::connection::{self, ConnectionLimits};
-use streamkeeper_testkit::eventually;
+use streamkeeper_testkit::{eventually, within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -40,7 +40,9 @@ async fn exchange(mut socket: TcpStream, pieces: &[&str]) -> Vec<usize> {
         sleep(Duration::from_millis(5)).await;
     }
     let mut received = String::new();
-    socket.read_to_string(&mut received).await.expect("responses");
+    within("the end of the responses", socket.read_to_string(&mut received))
+        .await
+        .expect("responses");
     received.split("HTTP/1.1 ").skip(1).map(|response| response.matches('~').count()).collect()
 }
 
