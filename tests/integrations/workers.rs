@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
 use streamkeeper_client::transport::{BoxError, TransportBody, TransportError};
 use streamkeeper_client::{
-    Client, DataBatch, RequestError, RetentionLimits, StreamOffset, Subscription,
-    SubscriptionError, SubscriptionSpec, Transport, Worker, shutdown_signal,
+    Client, DataBatch, RequestError, StreamOffset, Subscription, SubscriptionError,
+    SubscriptionSpec, Transport, Worker, shutdown_signal,
 };
 use streamkeeper_testkit::binary;
 use streamkeeper_testkit::rig::{self, Signal, Tool};
@@ -71,7 +71,7 @@ async fn adapter(options: Value) {
     let client = client.build().unwrap();
     let subscription = client.subscription(id);
     let working = async {
-        create(&client, &subscription, &options["create"]).await?;
+        create(&subscription, &options["create"]).await?;
         let concurrency = options["concurrency"].as_u64().unwrap_or(1) as usize;
         let concurrency = NonZeroUsize::new(concurrency).unwrap();
         let handle =
@@ -97,19 +97,9 @@ async fn adapter(options: Value) {
     print("stopped", &Value::Null);
 }
 
-async fn create(
-    client: &Client,
-    subscription: &Subscription,
-    with: &Value,
-) -> Result<(), BoxError> {
+async fn create(subscription: &Subscription, with: &Value) -> Result<(), BoxError> {
     let Some(pattern) = with["pattern"].as_str() else { return Ok(()) };
     let mut spec = SubscriptionSpec::workers();
-    if let Some(wakes) = with["wakeStream"].as_str() {
-        let limits = RetentionLimits { max_messages: Some(1000), ..RetentionLimits::default() };
-        let create = client.stream(wakes).create().content_type("application/json");
-        create.retention(limits).ensure().await.map_err(|_| "wakes need a JSON stream")?;
-        spec = SubscriptionSpec::pull_wake(wakes);
-    }
     if let Some(from) = with["from"].as_str() {
         spec = spec.from(from);
     }

@@ -77,7 +77,7 @@ export const count = (signal: AbortSignal): Promise<void> =>
     "http://localhost/v1/stream/__ds/subscriptions/a",
     (stream, { messages, startOffset }) => console.log(stream, startOffset, messages[0].n),
     {
-      create: { pattern: "jobs/*", wakeStream: "wakes" },
+      create: { pattern: "jobs/*" },
       signal,
       onEvent: (event) => event.type === "failed" && console.log(event.error),
     },

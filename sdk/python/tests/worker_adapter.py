@@ -125,7 +125,6 @@ options = {
 }
 if create := given.get("create"):
     options["create"] = Subscription(
-        wake_stream=create.get("wakeStream"),
         pattern=create["pattern"],
         lease=create["lease"] / 1000 if "lease" in create else None,
         start=create.get("from"),

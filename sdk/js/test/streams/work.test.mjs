@@ -173,7 +173,12 @@ test("invalid arguments throw at once", () => {
     [/lease/, url, Object, { lease: 30 }],
     [/pattern/, url, Object, { create: {} }],
     [/from/, url, Object, { create: { pattern: "*", from: -1 } }],
-    [/slash/, url, Object, { create: { pattern: "*", wakeStream: "/wakes" } }],
+    [
+      /`wakeStream` is removed.*sub create/,
+      url,
+      Object,
+      { create: { pattern: "*", wakeStream: "w" } },
+    ],
     [/%23/, `${url}#1`, Object],
   ])
     assert.throws(() => work(...all), { name: "TypeError", message: pattern })

@@ -1,6 +1,7 @@
 // The options of `work`, checked and completed.
 
 import { parseUrl } from "../../core/credentials.ts"
+import { membersOf } from "../../core/text.ts"
 import { statusReporter } from "../status.ts"
 import type { Subscription, WorkEvent, WorkHandler, WorkOptions } from "./types.ts"
 import { LEASE_MS, MAX_RETRY_PAUSE_MS } from "./wire.ts"
@@ -8,6 +9,10 @@ import { LEASE_MS, MAX_RETRY_PAUSE_MS } from "./wire.ts"
 export type Settings = ReturnType<typeof settingsOf>
 
 const PAGE_BYTES = 1 << 16
+
+const WAKE_STREAM_REMOVED =
+  "`wakeStream` is removed. Omit it: an existing subscription keeps its wake stream. To create a " +
+  "subscription with one, run `streamkeeper sub create` with `--wake-stream`"
 
 /** Whether a value is a generator, or a function that returns one. */
 export const isGenerator = (value: unknown) =>
@@ -24,10 +29,10 @@ function warnOfEvent(event: WorkEvent) {
   console.warn(`${stream}: skipped the removed data from ${startOffset} to ${offset}${rest}`)
 }
 
-function checkSubscription({ pattern, streams, wakeStream, from }: Subscription) {
+function checkSubscription(create: Subscription) {
+  const { pattern, streams, from } = create
+  if (membersOf(create).wakeStream !== undefined) throw new TypeError(WAKE_STREAM_REMOVED)
   if (!pattern && !streams?.length) throw new TypeError("`create` needs a `pattern` or `streams`")
-  if (wakeStream?.startsWith("/"))
-    throw new TypeError("`wakeStream` is the name of a stream, and must not begin with a slash")
   if (from !== undefined && from !== "-1" && from !== "now")
     throw new TypeError('`from` must be "-1" or "now"')
 }

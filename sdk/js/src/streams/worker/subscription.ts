@@ -20,9 +20,6 @@ type Progress = { batch: Batch | undefined; offset: string }
 const SUBSCRIPTION_URL = /^(.+?)\/__ds\/subscriptions\/[^/?#]+$/
 const JSON_TYPE = { "content-type": "application/json" }
 
-/** Workers of the protocol need only the newest wake. */
-const KEPT_WAKES = "1000"
-
 /** The server answers a tenant as it answers a wrong path, and no retry cures either. */
 const NO_SUBSCRIPTIONS =
   "404 the server offers no subscriptions here. A key with a tenant cannot use them, so give the " +
@@ -49,35 +46,10 @@ export class Subscription {
 
   /** Tries until the subscription exists, or the server refuses. */
   async create(configuration: Configuration, signal: AbortSignal, onRetry: Report) {
-    const { pattern, streams, wakeStream, lease, from = "empty" } = configuration
-    const body = JSON.stringify({
-      type: "pull-wake",
-      pattern,
-      streams,
-      from,
-      wake_stream: wakeStream,
-      lease_ttl_ms: lease,
-    })
-    const options = { signal, onRetry }
-    if (wakeStream) await retry(ENDLESS, () => this.#ensureWakeStream(wakeStream, signal), options)
+    const { pattern, streams, lease, from = "empty" } = configuration
+    const body = JSON.stringify({ type: "pull-wake", pattern, streams, from, lease_ttl_ms: lease })
     const init = { method: "PUT", headers: JSON_TYPE, body, result: "id", signal }
-    await retry(ENDLESS, () => this.#send(this.#url, init), options)
-  }
-
-  /** It looks first, because a worker may lack the grant `create`. */
-  async #ensureWakeStream(name: string, signal: AbortSignal): Promise<StreamFailure | undefined> {
-    const url = this.#urlOf(name)
-    const look = () => this.#send(url, { method: "GET", query: { offset: "now" }, signal })
-    let found = await look()
-    if (found instanceof Failure && found.code === "not_found") {
-      const headers = { ...JSON_TYPE, "stream-retention-max-messages": KEPT_WAKES }
-      const created = await this.#send(url, { method: "PUT", headers, signal })
-      if (created instanceof Failure && created.status !== 409) return created
-      found = await look()
-    }
-    if (found instanceof Failure) return found
-    if (found.headers.get("content-type")?.startsWith("application/json")) return undefined
-    return new Failure("refused", `the wake stream ${url} must be a JSON stream`)
+    await retry(ENDLESS, () => this.#send(this.#url, init), { signal, onRetry })
   }
 
   /** Returns nothing if the server has ended the request without an answer. */

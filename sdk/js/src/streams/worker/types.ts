@@ -68,11 +68,6 @@ export interface Subscription {
    * data, you must choose. It has no effect on a subscription that exists.
    */
   from?: "-1" | "now"
-  /**
-   * The name of a JSON stream on which the server announces work, for workers that know only the
-   * protocol. If it is missing, it is created with a limit of 1,000 messages.
-   */
-  wakeStream?: string
   /** The default of each worker's {@link WorkOptions.lease}. It is 30,000 if you omit it. */
   lease?: number
 }
@@ -107,7 +102,10 @@ export interface WorkOptions extends Pick<
   ReadOptions,
   "headers" | "credentials" | "fetch" | "onStatus"
 > {
-  /** Creates the subscription, or confirms that it exists with this configuration. */
+  /**
+   * Creates the subscription, or confirms that it exists with this configuration. An existing
+   * subscription may also have a wake stream.
+   */
   create?: Subscription
   /** The number of streams whose handlers run at once in this worker. The default is 1. */
   concurrency?: number

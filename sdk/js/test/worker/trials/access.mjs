@@ -13,9 +13,6 @@ async function errorOf(site, options) {
 
 trial("a refusal ends the worker with its code", async (site) => {
   assert.match(await errorOf(site, { create: undefined }), /^not_found /)
-  await site.send("PUT", "text", undefined, { "content-type": "text/plain" })
-  const onText = { ...site.create, wakeStream: site.name("text") }
-  assert.match(await errorOf(site, { create: onText }), /^refused .* JSON stream/)
   await site.subscribe()
   const other = { ...site.create, lease: 5000 }
   assert.match(await errorOf(site, { create: other }), /^refused .*subscription_already_exists/)
@@ -51,11 +48,26 @@ trial("two workers that create a subscription share the history", async (site) =
   assert.deepEqual(handled().sort(), [1, 2])
 })
 
+trial("`create` accepts a subscription that has a wake stream, and keeps it", async (site) => {
+  // The stream itself is missing, because a worker neither reads nor creates it.
+  const wakes = `${site.id}/wakes`
+  await site.subscribe({ wake_stream: wakes, lease_ttl_ms: FOR_EVER })
+  await site.send("PUT", "a", [{ n: 1 }])
+  const create = { ...site.create, lease: FOR_EVER }
+  for (const change of [{ pattern: `${site.id}/other/*` }, { lease: 5000 }]) {
+    const error = await errorOf(site, { create: { ...create, ...change } })
+    assert.match(error, /^refused .*subscription_already_exists/)
+  }
+  const worker = await site.start({ create })
+  assert.deepEqual(messagesOf(await worker.until("end")), [{ n: 1 }])
+  await site.finish(worker)
+  assert.equal((await site.control("GET")).wake_stream, wakes)
+})
+
 trial("a subscription with wakes serves the protocol's workers in turn", async (site) => {
-  const wakeStream = `${site.id}/wakes`
-  await (await site.start({ create: { ...site.create, wakeStream, lease: FOR_EVER } })).stop()
-  const wakes = await site.request("HEAD", wakeStream)
-  assert.equal(wakes.headers.get("stream-retention-max-messages"), "1000")
+  const flags = ["--pattern", site.create.pattern, "--wake-stream", `${site.id}/wakes`]
+  const url = `${site.server.url}/v1/stream`
+  Program.run("sub", "create", site.id, ...flags, "--lease", `${FOR_EVER}ms`, "--url", url)
   const { gate, open } = newGate()
   await site.send("PUT", "a", [{ gate }])
   const { wake_id, generation, token } = await site.claim()

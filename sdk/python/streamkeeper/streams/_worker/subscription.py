@@ -33,9 +33,6 @@ _JSON = {"content-type": "application/json"}
 _MAX_NAME_BYTES = 239
 """The server's limit for a worker's id, without the random digits."""
 
-_KEPT_WAKES = "1000"
-"""Workers of the protocol need only the newest wake."""
-
 _NO_SUBSCRIPTIONS = (
     "404 the server offers no subscriptions here. A key with a tenant cannot use them, so give the "
     "worker a key without a tenant. Otherwise check the URL"
@@ -109,31 +106,14 @@ class SubscriptionClient:
         )
 
     async def create(self, subscription: Subscription) -> None:
-        if subscription.wake_stream:
-            await self._ensure_wake_stream(self._url_of(subscription.wake_stream))
         body = _without_none(
             type="pull-wake",
             pattern=subscription.pattern,
             streams=list(subscription.streams),
-            wake_stream=subscription.wake_stream,
             lease_ttl_ms=_milliseconds(subscription.lease),
         )
         body["from"] = subscription.start or "empty"
         await self._send(Request("PUT", self._url, _JSON, _encode(body), result="id"))
-
-    async def _ensure_wake_stream(self, url: str) -> None:
-        """It looks first, because a worker may lack the grant `create`."""
-        look = Request("GET", f"{url}?offset=now")
-        try:
-            found = await self._send(look)
-        except Failure as failure:
-            if failure.code != "not_found":
-                raise
-            headers = {**_JSON, "stream-retention-max-messages": _KEPT_WAKES}
-            await self._send(Request("PUT", url, headers, accept=(409,)))
-            found = await self._send(look)
-        if not found.headers.get("content-type", "").startswith("application/json"):
-            raise Failure("refused", f"the wake stream {url} must be a JSON stream")
 
     async def work(self, members: Mapping[str, Any], seconds: float) -> Answer | None:
         """`None` if the server has ended the request without an answer. The caller limits the time

@@ -6,7 +6,7 @@ import ssl
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, Protocol, TypedDict, Unpack
+from typing import Any, Literal, Protocol, Self, TypedDict, Unpack
 
 from ..._client.credentials import Credentials
 from .._types import Batch, Status, UndecodedBatch
@@ -97,13 +97,16 @@ def work_batch(page: Batch, start_offset: str, number: int, attempt: Attempt) ->
     return batch
 
 
-@dataclass(frozen=True)
-class Subscription:
-    """The configuration of a subscription. It needs a `pattern`, `streams`, or both."""
+_WAKE_STREAM_REMOVED = (
+    "`wake_stream` is removed. Omit it: an existing subscription keeps its wake stream. To create "
+    "a subscription with one, run `streamkeeper sub create` with `--wake-stream`"
+)
 
-    wake_stream: str | None = None
-    """The name of a JSON stream on which the server announces work, for workers that know only the
-    protocol. If it is missing, it is created with a limit of 1,000 messages.
+
+@dataclass(frozen=True, kw_only=True)
+class Subscription:
+    """The configuration of a subscription. It needs a `pattern`, `streams`, or both. An existing
+    subscription may also have a wake stream.
     """
 
     pattern: str | None = None
@@ -121,13 +124,21 @@ class Subscription:
     is `from`.
     """
 
+    def __new__(cls, *positional: object, **named: object) -> Self:
+        # The errors of `__init__` would not say what to do.
+        if "wake_stream" in named:
+            raise TypeError(_WAKE_STREAM_REMOVED)
+        if positional:
+            raise TypeError(
+                f"`Subscription` takes only keyword arguments, and {_WAKE_STREAM_REMOVED}"
+            )
+        return super().__new__(cls)
+
     def __post_init__(self) -> None:
         if isinstance(self.streams, str):
             raise TypeError("`streams` must be a list of names")
         if not (self.pattern or self.streams):
             raise ValueError("a subscription needs a `pattern` or `streams`")
-        if self.wake_stream and self.wake_stream.startswith("/"):
-            raise ValueError("`wake_stream` is a stream's name, and must not begin with a slash")
         if self.start not in (None, "-1", "now"):
             raise ValueError('`start` must be "-1" or "now"')
 
