@@ -5,6 +5,8 @@ import { createServer } from "node:http"
 import { AnswerError, createAnswers, pipe, sign } from "streamkeeper/answers"
 import { resumableFetch } from "streamkeeper/answers/client"
 import { answerTransport, useAnswers, type UseChatResult } from "streamkeeper/answers/react"
+import { createChats } from "streamkeeper/chats"
+import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
 import {
   StreamError,
@@ -42,6 +44,30 @@ ahead.stop("chats/1", { answer: resumableFetch("/stream").answer })
 const transport = answerTransport("1", { headers: async () => ({ Authorization: "Bearer t" }) })
 declare const chat: UseChatResult & { messages: string[] }
 export const shown: string[] = useAnswers(transport, chat).messages
+
+/** Like a `UIMessage` with its own metadata and tool, it is an interface with a union of parts. */
+interface OwnMessage {
+  id: string
+  role: "system" | "user" | "assistant"
+  metadata?: { tokens: number }
+  parts: ({ type: "text"; text: string } | { type: "tool-add"; input: number[] })[]
+}
+declare const ownChat: Pick<UseChatResult, "status" | "error" | "resumeStream" | "stop"> & {
+  messages: OwnMessage[]
+  setMessages: (messages: OwnMessage[] | ((messages: OwnMessage[]) => OwnMessage[])) => void
+  sendMessage: (message?: { text: string }) => Promise<void>
+  regenerate: (options?: { messageId?: string }) => Promise<void>
+  clearError: () => void
+}
+const following = chatTransport("/api/chats/1")
+export const answered: OwnMessage[] = useAnswers(transport, ownChat).messages
+export const followed: OwnMessage[] = useFollow(following, ownChat).messages
+export const loaded: Promise<OwnMessage[]> = createChats<OwnMessage>().load("1")
+transport.attach({ ...ownChat, messages: { value: ownChat.messages } })
+// @ts-expect-error: a message needs an id and a role
+transport.attach({ ...ownChat, messages: ["text"] })
+// @ts-expect-error: a message needs an id and a role
+following.attach({ ...ownChat, messages: ["text"] })
 
 // @ts-expect-error: the function must return a response
 keep("chats/1", () => "text")

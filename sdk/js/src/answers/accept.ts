@@ -3,10 +3,9 @@
 
 import { membersOf } from "../core/text.ts"
 import { AnswerError } from "./error.ts"
-import { counterparts, isSame, partsOf, type Message } from "./unsaved.ts"
+import type { Message, Part } from "./message.ts"
+import { counterparts, isSame, partsOf } from "./unsaved.ts"
 import { PART_RULE, problemOfResult, questionPart } from "./untrusted.ts"
-
-type Part = Record<string, any>
 
 interface Context {
   stored: readonly Message[]
@@ -41,7 +40,7 @@ function acceptedQuestion(message: Message, stored: readonly Message[]) {
   if (typeof (message.content ?? "") !== "string")
     throw invalid("the `content` of a question must be text. Send files as `parts`")
   const members = Object.entries(message).filter(([name]) => QUESTION_MEMBERS.includes(name))
-  const question = Object.fromEntries(members)
+  const question = Object.fromEntries(members) as Message
   if ((message.parts ?? null) === null) return question
   const parts = partsOf(message).map((part) => questionPart(part, stored))
   if (!Array.isArray(message.parts) || parts.includes(undefined)) throw invalid(PART_RULE)
@@ -68,7 +67,10 @@ function unverified(copy: Message) {
     role,
     ...(typeof content === "string" && { content }),
     ...(Array.isArray(parts) && { parts: textsOf(copy).map((text) => ({ type: "text", text })) }),
-    metadata: { isPartial: (metadata?.isPartial ?? isStreaming) === true, isUnverified: true },
+    metadata: {
+      isPartial: (membersOf(metadata).isPartial ?? isStreaming) === true,
+      isUnverified: true,
+    },
   }
 }
 

@@ -2,13 +2,15 @@
 
 import { AnswerError, throwAnswerError } from "./error.ts"
 import { changedTexts, textsOf } from "./history.ts"
+import type { Message } from "./message.ts"
 import type { AnswerName, HistoryStore } from "./types.ts"
 import { isSame } from "./unsaved.ts"
 
 const invalid = (message: string) => new AnswerError("invalid_option", message)
 
-function checked(stored: any[]) {
-  if (stored.every((it) => it && typeof it === "object" && !Array.isArray(it))) return stored
+function checked(stored: readonly unknown[]) {
+  if (stored.every((it) => it && typeof it === "object" && !Array.isArray(it)))
+    return stored as Message[]
   throw invalid("`history` must return each message as an object. If you store JSON text, parse it")
 }
 
@@ -18,7 +20,7 @@ function checked(stored: any[]) {
  * cleared, which is no error.
  * @param written the result of the same answer's previous `update`
  */
-export function alterationIn(stored: readonly any[], written: readonly any[]) {
+export function alterationIn(stored: readonly Message[], written: readonly Message[]) {
   const at = written.length - 1
   if (written[at]?.role !== "user" || stored[at]?.role !== "user") return undefined
   if (stored.some((message) => isSame(message, written[at]))) return undefined
@@ -42,23 +44,23 @@ export async function loadFrom(store: HistoryStore, name: AnswerName) {
  *
  * @param inspect called before `change`
  */
-export async function updateIn(
+export async function updateIn<Item>(
   store: HistoryStore,
   name: AnswerName,
-  change: (stored: any[]) => readonly unknown[] | null,
+  change: (stored: Item[]) => readonly unknown[] | null,
   isCurrent: () => Promise<boolean>,
-  inspect?: (stored: any[]) => void,
+  inspect?: (stored: Message[]) => void,
 ) {
   // This check waits out an outage of the server, so that no transaction has to.
   if (!(await isCurrent())) return null
-  let messages: any[] | null | undefined
-  await store.update(name, async (stored) => {
+  let messages: Item[] | null | undefined
+  await store.update(name, async <Stored>(stored: Stored[]) => {
     if (!Array.isArray(stored))
       throw invalid("`history.update` must pass an array of messages to `change`")
     if (!(await isCurrent().catch(throwAnswerError))) return (messages = null)
     inspect?.(checked(stored))
     messages = changedTexts(change, stored)?.map((text) => JSON.parse(text)) ?? null
-    return messages
+    return messages as Stored[] | null
   })
   if (messages !== undefined) return messages
   throw invalid("`history.update` must await `change(stored)`, and must not catch its errors")

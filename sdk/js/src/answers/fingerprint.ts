@@ -2,6 +2,7 @@
 // compares it with that of its own messages, and need not load the history if they match. Python's
 // fingerprint.py has the same rule. No I/O.
 
+import type { Message } from "./message.ts"
 import { partsOf } from "./unsaved.ts"
 
 export const HISTORY_HEADER = "streamkeeper-history"
@@ -12,7 +13,7 @@ const ADLER_MODULUS = 65521
  * The Adler-32 of the ids, the texts, and the states of tool calls. A page and a route may differ
  * in all other members of the same answer.
  */
-export function fingerprint(messages: readonly any[]) {
+export function fingerprint(messages: readonly Message[]) {
   const values = messages.flatMap((message) => [
     message?.id,
     ...partsOf(message ?? {}).map((part) => (part?.toolCallId ? part.state : part?.text)),

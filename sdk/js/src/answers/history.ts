@@ -62,11 +62,11 @@ export function textsOf(messages: readonly unknown[]) {
 }
 
 /** Calls the function of an `update`. Returns each new message as JSON, or `null`. */
-export function changedTexts(
-  change: (stored: any[]) => readonly unknown[] | null,
+export function changedTexts<Item>(
+  change: (stored: Item[]) => readonly unknown[] | null,
   stored: unknown[],
 ) {
-  const messages = typeof change === "function" && change(stored)
+  const messages = typeof change === "function" && change(stored as Item[])
   if (messages === null) return null
   if (Array.isArray(messages)) return textsOf(messages)
   throw new AnswerError("invalid_option", "`update` takes a function that returns an array or null")
@@ -86,9 +86,9 @@ export function save(
 }
 
 /** Changes the history by a function. Returns the messages as they are stored, or `null`. */
-export async function update(
+export async function update<Item>(
   answer: Stream,
-  change: (stored: any[]) => readonly unknown[] | null,
+  change: (stored: Item[]) => readonly unknown[] | null,
   isCurrent: () => Promise<boolean>,
 ) {
   const written = await write(

@@ -12,6 +12,7 @@ import { isEventStream } from "./events.ts"
 import { HISTORY_HEADER, fingerprint } from "./fingerprint.ts"
 import { save, tailOf, update } from "./history.ts"
 import { discardBody, headerOf, isAnswer, lock, passOn, positionOf, unlock } from "./http.ts"
+import type { Message } from "./message.ts"
 import type { Settings } from "./options.ts"
 import { HEADER } from "./position.ts"
 import { Recording, type Condition } from "./recording.ts"
@@ -39,7 +40,7 @@ class KeptAnswer {
   /** The checksum of the history after the last `update`, if the client is `resumableFetch`. */
   #fingerprint = ""
   /** A copy of what the last `update` gave to the application's database. */
-  #written: unknown[] = []
+  #written: Message[] = []
   /** The start of the answer's stream. */
   #start = "-1"
   #hasBegun = false
@@ -234,13 +235,14 @@ class KeptAnswer {
         : await update(stream, change, isCurrent)
       // Repeating an earlier `save` would undo this change.
       if (messages) this.#earlySave = undefined
-      if (messages && history) this.#written = structuredClone(messages)
-      if (messages && this.#settings.isResumable) this.#fingerprint = fingerprint(messages)
+      if (messages && history) this.#written = structuredClone(messages as Message[])
+      if (messages && this.#settings.isResumable)
+        this.#fingerprint = fingerprint(messages as Message[])
       return messages
     })
   }
 
-  #inspect = (stored: unknown[]) => {
+  #inspect = (stored: Message[]) => {
     const error = alterationIn(stored, this.#written)
     if (error) this.#settings.onError(error)
   }

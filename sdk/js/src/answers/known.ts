@@ -1,8 +1,9 @@
 // The messages that a page has received from its routes, or has sent to them. Where the page's list
 // differs from these, the application has changed it. No I/O.
 
+import type { Message } from "./message.ts"
 import { SavedMessages } from "./saved.ts"
-import { contentOf, partsOf, withShown, type Message } from "./unsaved.ts"
+import { contentOf, partsOf, withShown } from "./unsaved.ts"
 
 /**
  * The outline of a message: the content that is compared to detect an edit. An approval or a tool's

@@ -4,7 +4,8 @@
 
 import { accepted } from "./accept.ts"
 import { AnswerError } from "./error.ts"
-import { isSame, partsOf, withShown, type Message } from "./unsaved.ts"
+import type { Message } from "./message.ts"
+import { isSame, partsOf, withShown } from "./unsaved.ts"
 import { checkedTools, isUnverified } from "./untrusted.ts"
 
 /** The body of a request of `useChat`. */
@@ -210,7 +211,7 @@ function isIdTaken(stored: readonly Message[], messages: readonly Message[]) {
   const { id } = messages[messages.length - 1]
   const question = questionBefore(messages, messages.length - 1)
   return [stored, messages].some((list) => {
-    const ids = list.map((message) => message.id)
+    const ids: (string | undefined)[] = list.map((message) => message.id)
     return (!id || ids.includes(question)) && questionBefore(list, ids.indexOf(id)) !== question
   })
 }

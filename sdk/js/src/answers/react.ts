@@ -5,6 +5,8 @@
  */
 
 import { useEffect, useMemo, useSyncExternalStore } from "react"
+import { membersOf } from "../core/text.ts"
+import type { Message } from "./message.ts"
 import type { AnswerState, AnswerTransport, AttachedChat } from "./transport-types.ts"
 
 export { answerTransport, isIncomplete } from "./transport.ts"
@@ -13,9 +15,10 @@ export { answerTransport, isIncomplete } from "./transport.ts"
 export interface UseChatResult {
   readonly status: "ready" | "submitted" | "streaming" | "error"
   readonly error: Error | undefined
-  setMessages(messages: any[] | ((messages: any[]) => any[])): void
-  sendMessage(...parameters: any[]): Promise<void>
-  regenerate(...parameters: any[]): Promise<void>
+  /** With `never`, the function fits the SDK's, whatever the type of its messages. */
+  setMessages(messages: Message[] | ((messages: never[]) => Message[])): void
+  sendMessage(...parameters: unknown[]): Promise<void>
+  regenerate(...parameters: unknown[]): Promise<void>
   resumeStream(): Promise<void>
   stop(): unknown
   clearError(): void
@@ -49,7 +52,7 @@ function chatOf({ setMessages, resumeStream, clearError }: UseChatResult): Attac
     clearError,
     get messages() {
       // The rendered list may be older than that of the SDK.
-      let messages: unknown[] = []
+      let messages: Message[] = []
       setMessages((current) => (messages = current))
       return messages
     },
@@ -77,7 +80,7 @@ function actionsOf(
   return {
     sendMessage(...[message, ...rest]: Parameters<UseChatResult["sendMessage"]>) {
       // The SDK queues neither edits nor continuations.
-      const mayWait = queue && message && !message.messageId
+      const mayWait = queue && message && !membersOf(message).messageId
       return (mayWait ? sendMessage : afterLeaving(sendMessage))(message, ...rest)
     },
     regenerate: afterLeaving(regenerate),

@@ -3,12 +3,12 @@
 import { parseObject } from "../core/text.ts"
 import { Splitter, dataOf } from "./events.ts"
 import { HISTORY_HEADER } from "./fingerprint.ts"
+import type { Chunk, Message } from "./message.ts"
 import { createResumable } from "./resumable.ts"
 import { ResumeError } from "./resume-error.ts"
 import type { AnswerTransportOptions } from "./transport-types.ts"
-import type { Message } from "./unsaved.ts"
 
-export type Chunks = AsyncGenerator<Record<string, any>, void>
+export type Chunks = AsyncGenerator<Chunk, void>
 
 export class Routes {
   #api
@@ -86,6 +86,6 @@ async function* chunksOf({ body }: Response): Chunks {
   const splitter = new Splitter()
   for (let piece; (piece = await reader?.read()) && !piece.done;) {
     const blocks = splitter.push(decoder.decode(piece.value, { stream: true }))
-    for (const chunk of blocks.map(dataOf)) if (chunk?.type) yield chunk
+    for (const chunk of blocks.map(dataOf)) if (chunk?.type) yield chunk as Chunk
   }
 }

@@ -4,7 +4,8 @@
 // A response does not say whether the route has saved its answer. So the next request repeats a
 // small turn, and after a large one the page loads the history to find out.
 
-import { partsOf, type Message } from "./unsaved.ts"
+import type { Message } from "./message.ts"
+import { partsOf } from "./unsaved.ts"
 
 type Members = { messages: Message[]; seen: string[]; removed: string[] }
 

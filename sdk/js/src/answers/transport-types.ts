@@ -1,5 +1,7 @@
-// The public types of `answerTransport`.
+// The public types of `answerTransport`. Its chunks are `any`, because the AI SDK accepts only
+// streams of its own `UIMessageChunk`.
 
+import type { Message } from "./message.ts"
 import type { ResumableFetchOptions } from "./resumable.ts"
 
 /** Options of {@link answerTransport}. They also apply to checks and reconnects. */
@@ -45,7 +47,7 @@ export interface AnswerState {
 
 /** The members of the AI SDK's `Chat` that a transport uses. Any other page can supply them. */
 export interface AttachedChat {
-  messages: any[]
+  messages: Message[]
   /** Must call `reconnectToStream` of the transport, and read the result. */
   resumeStream(): unknown
   /** Removes the error of the last answer. */
@@ -54,7 +56,7 @@ export interface AttachedChat {
 
 /** The result of Vue's `useChat`, whose list is a ref. */
 export interface AttachedVueChat extends Omit<AttachedChat, "messages"> {
-  messages: { value: any[] }
+  messages: { value: Message[] }
 }
 
 /** A `ChatTransport` of the AI SDK, and the state of its chat. */
@@ -68,7 +70,7 @@ export interface AnswerTransport {
    * edit loses nothing: the later turns that it has hidden return after the next answer.
    */
   sendMessages(options: {
-    messages: any[]
+    messages: Message[]
     trigger?: string
     messageId?: string
     headers?: RequestInit["headers"]

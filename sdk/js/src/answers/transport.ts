@@ -23,6 +23,7 @@
 import { membersOf } from "../core/text.ts"
 import { fingerprint } from "./fingerprint.ts"
 import { KnownMessages } from "./known.ts"
+import type { Chunk, Message } from "./message.ts"
 import { REFUSALS } from "./refusals.ts"
 import { ResumeError, isTemporary } from "./resume-error.ts"
 import { Routes, type Chunks } from "./routes.ts"
@@ -36,9 +37,8 @@ import type {
 import { partsOf } from "./unsaved.ts"
 import type { WatchedAnswer } from "./watcher.ts"
 
+export type { Message } from "./message.ts"
 export type * from "./transport-types.ts"
-
-type Chunk = Record<string, any>
 
 const OPTIONS = [
   "api",
@@ -208,7 +208,7 @@ class Transport implements AnswerTransport {
    * Passes on the answer to the page's request, and notes what it shows about the history.
    * @param isCurrent whether the history equalled the page when the answer began
    */
-  async *#ownChunks(chunks: Chunks, sent: readonly Chunk[], isCurrent: boolean): Chunks {
+  async *#ownChunks(chunks: Chunks, sent: readonly Message[], isCurrent: boolean): Chunks {
     let id
     let isWhole = true
     let last
@@ -303,7 +303,7 @@ class Transport implements AnswerTransport {
   }
 
   /** Resumes the newest answer, unless the history already contains it. */
-  async #follow(chat: Chat, history: readonly Chunk[], signal: AbortSignal) {
+  async #follow(chat: Chat, history: readonly Message[], signal: AbortSignal) {
     const request = new AbortController()
     const giveUp = () => {
       request.abort()
@@ -359,9 +359,9 @@ class Transport implements AnswerTransport {
 }
 
 /** Unwraps the list of Vue's `useChat`, which is a ref. */
-function withoutRefs(chat: any): Chat {
+function withoutRefs(chat: Chat | AttachedVueChat): Chat {
   const list = chat?.messages
-  if (Array.isArray(list)) return chat
+  if (Array.isArray(list)) return chat as Chat
   if (!Array.isArray(list?.value))
     throw new ResumeError(
       "invalid_option",

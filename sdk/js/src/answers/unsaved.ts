@@ -1,16 +1,15 @@
 // The parts of a chat that a page may know before the history does. Pages and routes share it. No
 // I/O.
 
-export type Message = Record<string, any>
+import type { Message, Part } from "./message.ts"
 
 /** The states of a tool call of the AI SDK, until it has a result. */
 const PENDING = ["input-streaming", "input-available", "approval-requested", "approval-responded"]
 
-const progressOf = ({ state }: Record<string, any>) =>
-  PENDING.includes(state) ? PENDING.indexOf(state) : Infinity
+const progressOf = ({ state }: Part) =>
+  state && PENDING.includes(state) ? PENDING.indexOf(state) : Infinity
 
-export const partsOf = ({ parts }: Message): Record<string, any>[] =>
-  Array.isArray(parts) ? parts : []
+export const partsOf = ({ parts }: Partial<Message>): Part[] => (Array.isArray(parts) ? parts : [])
 
 /** A database may change the order of members. */
 function sorted(_: string, value: unknown) {
@@ -18,7 +17,8 @@ function sorted(_: string, value: unknown) {
   return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
 }
 
-export const contentOf = ({ parts, content }: Message) => JSON.stringify([parts, content], sorted)
+export const contentOf = ({ parts, content }: Partial<Message>) =>
+  JSON.stringify([parts, content], sorted)
 
 /** An edit keeps the id of its question, so the content counts too. */
 export const isSame = (a: Message, b: Message) => a.id === b.id && contentOf(a) === contentOf(b)
@@ -27,10 +27,7 @@ export const isSame = (a: Message, b: Message) => a.id === b.id && contentOf(a) 
  * Pairs each part of an answer with the same tool call in a page's copy, if there is one. Some
  * providers use an id again in a later step, so calls with one id are paired in their order.
  */
-export function counterparts(
-  answer: Message,
-  copy: Message,
-): [Record<string, any>, Record<string, any> | undefined][] {
+export function counterparts(answer: Message, copy: Message): [Part, Part | undefined][] {
   const unpaired = [...partsOf(copy)]
   return partsOf(answer).map((part) => {
     const id = part?.toolCallId

@@ -6,6 +6,7 @@
 
 // This module needs no framework, and does not import the AI SDK.
 
+import type { Message } from "../answers/message.ts"
 import { bodyOf } from "./browser/body.ts"
 import { Session } from "./browser/session.ts"
 import { randomId } from "./browser/tab.ts"
@@ -26,7 +27,7 @@ export { plainText } from "./formats/plain-text.ts"
 export type * from "./browser/types.ts"
 export type * from "./types.ts"
 
-const followerOf = (session: Session): ChatFollower<any> => ({
+const followerOf = (session: Session): ChatFollower<Message> => ({
   getState: () => session.state,
   subscribe(listener) {
     let state = session.state
@@ -43,6 +44,10 @@ const followerOf = (session: Session): ChatFollower<any> => ({
  * In that format, you ask with `ask({ parts: [{ type: "text", text: "Hi" }] })`.
  */
 export function connectChat<Message = PartsMessage>(
+  url: string | URL,
+  options?: ConnectOptions & { format?: ChatFormat<Message> },
+): ChatClient<Message>
+export function connectChat(
   url: string | URL,
   options: ConnectOptions & { format?: ChatFormat<Message> } = {},
 ): ChatClient<Message> {
@@ -83,7 +88,7 @@ export function chatTransport(url: string | URL, options: ConnectOptions = {}): 
   const session = new Session(url, aiSdk, options)
   const transport = new Transport(String(url), session, options)
   return {
-    ...followerOf(session),
+    ...(followerOf(session) as ChatFollower<PartsMessage>),
     attach: (chat) => transport.attach(chat),
     clearRefusal: () => transport.clearRefusal(),
     sendMessages: (call) => transport.sendMessages(call),

@@ -2,9 +2,9 @@
 // notes which part of the record is unchanged, so any worker can omit that part without reading the
 // history.
 
+import type { Message } from "../answers/message.ts"
 import { isEqual, omit } from "./json.ts"
 import type { Change, LogRecord } from "./records.ts"
-import type { ChatMessage } from "./types.ts"
 
 /** The start of a record's messages that equals the chat before it. */
 export interface Overlap {
@@ -16,7 +16,8 @@ export interface Overlap {
   length: number
 }
 
-const partsOf = (message: any): unknown[] => (Array.isArray(message?.parts) ? message.parts : [])
+const partsOf = (message?: Message): unknown[] =>
+  Array.isArray(message?.parts) ? message.parts : []
 
 const lengthAfter = (record: LogRecord) => record.from + record.messages.length
 
@@ -81,12 +82,12 @@ export function forTab(
  * @param stored the messages before the record, with `undefined` for those that the tab has not
  *   loaded
  */
-export function expand(record: LogRecord & { kept?: Overlap }, stored: ChatMessage[]): LogRecord {
+export function expand(record: LogRecord & { kept?: Overlap }, stored: Message[]): LogRecord {
   const { kept, from } = record
   if (!kept) return record
   const next = from + kept.messages
   const keptParts = partsOf(stored[next]).slice(0, kept.parts)
-  const changed: any[] = [...record.messages]
+  const changed = [...record.messages]
   if (kept.parts && changed.length)
     changed[0] = stored[next] && { ...changed[0], parts: keptParts.concat(partsOf(changed[0])) }
   return { ...omit(record, "kept"), from, messages: stored.slice(from, next).concat(changed) }

@@ -1,10 +1,10 @@
 // What turns derive from each earlier message. It is computed once, at its first use.
 
+import type { Message } from "../answers/message.ts"
 import { byteLength } from "../core/text.ts"
 import { isEqual } from "./json.ts"
 import { withQuotes } from "./quotes.ts"
 import type { Format } from "./records.ts"
-import type { ChatMessage as Message } from "./types.ts"
 
 /**
  * A stored message and its forms. The states of a chat share it while they contain the message.

@@ -23,6 +23,7 @@
 // used. FORMAT.md describes the stored data and the requests.
 
 import { withAnswerErrors } from "../answers/error.ts"
+import type { Message } from "../answers/message.ts"
 import { toJson } from "../core/text.ts"
 import { parseMessages, parseTitle } from "./requests.ts"
 import { eraseOwner } from "./server/erase.ts"
@@ -46,9 +47,8 @@ export type * from "./types.ts"
  * Creates {@link Chats.handle | handle} and the {@link Chats | other functions} for chats. They
  * share a cache of histories, so create them once for each process.
  */
-export function createChats<Message = PartsMessage>(
-  options: ChatsOptions<Message> = {},
-): Chats<Message> {
+export function createChats<Message = PartsMessage>(options?: ChatsOptions<Message>): Chats<Message>
+export function createChats(options: ChatsOptions<Message> = {}): Chats<Message> {
   const settings = settingsOf(options)
   return withAnswerErrors<Chats<Message>>({
     handle: (name, request, handlers) => handle(settings, name, request, handlers),
@@ -57,7 +57,7 @@ export function createChats<Message = PartsMessage>(
         throw invalidOption("`write` takes the job that `enqueue` got, and a function")
       return tracked(writeJob(addressOf(settings, job.name), job, answer))
     },
-    load: async (name) => structuredClone(await load(addressOf(settings, name))) as Message[],
+    load: async (name) => structuredClone(await load(addressOf(settings, name))),
     list: async (owner, page = {}) => readList(listOf(settings, owner), page),
     stop: async (name) => stop(addressOf(settings, name)),
     delete: async (name) => deleteChat(addressOf(settings, name)),

@@ -3,7 +3,7 @@
 
 import { isObject, merge } from "./json.ts"
 
-const CARRIERS = ["start", "finish", "message-metadata"]
+const CARRIERS: unknown[] = ["start", "finish", "message-metadata"]
 
 /**
  * The merged `messageMetadata` of events. Undefined if there is none.

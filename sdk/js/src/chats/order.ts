@@ -7,10 +7,13 @@ import type { ChatPage } from "./server/types.ts"
 export type Row = {
   type: string
   key: string
-  value?: any
+  value?: object
   /** Added by the server when it folds a table. */
   headers?: { offset?: string }
 }
+
+/** The value of a row of the type `chat`. One of the type `title` has only that member. */
+export type Listing = { title: string; at: number }
 
 /** The value of the row that begins a sorted table. Positions are message numbers. */
 export interface Order {
@@ -32,7 +35,8 @@ export interface Order {
 export const STRIDE = 64
 
 /** @param row of a chat */
-export const cursorOf = ({ key, value }: Row) => `${String(value.at).padStart(15, "0")} ${key}`
+export const cursorOf = ({ key, value }: Row) =>
+  `${String((value as Listing).at).padStart(15, "0")} ${key}`
 
 /** A chat's id in a filter. Without quotes it also matches a key that is stored as a number. */
 export const filterValueOf = (id: string) =>
@@ -75,13 +79,16 @@ export function startOf({ chats, stride, cursors }: Order, after?: string | null
 
 export function pageOf(rows: Row[], limit: number, after?: string | null): ChatPage {
   const titles = new Map(
-    rows.filter(({ type }) => type === "title").map(({ key, value }) => [key, value.title]),
+    rows
+      .filter(({ type }) => type === "title")
+      .map(({ key, value }) => [key, (value as Listing).title]),
   )
   const chats = chatsAfter(rows, after)
   return {
-    chats: chats
-      .slice(0, limit)
-      .map(({ key: id, value }) => ({ id, title: titles.get(id) ?? value.title, at: value.at })),
+    chats: chats.slice(0, limit).map(({ key: id, value }) => {
+      const { title, at } = value as Listing
+      return { id, title: titles.get(id) ?? title, at }
+    }),
     next: chats.length > limit ? cursorOf(chats[limit - 1]) : null,
   }
 }

@@ -1,9 +1,9 @@
 // Pending answers: approvals and tool results that no run has used yet. The last record lists them
 // beside the unchanged message, so the answers of several devices add up.
 
+import type { Message } from "../answers/message.ts"
 import { ChatError } from "./error.ts"
 import type { Collected, Format } from "./records.ts"
-import type { ChatMessage as Message } from "./types.ts"
 
 /** Collects the answers that fit the message and the earlier answers, and skips the others. */
 export function collectFitting(format: Format, message: Message, answers: unknown[]): Collected {

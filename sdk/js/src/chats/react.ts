@@ -5,6 +5,7 @@
  */
 
 import { useCallback, useEffect, useRef, useState, useSyncExternalStore } from "react"
+import type { Message } from "../answers/message.ts"
 import type { ChatConnection, ChatState, FollowingTransport, SdkChat } from "./browser/types.ts"
 import type { ChatEnding } from "./types.ts"
 
@@ -13,7 +14,8 @@ export { chatTransport } from "./client.ts"
 /** The members of the result of `useChat` that {@link useFollow} uses. */
 export interface UseChatResult extends SdkChat {
   readonly status: "ready" | "submitted" | "streaming" | "error"
-  setMessages(messages: any[] | ((messages: any[]) => any[])): void
+  /** With `never`, the function fits the SDK's, whatever the type of its messages. */
+  setMessages(messages: Message[] | ((messages: never[]) => Message[])): void
 }
 
 /**

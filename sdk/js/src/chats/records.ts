@@ -1,33 +1,36 @@
 // The records of a chat's log, and the state that they add up to. FORMAT.md describes them.
 
+import type { Message } from "../answers/message.ts"
 import type { Overlap } from "./deltas.ts"
 import { Entry } from "./entries.ts"
 import { isObject, type Members } from "./json.ts"
-import type { ChatEnding, ChatFormat, ChatMessage as Message, TurnKind } from "./types.ts"
+import type { ChatEnding, ChatFormat, TurnKind } from "./types.ts"
 
 /** An approval or a tool result of a browser. */
 export type Answer = Members
 
+type Question = Parameters<ChatFormat<Message>["question"]>[0]
+
 /** Members that only the package's own formats provide. Each rule has a default without them. */
 export interface Extensions {
   /** Adds answers to the pending ones, although other calls remain open. It throws a refusal. */
-  collect?: (message: any, pending: Answer[], given: unknown[]) => Collected
+  collect?: (message: Message, pending: Answer[], given: unknown[]) => Collected
   /** Whether an unfinished answer is worth more than the answer that it would replace. */
-  hasContent?: (message: any) => boolean
+  hasContent?: (message: Message) => boolean
   /** The message to store for a run without output, if its metadata says why. */
   emptyAnswer?: (id: string, metadata: unknown) => Message[]
   /** Omits the parts that providers refuse, and the message if none remains. */
-  forModel?: (message: any) => Message[]
+  forModel?: (message: Message) => Message[]
   /** The reason why a message of the application is malformed. */
-  problemOf?: (message: any) => string | undefined
+  problemOf?: (message: Members) => string | undefined
   /** Also accepts the files of stored questions. */
-  question: (message: any, stored?: Message[]) => any
+  question: (message: Question, stored?: Message[]) => Message
   eventsAreText?: boolean
 }
 
 /** The message shows the answers. */
 export type Collected = { answers: Answer[]; message: Message }
-export type Format = ChatFormat<any> & Extensions
+export type Format = ChatFormat<Message> & Extensions
 
 /** Keeps the first `from` messages, and replaces the others. */
 export type Change = { from: number; messages: Message[] }
@@ -178,7 +181,7 @@ export function promptOf(format: Format, { entries }: Chat, turn: Turn) {
  * Tells `toPrompt` which questions lack an answer for an unknown cause. An empty answer could carry
  * that mark too, but pages would show it, and providers would refuse it without `toPrompt`.
  */
-export function markUnexplained(prompt: any[], { unexplained }: Chat): Message[] {
+export function markUnexplained(prompt: Message[], { unexplained }: Chat): Message[] {
   if (!unexplained.size) return prompt
   return prompt.map((message, index) => {
     if (!unexplained.has(message?.id) || prompt[index + 1]?.role !== "user") return message

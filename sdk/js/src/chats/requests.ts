@@ -1,10 +1,10 @@
 // Checks the body of a POST and the query of a GET. The browser is not trusted, so only known
 // members are copied.
 
+import type { Message } from "../answers/message.ts"
 import { invalid } from "./error.ts"
 import { isDeeper, isObject } from "./json.ts"
 import type { Format } from "./records.ts"
-import type { ChatMessage as Message } from "./types.ts"
 
 type Common = { id: string; tab: string; seen: string | null; body: Record<string, unknown> }
 type Ask = Common & { kind: "ask"; message: Message; answers: unknown[] }
@@ -12,6 +12,9 @@ type Edit = Common & { kind: "edit"; message: Message; replaces?: string }
 type Continue = Common & { kind: "continue"; answers: unknown[] }
 export type TurnRequest = Ask | Edit | Continue | (Common & { kind: "regenerate" })
 export type AnswersRequest = Common & { kind: "answer"; answers: unknown[] }
+
+const KINDS: unknown[] = ["ask", "edit", "continue", "regenerate", "answer"]
+const ROLES: unknown[] = ["system", "user", "assistant"]
 
 const MAX_DEPTH = 64
 const MAX_TITLE_LENGTH = 200
@@ -34,7 +37,7 @@ export function parseRequest(
   if (isDeeper(json, MAX_DEPTH)) throw invalid(`the body has more than ${MAX_DEPTH} levels`)
   const { kind, message, answers, seen = null, body = {} } = json
   if (kind === "stop") return { kind, id: identifier(json.id, "id") }
-  if (!["ask", "edit", "continue", "regenerate", "answer"].includes(kind))
+  if (!KINDS.includes(kind))
     throw invalid("`kind` must be ask, edit, continue, regenerate, answer or stop")
   if (!isObject(body)) throw invalid("`body` must be an object")
   const common = {
@@ -67,7 +70,7 @@ function list(answers: unknown) {
 /** Checks the messages that the application adds. They are trusted, so all their members remain. */
 export function parseMessages(format: Format, json: unknown): Message[] {
   if (!Array.isArray(json)) throw invalid("`messages` must be an array")
-  const ids = new Set<string>()
+  const ids = new Set<unknown>()
   for (const [index, message] of json.entries()) {
     const problem = problemOf(format, message, ids)
     if (problem) throw invalid(`\`messages[${index}]\` ${problem}`)
@@ -81,8 +84,8 @@ export function parseMessages(format: Format, json: unknown): Message[] {
  * The reason why a message of the application cannot be stored, if there is one.
  * @param ids of the earlier messages
  */
-function problemOf(format: Format, message: unknown, ids: Set<string>) {
-  if (!isObject(message) || !["system", "user", "assistant"].includes(message.role))
+function problemOf(format: Format, message: unknown, ids: Set<unknown>) {
+  if (!isObject(message) || !ROLES.includes(message.role))
     return "must have the role `system`, `user` or `assistant`"
   if (typeof (message.id ?? "") !== "string") return "must have text as its `id`"
   if (ids.has(message.id)) return "has the `id` of an earlier message"

@@ -1,6 +1,7 @@
 // The rules of a chat: pure functions from the log and a request to the next record.
 // sdk/cases/chats contains their cases.
 
+import type { Message } from "../answers/message.ts"
 import { isUnverified } from "../answers/untrusted.ts"
 import { ChatError, busy, invalid, stale } from "./error.ts"
 import { checkResults } from "./formats/ai-sdk-calls.ts"
@@ -25,7 +26,7 @@ import {
   type Turn,
 } from "./records.ts"
 import type { AnswersRequest, TurnRequest } from "./requests.ts"
-import type { ChatEnding, ChatMessage as Message } from "./types.ts"
+import type { ChatEnding } from "./types.ts"
 
 const TITLE_LENGTH = 80
 
@@ -72,13 +73,13 @@ function isRepetition(
   // After a checkpoint or a rewrite the request is unknown. Another tab may have sent another one.
   if (!after) return tab === undefined || tab === request.tab
   if (request.kind !== "continue") return isEqual(after, request.message)
-  return isEqual(after, answered(format, before, pending, request.answers))
+  return isEqual(after, answered(format, before as Message, pending, request.answers))
 }
 
 /** The message with the pending and the given answers, which must leave no call open. */
 function answered(
   format: Format,
-  message: Message | undefined,
+  message: Message,
   pending: Answer[] | undefined,
   given: unknown[],
 ) {

@@ -9,6 +9,7 @@ export interface ChatMessage {
 /** A message of {@link aiSdk}. For exact parts, use the SDK's `UIMessage` as the type argument. */
 export interface PartsMessage extends ChatMessage {
   metadata?: unknown
+  // With any other type, the SDK would not accept this message as a `UIMessage`.
   parts: any[]
 }
 

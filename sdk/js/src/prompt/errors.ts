@@ -3,12 +3,13 @@
 
 import { REFUSALS } from "../answers/refusals.ts"
 import { isObject, type Members } from "../chats/json.ts"
+import { membersOf } from "../core/text.ts"
 
 /** The error of the AI SDK for content that a provider cannot read, such as a type of file. */
 const UNSUPPORTED = "AI_UnsupportedFunctionalityError"
 
 /** The status for each name that OpenAI or Anthropic give to an error inside a stream. */
-const STATUSES = new Map([
+const STATUSES = new Map<unknown, number>([
   ["context_length_exceeded", 400],
   ["invalid_prompt", 400],
   ["insufficient_quota", 429],
@@ -24,8 +25,11 @@ const STATUSES = new Map([
  * Returns that event, so that only the provider's own words count.
  */
 function eventBehind({ statusCode, responseHeaders, data }: Members) {
-  const isStream = responseHeaders?.["content-type"]?.startsWith("text/event-stream")
-  return statusCode === 500 && isStream ? (data?.response?.error ?? data?.error ?? data) : undefined
+  const type = membersOf(responseHeaders)["content-type"]
+  const isStream = typeof type === "string" && type.startsWith("text/event-stream")
+  if (statusCode !== 500 || !isStream) return undefined
+  const { response, error } = membersOf(data)
+  return membersOf(response).error ?? error ?? data
 }
 
 /** The HTTP status that an error has or stands for, if any. */
@@ -33,7 +37,7 @@ export function statusOf(error: unknown) {
   // The AI SDK wraps the error of a call that it has repeated.
   const last = (isObject(error) ? error.lastError : undefined) ?? error
   if (!isObject(last)) return undefined
-  const { name, statusCode, status, code, type } = eventBehind(last) ?? last
+  const { name, statusCode, status, code, type } = membersOf(eventBehind(last) ?? last)
   if (name === UNSUPPORTED) return 415
   return [statusCode, status, code, type]
     .map((value) => STATUSES.get(value) ?? Number(value))

@@ -1,6 +1,7 @@
 // Makes single messages acceptable to providers, and joins two of one role. A message has `parts`,
 // or text as its `content`. Python's convert/_messages.py has the same rules.
 
+import type { Message, Part } from "../answers/message.ts"
 import { isCall, lastStep, partsOf } from "../chats/formats/ai-sdk-calls.ts"
 import {
   closePart,
@@ -9,13 +10,13 @@ import {
   partsForModel,
   repairParts,
 } from "../chats/formats/ai-sdk-repair.ts"
-import type { Members as Message, Members as Part } from "../chats/json.ts"
 
 const NO_QUESTION = "[The user has written nothing.]"
 const NO_ANSWER = "[The answer ended here.]"
 const STEP_START = { type: "step-start" }
 
-const isPlain = (message: Message) => !message.parts && typeof message.content === "string"
+const isPlain = (message: Message): message is Message & { content: string } =>
+  !message.parts && typeof message.content === "string"
 
 const textPart = (text: string) => ({ type: "text", text })
 
@@ -111,5 +112,5 @@ function joinSteps(parts: Part[]) {
 /** Whether results follow the last step: those of its calls, or of a background tool. */
 function endsWithResults(parts: Part[]) {
   const step = lastStep(parts)
-  return parts.at(-step.length - 1)?.lateToolCallIds?.length > 0 || step.some(isOwnCall)
+  return (parts.at(-step.length - 1)?.lateToolCallIds?.length ?? 0) > 0 || step.some(isOwnCall)
 }

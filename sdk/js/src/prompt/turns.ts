@@ -2,9 +2,11 @@
 // rules, and sdk/cases/prompts.json contains their cases.
 
 import { AnswerError } from "../answers/error.ts"
+import type { Message } from "../answers/message.ts"
 import { isRefused, isUnexplained } from "../chats/formats/ai-sdk-marks.ts"
-import { isObject, type Members as Message } from "../chats/json.ts"
+import { isObject } from "../chats/json.ts"
 import { withQuotes } from "../chats/quotes.ts"
+import { membersOf } from "../core/text.ts"
 import {
   concluded,
   joinAnswers,
@@ -33,7 +35,7 @@ export interface PromptOptions<Message> {
 
 type Turn = { question: Message; answer?: Message }
 
-const ROLES = ["system", "user", "assistant"]
+const ROLES: unknown[] = ["system", "user", "assistant"]
 
 /**
  * Returns the messages of a history in a form that strict providers accept. The history is not
@@ -80,9 +82,10 @@ export function toPrompt(
 
 /** A chat stores no answer after an unexplained failure, and marks the question instead. */
 function withFailure(message: Message): Message[] {
-  if (message.role !== "user" || message.metadata?.isUnexplained !== true) return [message]
+  if (message.role !== "user" || membersOf(message.metadata).isUnexplained !== true)
+    return [message]
   const metadata = { isUnexplained: true, finishReason: "error" }
-  return [message, { role: "assistant", parts: [], metadata }]
+  return [message, { role: "assistant", parts: [], metadata } as Message]
 }
 
 /** @param messages questions and answers */

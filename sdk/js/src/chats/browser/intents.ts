@@ -2,10 +2,11 @@
 // own transport sends the whole list to the model. So each difference that the model would notice
 // either becomes part of the request, or is refused.
 
+import type { Message, Part } from "../../answers/message.ts"
 import { ChatError, invalid } from "../error.ts"
 import { isCall, isOpenCall, needsApproval, needsResult, partsOf } from "../formats/ai-sdk-calls.ts"
-import { isEqual, pick, type Members as Part } from "../json.ts"
-import type { PartsMessage as Message, TurnKind } from "../types.ts"
+import { isEqual, pick } from "../json.ts"
+import type { TurnKind } from "../types.ts"
 import type { TransportCall } from "./types.ts"
 
 /** The stored state on which the page's list is based. */

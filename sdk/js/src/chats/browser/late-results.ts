@@ -1,16 +1,16 @@
 // A question closes the open calls before it, but their tools may still run in the browser. The SDK
 // then shows a result that the chat cannot store.
 
+import type { Message } from "../../answers/message.ts"
 import { ChatError } from "../error.ts"
 import { isCall, isOpenCall, partsOf } from "../formats/ai-sdk-calls.ts"
 import { lacksResult } from "../formats/ai-sdk-repair.ts"
-import type { PartsMessage as Message } from "../types.ts"
 
 const TOO_LATE = "The result of a tool arrived after the next message. It was not stored."
 
 export class LateResults {
   /** The ids of the calls that the page has shown as open, by the id of their message. */
-  #open = new Map<string, Set<string>>()
+  #open = new Map<string, Set<string | undefined>>()
 
   /**
    * Notes the open calls of the newest message. Those that a stop has closed are forgotten, because
@@ -32,7 +32,7 @@ export class LateResults {
   refusalOf(stored: Message[], local: Message[]) {
     const hasLateResult = this.#closedCalls(stored).some(({ id, index }) => {
       const call = partsOf(local.find((message) => message.id === id)).filter(isCall)[index]
-      return ["output-available", "output-error"].includes(call?.state) && !lacksResult(call)
+      return ["output-available", "output-error"].includes(call?.state ?? "") && !lacksResult(call)
     })
     return hasLateResult ? new ChatError("stale", TOO_LATE) : undefined
   }

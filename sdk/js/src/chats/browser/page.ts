@@ -1,12 +1,12 @@
 // The list of one `Chat` of the AI SDK, and the stored state on which it is based. It outlives a
 // transport, because React makes a new transport whenever an option changes.
 
+import type { Message } from "../../answers/message.ts"
 import { ChatError } from "../error.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
 import { isEqual } from "../json.ts"
 import { collectFitting } from "../pending.ts"
 import { runOf } from "../records.ts"
-import type { PartsMessage as Message } from "../types.ts"
 import {
   answersOf,
   intentOf,
@@ -89,7 +89,7 @@ export class Page {
     if (target.role === "user") this.#asked.add(target.id)
     const intent = intentOf(
       this.shown,
-      { ...call, messages: this.inPlace(call.messages) },
+      { ...call, messages: this.inPlace(call.messages) as Call["messages"] },
       this.#asked,
     )
     const edit = this.#unsent.find(({ message }) => message.id === target.id)?.edit
@@ -146,7 +146,7 @@ export class Page {
   update(chat: SdkChat, view: View) {
     const given = chat.messages
     const local = this.inPlace(given)
-    const base = view.messagesBeforeAnswers() as Message[]
+    const base = view.messagesBeforeAnswers()
     const open = base.at(-1)
     const { own, all, message } = Page.answers(view, local, open)
     const seen = runOf(view.last)
@@ -165,7 +165,7 @@ export class Page {
 
     this.#isOutdated = false
     this.#unsent = this.#unsent.filter((unsent) => !base.some(({ id }) => id === unsent.message.id))
-    this.shown = { seen, messages: view.messages() as Message[], open }
+    this.shown = { seen, messages: view.messages(), open }
     this.lateResults.watch(open)
     if (keepsList && (hasNews || local !== given)) {
       const answered = hasNews ? message : undefined

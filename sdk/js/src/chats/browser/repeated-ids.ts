@@ -2,9 +2,9 @@
 // SDK's `addToolOutput` assumes more. It gives the result to all calls with that id, in the first
 // message that has one, and in the answer that is streaming. That is no edit of the user.
 
+import type { Message, Part } from "../../answers/message.ts"
 import { isCall, needsResult, partsOf } from "../formats/ai-sdk-calls.ts"
-import { isEqual, type Members as Part } from "../json.ts"
-import type { PartsMessage as Message } from "../types.ts"
+import { isEqual } from "../json.ts"
 
 /** A call as the page shows it, and as the chat has stored it. */
 type Call = { part: Part; stored?: Part }

@@ -31,7 +31,7 @@ export class Route {
   }
 
   /** Sends a POST, and repeats it while the application is unreachable. */
-  async post(json: object, headers?: RequestInit["headers"]): Promise<any> {
+  async post<Result>(json: object, headers?: RequestInit["headers"]): Promise<Result> {
     const body = JSON.stringify(json)
     const deadline = Date.now() + this.retryMs
     for (let failures = 0; ; failures++) {

@@ -1,5 +1,6 @@
 // Keeps a tab's view up to date while it has listeners, and sends the tab's requests in order.
 
+import type { Message } from "../../answers/message.ts"
 import { isHidden, onPresence } from "../../answers/reconnect.ts"
 import { backoffMs } from "../../core/retry.ts"
 import { errorOfProblem } from "../error.ts"
@@ -22,7 +23,7 @@ const LOAD_ROUNDS = 5
 /** Pause after the application has refused to serve the chat. The user may log in again. */
 const REFUSED_MS = 10_000
 
-type State = ChatState<any>
+type State = ChatState<Message>
 type Request = { seen: string | null; body: () => Promise<object>; [member: string]: unknown }
 
 export class Session {
@@ -92,7 +93,10 @@ export class Session {
         if (!(await this.#until(() => view.offset !== undefined, this.#route.retryMs)))
           throw unavailable()
         const json = { ...request, body: await request.body(), tab: this.tab }
-        return Object.assign(turn, await this.#route.post(json, headers))
+        return Object.assign(
+          turn,
+          await this.#route.post<{ run: string; reply: string }>(json, headers),
+        )
       })
       await this.#catchUp(run)
       return run
@@ -109,7 +113,7 @@ export class Session {
     const asked = [...this.#sending]
     const { stopped } = await this.#inOrder(async () => {
       const id = asked.flatMap(({ reply }) => reply ?? []).at(-1) ?? shown
-      return id ? this.#route.post({ kind: "stop", id }) : { stopped: false }
+      return id ? this.#route.post<{ stopped: boolean }>({ kind: "stop", id }) : { stopped: false }
     })
     // The caller expects to see the end, so a polling tab reads at once.
     if (stopped && !this.#isHeld) this.#attempt.abort()

@@ -8,7 +8,7 @@ const SLOTS = 3
 const TAB_KEY = "streamkeeper-tab"
 
 /** Outside of browsers, these members are missing. */
-const { document, navigator, performance }: Record<string, any> = globalThis
+const { document, navigator, performance } = globalThis
 
 /** `randomUUID` would need HTTPS. An id is no secret. */
 export const randomId = () =>
@@ -17,7 +17,7 @@ export const randomId = () =>
 /** An id that survives a reload. */
 export function tabId(): string {
   try {
-    const { sessionStorage } = document.defaultView
+    const { sessionStorage } = document.defaultView as Window
     return (sessionStorage[TAB_KEY] ??= randomId())
   } catch {
     // There is no page, or its storage is blocked.
@@ -25,10 +25,14 @@ export function tabId(): string {
   }
 }
 
+function isMultiplexed() {
+  const navigation = performance.getEntriesByType?.("navigation")[0]
+  return /^h[23]/.test((navigation as PerformanceNavigationTiming)?.nextHopProtocol)
+}
+
 /** Calls a function with the permission to hold a connection, or without it. */
 export async function withSlot(use: (mayHold: boolean) => Promise<void>) {
-  if (!document || /^h[23]/.test(performance.getEntriesByType?.("navigation")[0]?.nextHopProtocol))
-    return use(true)
+  if (!document || isMultiplexed()) return use(true)
   // Pages without HTTPS have no locks, but only one of them has the focus.
   if (!navigator.locks) return use(document.hasFocus())
   for (let slot = 0; slot < SLOTS; slot++) {

@@ -2,12 +2,13 @@
 // tools and callbacks run once. All other changes replace the SDK's list, but never while the SDK
 // writes to it.
 
+import type { Chunk, Message } from "../../answers/message.ts"
 import { ChatError } from "../error.ts"
 import { isOpenCall, needsAnswer, partsOf } from "../formats/ai-sdk-calls.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
 import { isEqual } from "../json.ts"
 import { draftOf, runOf } from "../records.ts"
-import type { PartsMessage as Message } from "../types.ts"
+import type { PartsMessage } from "../types.ts"
 import { bodyOf } from "./body.ts"
 import { intentWithoutList, isMisdirected, openCallChunks, type Intent } from "./intents.ts"
 import { Page } from "./page.ts"
@@ -73,7 +74,7 @@ export class Transport {
     this.#session.setRefusal(undefined)
   }
 
-  async sendMessages(call: Call): Promise<ReadableStream<any>> {
+  async sendMessages(call: Call): Promise<ReadableStream<Chunk>> {
     // Automatic requests inherit the metadata, so it counts only once.
     const resumed = call.metadata === this.#resumed ? this.#resumed : undefined
     const page = this.#page
@@ -108,12 +109,12 @@ export class Transport {
       return run
     } catch (error) {
       if (!(error instanceof ChatError && error.code === "stopped"))
-        this.#refuse(call, intent, error)
+        this.#refuse(call, intent, error as Error)
       throw error
     }
   }
 
-  #refuse(call: Call, intent: Intent | undefined, error: any) {
+  #refuse(call: Call, intent: Intent | undefined, error: Error) {
     const page = this.#page
     const { view } = this.#session
     page.refusal = error
@@ -138,16 +139,16 @@ export class Transport {
     const draft = draftOf(aiSdk, run.turn)
     const local = this.#chat && page.inPlace(this.#chat.messages)
     page.fed = fed
-    page.shown = { seen: id, messages: run.earlier as Message[] }
+    page.shown = { seen: id, messages: run.earlier }
     const refusal = local && page.lateResults.refusalOf(page.shown.messages, local)
     if (refusal) this.#session.setRefusal(refusal)
     if (this.#chat) this.#chat.messages = [...run.earlier, ...draft.messages()]
     const start = [{ type: "start", messageId }]
     let count = 0
     return () => {
-      const chunks: any[] = run.events.length ? start.splice(0) : []
+      const chunks: Chunk[] = run.events.length ? start.splice(0) : []
       for (; count < run.events.length; count++) {
-        const chunk: any = run.events[count]
+        const chunk = run.events[count] as Chunk
         if (chunk?.type === "remove-steps") {
           // The SDK cannot remove steps, so the tab follows the rest of this run.
           if (!chunks.length) throw quietEnd()
@@ -168,7 +169,7 @@ export class Transport {
       if (view.last.end !== id) throw quietEnd()
       if (view.last.how !== "done" || view.last.count !== count)
         throw this.#session.state.error ?? quietEnd()
-      const answer = view.messagesBeforeAnswers().at(-1) as Message | undefined
+      const answer = view.messagesBeforeAnswers().at(-1)
       if (answer?.id === messageId) page.addAnswer(answer, request)
       fed.isWhole = true
       return { chunks, isEnd: true }
@@ -255,7 +256,13 @@ export class Transport {
     const { view, tab } = this.#session
     const { end, how, reply } = view.last
     const message = chat.messages.at(-1)
-    if (!end || how !== "done" || message?.id !== reply || !aiSdk.isWaiting(message)) return
+    if (
+      !end ||
+      how !== "done" ||
+      message?.id !== reply ||
+      !aiSdk.isWaiting(message as PartsMessage)
+    )
+      return
     const isOwn = view.last.tab === tab
     const isCompleted = hasNews && (isOwn || hasAnswered) && !partsOf(message).some(needsAnswer)
     if (isOwn && page.fed.run !== end) page.fed = { run: end, calls: new Set(), isWhole: false }
@@ -320,8 +327,10 @@ export class Transport {
 }
 
 /** Unwraps the refs of Vue's `useChat`. */
-function sdkChatOf(chat: any): SdkChat {
-  if (typeof chat?.sendMessage === "function" && Array.isArray(chat.messages)) return chat
+function sdkChatOf(given: GivenChat | VueChat): SdkChat {
+  if (typeof given?.sendMessage === "function" && Array.isArray(given.messages))
+    return given as GivenChat
+  const chat = given as VueChat
   if (typeof chat?.sendMessage !== "function" || !Array.isArray(chat.messages?.value))
     throw new TypeError("`attach` takes a Chat of the AI SDK, or the result of Vue's `useChat`")
   return {

@@ -1,5 +1,6 @@
 // The public types of `connectChat` and `chatTransport`.
 
+import type { Message } from "../../answers/message.ts"
 import type { ChatEnding, PartsMessage } from "../types.ts"
 
 /** Options of {@link connectChat} and {@link chatTransport}. */
@@ -87,7 +88,7 @@ export interface ChatClient<Message> extends ChatFollower<Message> {
 
 /** The members of the SDK's `Chat` that the transport uses. */
 export interface SdkChat {
-  messages: any[]
+  messages: Message[]
   readonly status: string
   readonly error: Error | undefined
   clearError(): void
@@ -96,7 +97,7 @@ export interface SdkChat {
 
 /** The result of Vue's `useChat`, whose state is in refs. */
 export interface VueChat extends Pick<SdkChat, "clearError" | "sendMessage"> {
-  messages: { value: any[] }
+  messages: { value: Message[] }
   status: { readonly value: string }
   error: { readonly value: Error | undefined }
 }
@@ -121,6 +122,7 @@ export interface FollowingTransport extends ChatFollower<PartsMessage> {
   attach(this: void, chat: SdkChat | VueChat): () => void
   /** Clears the `refusal` of the state. */
   clearRefusal?(this: void): void
+  // The SDK accepts only streams of its own `UIMessageChunk`, so the chunks must be `any`.
   sendMessages(call: TransportCall): Promise<ReadableStream<any>>
   reconnectToStream(): Promise<null>
 }

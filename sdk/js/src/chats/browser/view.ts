@@ -1,5 +1,6 @@
 // A tab's copy of a chat: the fold of the frames that it has received.
 
+import type { Message } from "../../answers/message.ts"
 import { expand } from "../deltas.ts"
 import type { Problem } from "../error.ts"
 import { withAnswers } from "../pending.ts"
@@ -13,7 +14,7 @@ import {
   type LogRecord as StoredRecord,
   type Turn,
 } from "../records.ts"
-import type { ChatDraft, ChatMessage as Message } from "../types.ts"
+import type { ChatDraft } from "../types.ts"
 
 type FrameMembers = { events?: unknown[]; skips?: true; problem?: Problem }
 type LogRecord = StoredRecord & FrameMembers
@@ -36,12 +37,13 @@ interface Run {
 }
 
 /** The messages after the last one that the tab has not loaded. */
-const loaded = (messages: any[]): Message[] => messages.slice(messages.lastIndexOf(undefined) + 1)
+const loaded = (messages: (Message | undefined)[]) =>
+  messages.slice(messages.lastIndexOf(undefined) + 1) as Message[]
 
 export class View {
   #format
   /** With `undefined` for each message that the tab has not loaded. */
-  #stored: any[] = []
+  #stored: (Message | undefined)[] = []
   #last: LogRecord = EMPTY
   #unsaved: LogRecord | undefined
   /** Undefined until the first frame. */
@@ -99,7 +101,7 @@ export class View {
 
   push({ records = [], offset = this.offset, events = [], unsaved }: Frame) {
     if (records.length || events.length || unsaved) this.#unsaved = unsaved
-    for (const record of records) this.#add(expand(record, this.#stored))
+    for (const record of records) this.#add(expand(record, this.#stored as Message[]))
     this.offset = offset
     for (const event of events) {
       this.running?.events.push(event)

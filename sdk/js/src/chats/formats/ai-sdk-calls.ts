@@ -1,15 +1,16 @@
 // Tool calls in messages of the AI SDK, and the answers that a browser gives to them.
 
+import type { CallPart, Message, Part } from "../../answers/message.ts"
 import { problemOfResult } from "../../answers/untrusted.ts"
 import { invalid, stale } from "../error.ts"
-import { isEqual, isObject, pick, type Members as Part } from "../json.ts"
+import { isEqual, isObject, pick } from "../json.ts"
 import type { Answer } from "../records.ts"
 
 /** Saved messages were never validated, so they may have any form. */
-export const partsOf = (message: any): Part[] =>
-  Array.isArray(message?.parts) && message.parts.every(isObject) ? message.parts : []
+export const partsOf = (message?: Partial<Message>): Part[] =>
+  Array.isArray(message?.parts) && message.parts.every(isObject) ? (message.parts as Part[]) : []
 
-export const isCall = (part: Part) =>
+export const isCall = (part: Part): part is CallPart =>
   typeof part.toolCallId === "string" && /^(tool-|dynamic-tool$)/.test(part.type)
 
 export const lastStep = (parts: Part[]) =>
@@ -76,7 +77,11 @@ function matchCalls(parts: Part[], answers: unknown[]) {
  * passed this check already.
  * @param given the answers of a request, which may be malformed
  */
-export function checkResults(message: unknown, given: unknown[], browserTools: readonly string[]) {
+export function checkResults(
+  message: Message | undefined,
+  given: unknown[],
+  browserTools: readonly string[],
+) {
   const results = given.filter(isObject).filter((it) => plainResult(it) ?? resultOf(it))
   for (const call of partsOf(message).filter(isOpenCall)) {
     const hasResult = results.some(({ toolCallId }) => toolCallId === call.toolCallId)

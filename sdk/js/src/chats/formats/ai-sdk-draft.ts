@@ -2,6 +2,7 @@
 // function, it is synchronous, takes constant time for a token, and survives a chunk that does not
 // fit.
 
+import type { Chunk, Message, Part } from "../../answers/message.ts"
 import { isObject, merge, omit, pick, type Members } from "../json.ts"
 import { isCall, lastStep, partsOf } from "./ai-sdk-calls.ts"
 
@@ -20,20 +21,25 @@ const STATE_MEMBERS = ["output", "errorText", "rawInput", "inputEncoding", "prel
 
 const listOf = (value: unknown) => (Array.isArray(value) ? value : [])
 
+const isInteger = (value: unknown): value is number => Number.isInteger(value)
+
+const isChunk = (event: unknown): event is Chunk =>
+  isObject(event) && typeof event.type === "string"
+
 export class Draft {
   error: string | undefined
-  #message: Members
-  #parts: Members[]
+  #message: Message
+  #parts: Part[]
   /** Text and reasoning that has not ended, by type and id. */
-  #open = new Map<string, Members>()
+  #open = new Map<string, Part & { text: string }>()
 
   /** @param base the message that is continued */
-  constructor(id: string, base?: Members) {
+  constructor(id: string, base?: Message) {
     this.#message = { ...base, id, role: "assistant" }
     this.#parts = partsOf(base).map((part) => ({ ...part }))
   }
 
-  messages(): any[] {
+  messages(): Message[] {
     // Anthropic's package begins each answer with a custom part.
     const isEmpty = this.#parts.every(
       ({ type, kind, text }) =>
@@ -44,7 +50,7 @@ export class Draft {
 
   /** Returns whether the chunk is known and fits. */
   push(chunk: unknown) {
-    if (!isObject(chunk) || typeof chunk.type !== "string") return false
+    if (!isChunk(chunk)) return false
     const { type } = chunk
     const text = /^(text|reasoning)-(start|delta|end)$/.exec(type)
     if (text) return this.#text(text[1], text[2], chunk)
@@ -52,7 +58,8 @@ export class Draft {
     if (type.startsWith("tool-")) return this.#outcome(chunk)
     if (type === "remove-steps") return this.#removeSteps(chunk.count)
     if (type.startsWith("data-")) this.#data(chunk)
-    else if (WHOLE_PARTS.includes(type)) this.#parts.push(pick(chunk, ...Object.keys(chunk)))
+    else if (WHOLE_PARTS.includes(type))
+      this.#parts.push(pick(chunk, ...Object.keys(chunk)) as Part)
     else if (["start", "finish", "message-metadata"].includes(type))
       this.#metadata(chunk.messageMetadata ?? null)
     else if (type === "start-step") this.#parts.push({ type: "step-start" })
@@ -70,7 +77,7 @@ export class Draft {
   }
 
   /** Records when the model has seen a background tool as running, and when its result. */
-  #finishStep({ runningToolResults, lateToolCallIds }: Members) {
+  #finishStep({ runningToolResults, lateToolCallIds }: Chunk) {
     for (const result of listOf(runningToolResults)) {
       const ids = this.#parts.map((part) => isCall(part) && part.toolCallId)
       const index = ids.lastIndexOf(result?.toolCallId)
@@ -93,15 +100,15 @@ export class Draft {
   }
 
   /** The SDK has no such chunk. Its `reset-step` reaches only the last step. */
-  #removeSteps(count: any) {
+  #removeSteps(count: unknown) {
     const starts = this.#parts.flatMap(({ type }, index) => (type === "step-start" ? [index] : []))
-    if (!Number.isInteger(count) || count < 1 || count > starts.length) return false
+    if (!isInteger(count) || count < 1 || count > starts.length) return false
     this.#parts.length = starts[starts.length - count]
     this.#open.clear()
     return true
   }
 
-  #text(type: string, phase: string, chunk: Members) {
+  #text(type: string, phase: string, chunk: Chunk) {
     if (typeof chunk.id !== "string") return false
     const key = `${type} ${chunk.id}`
     if (phase === "start")
@@ -125,7 +132,7 @@ export class Draft {
     return true
   }
 
-  #data(chunk: Members) {
+  #data(chunk: Chunk) {
     if (chunk.transient) return
     const part =
       typeof chunk.id === "string" &&
@@ -134,7 +141,7 @@ export class Draft {
     else this.#parts.push({ ...chunk })
   }
 
-  #input(chunk: Members) {
+  #input(chunk: Chunk) {
     const { type, toolCallId, toolName, input = null } = chunk
     // Some providers use the id of a call again in a later step.
     let call = lastStep(this.#parts).find((part) => isCall(part) && part.toolCallId === toolCallId)
@@ -160,7 +167,7 @@ export class Draft {
     return true
   }
 
-  #outcome(chunk: Members) {
+  #outcome(chunk: Chunk) {
     const { type, approvalId: id, output = null } = chunk
     const isResponse = type === "tool-approval-response"
     const calls = this.#parts.filter(isCall).reverse()
@@ -183,14 +190,14 @@ export class Draft {
     return true
   }
 
-  #add(part: Members) {
+  #add<Added extends Part>(part: Added) {
     this.#parts.push(part)
     return part
   }
 }
 
 /** Changes the state of a call. */
-function enter(call: Members, state: string, chunk: Members, members: Members) {
+function enter(call: Part, state: string, chunk: Chunk, members: Members) {
   for (const name of STATE_MEMBERS) delete call[name]
   Object.assign(call, { state }, members, pick(chunk, "providerExecuted", "toolMetadata"))
   if (chunk.providerMetadata)
@@ -198,14 +205,21 @@ function enter(call: Members, state: string, chunk: Members, members: Members) {
       chunk.providerMetadata
 }
 
-function approvalOf(chunk: Members) {
-  const renamed = {
+function approvalOf(chunk: Chunk) {
+  const renamed: Members = {
     ...chunk,
     id: chunk.approvalId,
     descriptor: chunk.approvalDescriptor,
     requestReason: chunk.reason,
   }
-  const approval = pick(renamed, "id", "descriptor", "requestReason", "signature", "isAutomatic")
+  const approval: Members = pick(
+    renamed,
+    "id",
+    "descriptor",
+    "requestReason",
+    "signature",
+    "isAutomatic",
+  )
   if ("inputSchemaInput" in chunk) approval.inputSchemaInput = chunk.inputSchemaInput
   return approval.isAutomatic ? approval : omit(approval, "isAutomatic")
 }

@@ -1,7 +1,8 @@
 // Unfinished answers of the AI SDK. The stored message keeps all that the user has seen. The model
 // receives a copy without the parts that providers refuse.
 
-import { isObject, omit, type Members as Part } from "../json.ts"
+import type { Part } from "../../answers/message.ts"
+import { isObject, omit } from "../json.ts"
 import { isApproved, isCall, needsApproval } from "./ai-sdk-calls.ts"
 import { parsePartialObject } from "./partial-json.ts"
 
@@ -78,7 +79,7 @@ export function repairParts(parts: Part[]) {
 
 /** Whether a part is a result for the user, and not only the preparation of one. */
 export function isContent(part: Part) {
-  if (part.type === "text") return /\S/.test(part.text)
+  if (part.type === "text") return /\S/.test(String(part.text))
   if (!isCall(part)) return part.type === "file"
   return !part.providerExecuted && (part.state !== "input-streaming" || Boolean(part.rawInput))
 }
@@ -92,7 +93,8 @@ export function partsForModel(parts: Part[]) {
   const kept: Part[] = []
   let isStepEnd = true
   for (const part of [...parts].reverse()) {
-    if (part.providerExecuted && [DID_NOT_RUN, MAY_HAVE_RUN].includes(part.errorText)) continue
+    if (part.providerExecuted && [DID_NOT_RUN, MAY_HAVE_RUN].includes(part.errorText ?? ""))
+      continue
     if (part.type === "step-start") isStepEnd = true
     else if (isStepEnd && (part.type === "reasoning" || isBlank(part))) continue
     else if (part.type === "text" || part.type === "file" || isCall(part)) isStepEnd = false
@@ -105,10 +107,8 @@ export function partsForModel(parts: Part[]) {
 /** Google sends the signature of its reasoning in an empty text. */
 export const isBlank = (part: Part) =>
   part.type === "text" &&
-  !/\S/.test(part.text) &&
-  !Object.values<Part | null>(part.providerMetadata ?? {}).some(
-    (members) => members?.thoughtSignature,
-  )
+  !/\S/.test(String(part.text)) &&
+  !Object.values(part.providerMetadata ?? {}).some((members) => members?.thoughtSignature)
 
 /** The model must not take a preliminary output for the result. */
 const asFailure = (call: Part) => ({

@@ -1,10 +1,11 @@
 // Chats of the AI SDK's UI messages, which Pydantic AI also speaks. It does not import the SDK.
 
+import type { Message, Part } from "../../answers/message.ts"
 import { PART_RULE, questionPart } from "../../answers/untrusted.ts"
 import { invalid } from "../error.ts"
-import { isObject, pick, type Members } from "../json.ts"
-import type { Extensions } from "../records.ts"
-import type { ChatFormat, ChatMessage, PartsMessage } from "../types.ts"
+import { isObject, pick } from "../json.ts"
+import type { Format } from "../records.ts"
+import type { ChatFormat, PartsMessage } from "../types.ts"
 import {
   answerCalls,
   collectAnswers,
@@ -26,13 +27,13 @@ const isPart = (part: unknown) =>
  * A part that a continuation has not answered. An approval counts for one run, because the next run
  * would start the tool again.
  */
-function unanswered(part: Members) {
+function unanswered(part: Part) {
   if (needsAnswer(part)) throw invalid("each open call needs an answer")
   return isCall(part) && !part.providerExecuted ? closePart(part) : part
 }
 
-const format: ChatFormat<PartsMessage> & Extensions = {
-  question(message, stored: ChatMessage[] = []) {
+const format: Format = {
+  question(message, stored: Message[] = []) {
     const parts = partsOf(message).map((part) => questionPart(part, stored))
     if (parts.includes(undefined)) throw invalid(PART_RULE)
     if (!parts.length) throw invalid("`message.parts` must be an array of objects, and not empty")
@@ -57,7 +58,7 @@ const format: ChatFormat<PartsMessage> & Extensions = {
     if (message?.role !== "assistant") return [message]
     // `toPrompt` needs the mark, even if the answer is empty.
     if (isRefused(message.metadata)) return [{ ...message, parts: partsForModel(partsOf(message)) }]
-    if (!partsOf(message).length) return message.parts?.length === 0 ? [] : [message]
+    if (!partsOf(message).length) return (message.parts as Part[])?.length === 0 ? [] : [message]
     const parts = partsForModel(partsOf(message))
     return parts.length ? [{ ...message, parts }] : []
   },
@@ -74,9 +75,9 @@ const format: ChatFormat<PartsMessage> & Extensions = {
     const text = parts.flatMap((part) => (part.type === "text" ? [part.text] : [])).join(" ")
     const file = parts.find((part) => part.type === "file")
     if (/\S/.test(text) || !file) return text
-    return String(file.filename || (/^image/.test(file.mediaType) ? "Image" : "File"))
+    return String(file.filename || (/^image/.test(String(file.mediaType)) ? "Image" : "File"))
   },
 }
 
 /** UI messages and chunks of the AI SDK. */
-export const aiSdk: ChatFormat<PartsMessage> = format
+export const aiSdk: ChatFormat<PartsMessage> = format as ChatFormat<PartsMessage>

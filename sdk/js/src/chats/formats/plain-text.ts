@@ -27,7 +27,7 @@ const format: ChatFormat<TextMessage> & Extensions = {
   repair: (message) => message,
   problemOf: ({ content }) =>
     typeof content === "string" ? undefined : "must have text as its `content`",
-  hasContent: ({ content }) => /\S/.test(content),
+  hasContent: ({ content }) => /\S/.test(String(content)),
   eventsAreText: true,
   isWaiting: () => false,
   text: ({ content }) => (typeof content === "string" ? content : ""),

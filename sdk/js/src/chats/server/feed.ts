@@ -41,7 +41,7 @@ const HEADERS = {
 }
 
 /** A record without the members that only workers need. */
-const shown = (record: LogRecord) =>
+const shown = (record: LogRecord): LogRecord & { events?: unknown[] } =>
   omit(record, "claims", "dropped", "metadata", "unexplained", "unknown", "same")
 
 /** Sends a frame. Its result is awaited, so that a slow tab slows the feed. */

@@ -2,7 +2,7 @@
 
 import { AnswerError, failureOf } from "../../answers/error.ts"
 import { Failure } from "../../core/failure.ts"
-import { toJson } from "../../core/text.ts"
+import { membersOf, toJson } from "../../core/text.ts"
 import {
   ChatError,
   invalid,
@@ -12,6 +12,7 @@ import {
 } from "../error.ts"
 import { isObject } from "../json.ts"
 import { HistoryGap } from "./history.ts"
+import type { ChatRequest } from "./types.ts"
 
 const SEND_LESS = "Send a shorter text, or fewer or smaller files."
 export const FULL = "The chat's storage is full. Start a new chat, or delete old ones."
@@ -22,10 +23,28 @@ export const json = (status: number, value: object, headers?: Record<string, str
     headers: { "Content-Type": "application/json", "Cache-Control": "no-store", ...headers },
   })
 
+/** The members of a request of Node.js that read its body. */
+interface NodeStream {
+  readable?: boolean
+  readableDidRead?: boolean
+  iterator(options: { destroyOnReturn: boolean }): AsyncIterable<Uint8Array>
+}
+
+/** A request of Node.js or Express, or one of Fastify, which has that of Node.js as `raw`. */
+interface NodeRequest extends NodeStream {
+  headers: Record<string, string | undefined>
+  body?: unknown
+  raw?: NodeStream
+}
+
+/** Frameworks replace the class `Request`, so `instanceof` would miss some requests. */
+const isWebRequest = (request: ChatRequest): request is Request =>
+  typeof membersOf(request.headers).get === "function"
+
 /** The pieces of a body. Express and Fastify may have parsed it already. */
-function piecesOf(request: any): AsyncIterable<Uint8Array> | Uint8Array[] {
+function piecesOf(request: Request | NodeRequest): AsyncIterable<Uint8Array> | Uint8Array[] {
+  if (isWebRequest(request)) return request.body ?? []
   const { body, raw = request } = request
-  if (typeof request.headers.get === "function") return body ?? []
   // Express 4 sets `body` to an empty object even if no parser has read it.
   if (raw.readableDidRead === false && raw.readable) return raw.iterator({ destroyOnReturn: false })
   return [
@@ -35,16 +54,16 @@ function piecesOf(request: any): AsyncIterable<Uint8Array> | Uint8Array[] {
   ]
 }
 
-export async function readJson(request: any, maxBody: number): Promise<unknown> {
-  if (request.bodyUsed)
+export async function readJson(given: ChatRequest, maxBody: number): Promise<unknown> {
+  const request = given as Request | NodeRequest
+  if (membersOf(request).bodyUsed)
     throw new AnswerError(
       "invalid_option",
       "the body of the request was read already. Read `request.clone()` instead",
     )
-  const type =
-    typeof request.headers.get === "function"
-      ? request.headers.get("content-type")
-      : request.headers["content-type"]
+  const type = isWebRequest(request)
+    ? request.headers.get("content-type")
+    : request.headers["content-type"]
   // A form of another site cannot send this type.
   if (!/^application\/json\s*(;|$)/i.test(type ?? ""))
     throw new ChatError(

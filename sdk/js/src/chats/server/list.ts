@@ -1,13 +1,13 @@
 // The list of an owner's chats. A row is written after the turn that it describes, so the list
 // shows only stored turns, and a refused row blocks no turn.
 
+import type { Message } from "../../answers/message.ts"
 import { spareOf } from "../../answers/names.ts"
 import type { Stream } from "../../core/credentials.ts"
 import { hasStatus } from "../../core/failure.ts"
 import { find } from "../../core/incarnation.ts"
-import { filterValueOf, pageOf } from "../order.ts"
+import { filterValueOf, pageOf, type Listing } from "../order.ts"
 import { titleOf } from "../rules.ts"
-import type { ChatMessage as Message } from "../types.ts"
 import { eraseBefore, eraseDeleted } from "./log.ts"
 import { invalidOption, type Address } from "./options.ts"
 import { keepSorted, readRowsOfChat, readRowsOfPage } from "./sorted.ts"
@@ -87,7 +87,7 @@ export async function eraseTitles(chat: Address, messages: Message[]) {
   if (!stored) return
   const changes = rows
     .filter(({ key }) => key === chat.id)
-    .map((row) => (row.type === "chat" ? rowOf(chat, messages, row.value.at) : row))
+    .map((row) => (row.type === "chat" ? rowOf(chat, messages, (row.value as Listing).at) : row))
   const isCompacted = spare && (await compact(chat.list, changes))
   if (!isCompacted && changes.length) await changeRows(chat.list, changes)
   if (spare && !isCompacted) await eraseSpareRows(chat)

@@ -1,12 +1,12 @@
 // The functions by which the application reads and changes a chat without a turn.
 
+import type { Message } from "../../answers/message.ts"
 import { Failure, hasStatus } from "../../core/failure.ts"
 import { find } from "../../core/incarnation.ts"
 import { withOverlap } from "../deltas.ts"
 import { withAnswers } from "../pending.ts"
 import { draftOf, isTurn, replay, runOf, type LogRecord } from "../records.ts"
 import { decideAddition, decidePartialRemoval, decideRemoval } from "../rules.ts"
-import type { ChatMessage } from "../types.ts"
 import { commit, type History } from "./history.ts"
 import { deleteRow, eraseTitles, storedRowTypes, writeRow, writeTitle } from "./list.ts"
 import {
@@ -58,7 +58,7 @@ export async function rename(chat: Address, title: string | null) {
  */
 export async function add(
   chat: Address,
-  messages: ChatMessage[],
+  messages: Message[],
   { title, at }: { title?: string; at: number },
 ) {
   let isTitleStored = false

@@ -1,8 +1,10 @@
 // Checks the options of `createChats`, and finds the streams of a chat.
 
 import { AnswerError, guardedOnError } from "../../answers/error.ts"
+import type { Message } from "../../answers/message.ts"
 import { chatListOf, historyOf, locate, runStreamOf } from "../../answers/names.ts"
 import { settle } from "../../answers/options.ts"
+import type { AnswersOptions } from "../../answers/types.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
 import { pick } from "../json.ts"
 import type { Format } from "../records.ts"
@@ -25,7 +27,7 @@ const SHARED = [
   "flushInterval",
   "onError",
   "waitUntil",
-]
+] as const
 
 const LIMITS = {
   maxBody: 4 << 20,
@@ -42,7 +44,7 @@ const MAX_SECONDS = 2_000_000
 
 export const invalidOption = (message: string) => new AnswerError("invalid_option", message)
 
-export function settingsOf(options: ChatsOptions<any>) {
+export function settingsOf(options: ChatsOptions<Message>) {
   const known = ["format", "onEnd", ...Object.keys(LIMITS), ...SHARED]
   const unknown = Object.keys(options).find((name) => !known.includes(name))
   if (unknown)
@@ -64,7 +66,7 @@ export function settingsOf(options: ChatsOptions<any>) {
     throw invalidOption("`onEnd` must be a function")
   const onError = options.onError ?? console.error
   return {
-    answers: settle(pick(options, ...SHARED)),
+    answers: settle(pick(options, ...SHARED) as AnswersOptions),
     report: (error: unknown, context: ChatErrorContext) =>
       guardedOnError((cause) => onError(cause, context))(error),
     cache: new Cache(options.cacheBytes === 0 ? 0 : limit("cacheBytes", "bytes", 2 ** 40)),

@@ -1,13 +1,13 @@
 // The one route of a chat: GET follows it, and POST takes a turn or stops one.
 
+import type { Message } from "../../answers/message.ts"
 import { track } from "../../answers/running.ts"
 import { checkedTools } from "../../answers/untrusted.ts"
 import { hasCode } from "../../core/failure.ts"
-import { toJson } from "../../core/text.ts"
+import { membersOf, toJson } from "../../core/text.ts"
 import { ChatError } from "../error.ts"
 import { copyOf, isObject } from "../json.ts"
 import { parsePosition, parseRequest, type TurnRequest } from "../requests.ts"
-import type { ChatMessage } from "../types.ts"
 import { Feed } from "./feed.ts"
 import { readHistory, type History } from "./history.ts"
 import { json, problem, readJson } from "./http.ts"
@@ -24,7 +24,7 @@ import { Claim, stop, storeAnswers, type Admit } from "./turns.ts"
 import type { ChatAnswer, ChatHandlers, ChatName, ChatRequest } from "./types.ts"
 import { abandon, write } from "./write.ts"
 
-type Handlers = ChatHandlers<any> & { browserTools: string[] }
+type Handlers = ChatHandlers<Message> & { browserTools: string[] }
 
 /** Ends a request with the response of `admit`. */
 class Refusal extends Error {
@@ -43,7 +43,7 @@ export async function handle(
   settings: Settings,
   name: ChatName,
   request: ChatRequest,
-  given: ChatAnswer<any> | ChatHandlers<any>,
+  given: ChatAnswer<Message> | ChatHandlers<Message>,
 ) {
   const { browserTools, ...functions } =
     typeof given === "function" ? { answer: given } : { ...given }
@@ -93,19 +93,24 @@ async function parseBody(chat: Address, body: unknown) {
   }
 }
 
+/** Frameworks replace the class `Response`, so `instanceof` would refuse some responses. */
+function isResponse(result: unknown): result is Response {
+  const { status, headers } = membersOf(result)
+  return typeof status === "number" && Boolean(headers)
+}
+
 const admission =
   (
     chat: Address,
-    { body, message: question }: { body: Record<string, unknown>; message?: ChatMessage },
+    { body, message: question }: { body: Record<string, unknown>; message?: Message },
     { admit }: Handlers,
   ): Admit =>
   async (turn, prompt) => {
     if (!admit) return undefined
     const messages = copyOf(prompt)
-    const result: any = await admit({ kind: turn.kind, messages, body, ...idsOf(chat, turn) })
+    const result = await admit({ kind: turn.kind, messages, body, ...idsOf(chat, turn) })
     if (result === undefined || result === null) return undefined
-    // Frameworks replace the class `Response`, so `instanceof` would refuse some responses.
-    if (typeof result.status === "number" && result.headers) throw new Refusal(result)
+    if (isResponse(result)) throw new Refusal(result)
     if (!isObject(result.message))
       throw invalidOption("`admit` must return nothing, a Response, or `{ message }`")
     return question && JSON.parse(toJson({ ...result.message, id: question.id, role: "user" }))

@@ -94,8 +94,8 @@ export async function readRowsOfChat(table: Stream, id: string) {
 async function readOrder(table: Stream, { count, next }: Size) {
   const first = next - count
   const row = (await readChanges(table, `message:${first}`, 1))?.changes[0]
-  if (row?.type !== "order" || row.value?.first !== first) return undefined
-  const order: Order = row.value
+  if (row?.type !== "order" || (row.value as Order | undefined)?.first !== first) return undefined
+  const order = row.value as Order
   const unsorted = await search(table, `message:${order.end}`, "type=chat")
   return unsorted && { order, unsorted: ofType("chat", unsorted) }
 }

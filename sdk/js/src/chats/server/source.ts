@@ -5,8 +5,10 @@ import { AnswerError } from "../../answers/error.ts"
 import { isEventStream, values } from "../../answers/events.ts"
 import { CONTENT_TYPE } from "../../answers/stored.ts"
 import { Failure } from "../../core/failure.ts"
+import { membersOf } from "../../core/text.ts"
 import { metadataOf } from "../metadata.ts"
 import type { Format } from "../records.ts"
+import type { ChatEvents } from "./types.ts"
 
 /** The lines that server-sent events may contain. */
 const FRAMING = /^(:|(data|event|id|retry)(:|$)|$)/
@@ -61,9 +63,17 @@ class Framing {
   }
 }
 
+function hasBody(result: ChatEvents): result is Response & { body: object } {
+  const { headers, body } = membersOf(result)
+  return Boolean(headers && body)
+}
+
 /** The result of the application as server-sent events, and the conversion of their blocks. */
-export function sourceOf(result: any, format: Format): { response: Response; framing?: Framing } {
-  if (!result?.headers || !result.body) return { response: eventResponse(result) }
+export function sourceOf(
+  result: ChatEvents,
+  format: Format,
+): { response: Response; framing?: Framing } {
+  if (!hasBody(result)) return { response: eventResponse(result as Events) }
   if (!result.ok) {
     result.body.cancel().catch(() => {})
     const { status } = result
@@ -74,8 +84,11 @@ export function sourceOf(result: any, format: Format): { response: Response; fra
   return { response: eventResponse(result.body.pipeThrough(new TextDecoderStream())) }
 }
 
+/** The application may have returned anything, so each member is optional. */
+type Events = Partial<Pick<ReadableStream<unknown>, "getReader"> & AsyncIterable<unknown>>
+
 /** @param source a stream or an async iterable of events */
-function eventResponse(source: any) {
+function eventResponse(source: Events) {
   // A reader can be cancelled during a read, but the iterator of a stream cannot.
   const reader = source?.getReader?.()
   const events = reader
@@ -94,7 +107,7 @@ function eventResponse(source: any) {
         if (done) controller.close()
         else controller.enqueue(encoder.encode(`${blockOf(value)}\n`))
       },
-      cancel: () => events.return?.(),
+      cancel: () => events.return?.() as Promise<void> | undefined,
     },
     { highWaterMark: 0 },
   )

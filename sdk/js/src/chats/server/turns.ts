@@ -1,6 +1,7 @@
 // Claims and stops turns, and stores pending answers. The rules decide, and a conditional append
 // makes the decision hold across workers.
 
+import type { Message } from "../../answers/message.ts"
 import { Failure, hasStatus, mayBeApplied } from "../../core/failure.ts"
 import { find, uniqueId, type Incarnation } from "../../core/incarnation.ts"
 import { toJson } from "../../core/text.ts"
@@ -10,7 +11,6 @@ import { withAnswers } from "../pending.ts"
 import { promptOf, replay, runOf, type Chat, type LogRecord, type Turn } from "../records.ts"
 import type { AnswersRequest, TurnRequest } from "../requests.ts"
 import { decideAnswers, decideStop, decideTurn } from "../rules.ts"
-import type { ChatMessage as Message } from "../types.ts"
 import { commit, type History } from "./history.ts"
 import { allOf, append, createLog, readLast, untilDecided, type LogEnd } from "./log.ts"
 import { announce } from "./new-chats.ts"

@@ -1,6 +1,7 @@
 // Takes a claimed run, calls the application's model, and stores its answer.
 
 import { failureOf } from "../../answers/error.ts"
+import type { Message } from "../../answers/message.ts"
 import { Recording } from "../../answers/recording.ts"
 import { hasStatus } from "../../core/failure.ts"
 import { find, type Incarnation } from "../../core/incarnation.ts"
@@ -16,7 +17,7 @@ import { appendEnd, reportDeleted, reportEnd } from "./settle.ts"
 import { sourceOf, withMetadataOf } from "./source.ts"
 import type { ChatAnswer, ChatJob } from "./types.ts"
 
-type Answer = ChatAnswer<any>
+type Answer = ChatAnswer<Message>
 
 const saysFull = (error: unknown) => hasStatus(failureOf(error), 507)
 
