@@ -8,7 +8,7 @@ import { DurableStreamTestServer } from "streamkeeper"
 import { lastMessage, serve, textOf } from "./kit.mjs"
 
 const example = new URL("answers/apps/minimal/", import.meta.url)
-// The example has a later version than the adapters need.
+// The client uses the same AI SDK as the example's routes.
 const { DefaultChatTransport, readUIMessageStream } = await import(createRequire(example).resolve("ai"))
 
 const server = new DurableStreamTestServer({ port: 0 })

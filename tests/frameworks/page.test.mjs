@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { test } from "node:test"
 import { Program } from "../../sdk/js/test/kit/index.mjs"
 
-const FOLDERS = [".", "aisdk-transport", "answers/apps/minimal", "flue", "tanstack-ai"]
+const FOLDERS = [".", "answers/apps/minimal", "tanstack-ai"]
 const read = (...path) => readFileSync(join(import.meta.dirname, ...path), "utf8").replace(/^ +| +$/gm, "")
 
 test("the code of the page is tested", () => {

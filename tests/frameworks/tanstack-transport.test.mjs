@@ -1,39 +1,15 @@
-// The adapters of Durable Streams for AI frameworks, as npm installs them: an answer is resumed whole, and is shown
-// once.
+// The transport of Durable Streams for TanStack AI, as npm installs it: an answer is resumed whole, and is shown once.
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
 import { ChatClient } from "@tanstack/ai-client"
-import { readUIMessageStream } from "ai"
 import { DurableStreamTestServer } from "streamkeeper"
-import { lastMessage, serve, textOf } from "./kit.mjs"
+import { serve, textOf } from "./kit.mjs"
 import { ANSWER } from "./model.js"
 
 const server = new DurableStreamTestServer({ port: 0 })
 process.env.STREAM_URL = `${await server.start()}/v1/stream`
 after(() => server.stop())
-
-test("@durable-streams/aisdk-transport with ai 6", async () => {
-  const { resume, send } = await import("./aisdk-transport/server.js")
-  const origin = await serve((request, { pathname }) =>
-    request.method === "POST" ? send(request) : resume(decodeURIComponent(pathname.split("/")[3])),
-  )
-  globalThis.location = { origin }
-  const { transport } = await import("./aisdk-transport/page.js")
-  assert.equal(await transport.reconnectToStream({ chatId: "a" }), null)
-
-  const last = (stream, length) => lastMessage(readUIMessageStream({ stream }), length)
-  const messages = [{ id: "1", role: "user", parts: [{ type: "text", text: "Hello" }] }]
-  const stream = await transport.sendMessages({ chatId: "a", messages, trigger: "submit-message" })
-  const part = await last(stream, 10)
-  assert.ok(ANSWER.startsWith(textOf(part)) && textOf(part) !== ANSWER, textOf(part))
-  // After a reload, and when it has ended.
-  for (let time = 0; time < 2; time++) {
-    const resumed = await last(await transport.reconnectToStream({ chatId: "a" }))
-    assert.equal(textOf(resumed), ANSWER)
-    assert.equal(resumed.id, part.id, "it replaces the message that is there")
-  }
-})
 
 test("@durable-streams/tanstack-ai-transport with the server and the client of TanStack AI", async () => {
   const { prepare, read, send } = await import("./tanstack-ai/server.js")

@@ -1,3 +1,0 @@
-import { createDurableChatTransport } from "@durable-streams/aisdk-transport"
-
-export const transport = createDurableChatTransport({ api: `${location.origin}/api/chat` })
