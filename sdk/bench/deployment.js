@@ -26,7 +26,7 @@ export const OWN_BUILD = { binary: BINARY, sdk: join(ROOT, "sdk") }
 /** The measured process has one core. All others share the second. */
 export const [MEASURED_CORE, SHARED_CORE] = [0, 1]
 export const PYTHON_PACKAGES = [
-  "fastapi==0.171.0",
+  "fastapi==0.172.0",
   "uvicorn[standard]==0.59.1",
   "redis[hiredis]==8.2.1",
 ]

@@ -53,7 +53,7 @@ const project = (name, packages, start, build) => ({
 export const JAVASCRIPT = {
   hono: { prepare: () => ({ program: process.execPath, args: "hono.js", cwd: APPS }) },
   express: project("express", [EXPRESS], "node express.js"),
-  fastify: project("fastify", ["fastify@5.12.10"], "node fastify.js"),
+  fastify: project("fastify", ["fastify@5.12.13"], "node fastify.js"),
   next: project(
     "next",
     ["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"],
@@ -67,7 +67,7 @@ export const JAVASCRIPT = {
   // The command `deno` of npm is a wrapper that does not pass signals on.
   deno: project(
     "deno",
-    ["deno@2.9.10"],
+    ["deno@2.9.11"],
     "node_modules/deno/deno run --allow-net=127.0.0.1 --allow-env --allow-read deno.js",
   ),
   workerd: {

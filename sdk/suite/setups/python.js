@@ -7,7 +7,7 @@ import { PYTHON_ENV, installPython, oldestPython, redisBinary } from "../kit/ins
 /** @import { Limits, Setup } from "./setup.js" */
 
 const cwd = join(ROOT, "sdk/suite/apps/python")
-const LIGHT = ["fastapi==0.171.0", "uvicorn==0.59.1"]
+const LIGHT = ["fastapi==0.172.0", "uvicorn==0.59.1"]
 const SERVERS = ["hypercorn==0.18.0", "granian==3.0.0", "gunicorn==27.0.1", "daphne==4.3.0"]
 const FRAMEWORKS = [
   "django==5.2.20",

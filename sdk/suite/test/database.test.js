@@ -12,9 +12,9 @@ import { startServer } from "../kit/servers.js"
 
 const PACKAGES = [
   "django==5.2.20",
-  "fastapi==0.171.0",
+  "fastapi==0.172.0",
   "gunicorn==27.0.1",
-  "psycopg[binary,pool]~=3.2",
+  "psycopg[binary,pool]==3.3.11",
   "sqlalchemy[asyncio]==2.1.11",
   "uvicorn==0.59.1",
   "uvicorn-worker==0.4.0",
