@@ -16,6 +16,20 @@
 //! ```
 //!
 //! Instead of that one lease, workers can take a [`Hold`] on each stream: see [`Tracker::accept`].
+//!
+//! # Parts
+//!
+//! A tracker has four parts. Each changes only its own fields, and receives the ledger if it needs
+//! to read the state or to emit an event.
+//!
+//! ```text
+//! ledger.rs         the durable state, its new events, the tails, and the pending work
+//! membership.rs     the limit on linked streams, and the streams that wait for room
+//! wake_streams.rs   the streams that the holder of the lease has received
+//! holds.rs          the workers, and the order in which streams take turns
+//! ```
+//!
+//! The rules in `lease.rs`, `delivery.rs`, `ack.rs` and `seek.rs` have no state of their own.
 
 mod ack;
 mod backlog;
@@ -28,13 +42,16 @@ mod holds;
 mod id;
 mod index;
 mod lease;
+mod ledger;
 mod membership;
 mod pattern;
 mod request;
 mod seek;
 mod snapshot;
 mod state;
+mod tails;
 mod tracker;
+mod wake_streams;
 mod wire;
 
 pub use ack::{AckRejection, InvalidAck};
@@ -46,7 +63,7 @@ pub use config::{
 };
 pub use config::{MAX_LEASE_TTL, MAX_URL_BYTES, MIN_LEASE_TTL};
 pub use creation::{NewSubscription, StartFrom};
-pub use delivery::{Attempt, DeliveryOutcome, backoff};
+pub use delivery::{Attempt, DeliveryOutcome, RandomBits, SubscriptionEffect, backoff};
 pub use description::{Acknowledged, Claimed, Description, LinkInfo, LinkPage, Signing, Status};
 pub use description::{MAX_LINKS_PAGE, MAX_WAKE_STREAMS, StreamInfo};
 pub use event::{Release, SubscriptionEvent};
@@ -68,5 +85,6 @@ pub use seek::{SeekRejection, SeekRequest};
 #[doc(hidden)]
 pub use snapshot::{Replay, SnapshotPart};
 pub use state::{Link, LinkType, Phase, SubscriptionState, Wake};
-pub use tracker::{RandomBits, SubscriptionEffect, Tail, Tracker};
+pub use tails::Tail;
+pub use tracker::Tracker;
 pub use wire::{MalformedEvents, decode_events, encode_events};

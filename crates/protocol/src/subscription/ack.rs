@@ -1,7 +1,8 @@
 //! Acknowledgements, by which workers advance cursors (PROTOCOL.md sections 7.1 to 7.3).
 
-use super::{Ack, AckRequest, Phase, RandomBits, Release, SubscriptionEvent, Tracker};
-use crate::{Offset, StreamName, Timestamp};
+use super::Ack;
+use super::ledger::Ledger;
+use crate::{Offset, StreamName};
 
 /// Reason why an ack, a callback or a release is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -37,108 +38,57 @@ pub enum InvalidAck {
     Stale,
 }
 
-impl Tracker {
-    /// Processes the progress report of a worker. `token` is the generation for which its token was
-    /// issued. Returns whether another wake follows.
-    pub fn ack(
-        &mut self,
-        token: u64,
-        request: &AckRequest,
-        now: Timestamp,
-        random: RandomBits,
-    ) -> Result<bool, AckRejection> {
-        // End an expired lease first, even if its timer has not fired yet.
-        self.settle(now, random);
-        self.fence(token, request.generation, &request.wake_id)?;
-        for ack in &request.acks {
-            self.check(ack).map_err(|reason| AckRejection::InvalidOffset {
-                stream: ack.stream.clone(),
-                reason,
-            })?;
-        }
-        for ack in &request.acks {
-            if !self.is_foreign(&ack.stream) || self.names_current_incarnation(ack) {
-                self.advance(&ack.stream, ack.offset.position(), now);
-            }
-        }
-        if request.done {
-            self.emit(SubscriptionEvent::Released { reason: Release::Done });
-            self.settle(now, next(random));
-        } else {
-            let expires_at = self.lease_end(now);
-            self.emit(SubscriptionEvent::Extended { expires_at });
-        }
-        Ok(request.done && self.state.phase != Phase::Idle)
-    }
-
-    fn check(&self, Ack { stream, offset }: &Ack) -> Result<(), InvalidAck> {
-        if self.is_foreign(stream) {
-            return Ok(());
-        }
-        self.check_offset(stream, *offset)
-    }
-
-    /// Checks that the cursor of a stream can move to an offset.
-    pub(super) fn check_offset(
-        &self,
-        stream: &StreamName,
-        offset: Offset,
-    ) -> Result<(), InvalidAck> {
-        let link = self.state.links.get(stream).ok_or(InvalidAck::NotLinked)?;
-        let tail = self.linked_tail(stream);
-        let position = offset.position();
-        if tail.and_then(|tail| tail.epochs.as_ref()).is_some_and(|epochs| !epochs.has(offset)) {
-            Err(InvalidAck::Stale)
-        } else if position < link.acked {
-            Err(InvalidAck::BehindCursor)
-        } else if position > tail.map_or(0, |tail| tail.position) {
-            Err(InvalidAck::BeyondTail)
-        } else {
-            Ok(())
+/// Checks all acks of a request, before any of them moves a cursor.
+pub(super) fn check_all(ledger: &Ledger, acks: &[Ack]) -> Result<(), AckRejection> {
+    for Ack { stream, offset } in acks {
+        if !is_foreign(ledger, stream) {
+            check_offset(ledger, stream, *offset)
+                .map_err(|reason| AckRejection::InvalidOffset { stream: stream.clone(), reason })?;
         }
     }
+    Ok(())
+}
 
-    /// Advances a cursor. Never moves it backwards.
-    pub(super) fn advance(&mut self, stream: &StreamName, position: u64, now: Timestamp) {
-        let link = self.state.links.get(stream);
-        if link.is_some_and(|link| link.acked < position) {
-            self.emit(self.acked(stream, position, Some(now)));
-            self.compare(stream);
-        }
-    }
-
-    /// The event that sets a cursor. It keeps its time only if pending data remains.
-    pub(super) fn acked(
-        &self,
-        stream: &StreamName,
-        position: u64,
-        at: Option<Timestamp>,
-    ) -> SubscriptionEvent {
-        let leaves_data = self.linked_tail(stream).is_some_and(|tail| position < tail.position);
-        let at = at.filter(|_| leaves_data);
-        SubscriptionEvent::Acked { stream: stream.clone(), position, at }
-    }
-
-    /// Whether the worker may have been woken for an incarnation of the stream that no longer
-    /// exists. Its acks are then never rejected.
-    fn is_foreign(&self, stream: &StreamName) -> bool {
-        match self.state.links.get(stream) {
-            Some(link) if link.life.is_some() => link.untold == Some(self.state.generation),
-            _ => self.state.may_have_ended(stream),
-        }
-    }
-
-    /// Whether an offset has the epoch of the linked incarnation, and lies within it. A repeated
-    /// call of a webhook names the incarnations that have started since the first call.
-    fn names_current_incarnation(&self, ack: &Ack) -> bool {
-        let Some(tail) = self.linked_tail(&ack.stream) else { return false };
-        let position = ack.offset.position();
-        let is_current = ack.offset.names(self.offset(&ack.stream, position));
-        ack.offset.epoch().is_some() && is_current && position <= tail.position
+/// Checks that the cursor of a stream can move to an offset.
+pub(super) fn check_offset(
+    ledger: &Ledger,
+    stream: &StreamName,
+    offset: Offset,
+) -> Result<(), InvalidAck> {
+    let link = ledger.state().links.get(stream).ok_or(InvalidAck::NotLinked)?;
+    let tail = ledger.linked_tail(stream);
+    let position = offset.position();
+    if tail.and_then(|tail| tail.epochs.as_ref()).is_some_and(|epochs| !epochs.has(offset)) {
+        Err(InvalidAck::Stale)
+    } else if position < link.acked {
+        Err(InvalidAck::BehindCursor)
+    } else if position > tail.map_or(0, |tail| tail.position) {
+        Err(InvalidAck::BeyondTail)
+    } else {
+        Ok(())
     }
 }
 
-/// Derives other random bits, for a second wake within the same decision.
-pub(super) fn next(RandomBits(bits): RandomBits) -> RandomBits {
-    RandomBits(bits.rotate_left(64) ^ 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c834)
+/// Whether a checked ack belongs to the linked incarnation. Other acks are ignored.
+pub(super) fn applies(ledger: &Ledger, ack: &Ack) -> bool {
+    !is_foreign(ledger, &ack.stream) || names_current_incarnation(ledger, ack)
+}
+
+/// Whether the worker may have been woken for an incarnation of the stream that no longer exists.
+/// Its acks are then never rejected.
+fn is_foreign(ledger: &Ledger, stream: &StreamName) -> bool {
+    let state = ledger.state();
+    match state.links.get(stream) {
+        Some(link) if link.life.is_some() => link.untold == Some(state.generation),
+        _ => state.may_have_ended(stream),
+    }
+}
+
+/// Whether an offset has the epoch of the linked incarnation, and lies within it. A repeated call
+/// of a webhook names the incarnations that have started since the first call.
+fn names_current_incarnation(ledger: &Ledger, ack: &Ack) -> bool {
+    let Some(tail) = ledger.linked_tail(&ack.stream) else { return false };
+    let position = ack.offset.position();
+    let is_current = ack.offset.names(ledger.offset(&ack.stream, position));
+    ack.offset.epoch().is_some() && is_current && position <= tail.position
 }

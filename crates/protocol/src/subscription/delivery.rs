@@ -1,20 +1,31 @@
-//! Calls of webhooks, and the backoff after failures (PROTOCOL.md section 7.1).
+//! The delivery of wakes, and the backoff after failures (PROTOCOL.md sections 7.1 and 7.2).
 
 use std::time::Duration;
 
 use serde_json::json;
 
-use super::ack::next;
+use super::ledger::Ledger;
+use super::wake_streams::WakeStreams;
 use super::{
-    Delivery, Phase, RandomBits, Release, StreamInfo, SubscriptionEvent, SubscriptionId, Tracker,
-    WakeId,
+    Delivery, Phase, StreamInfo, SubscriptionEvent, SubscriptionId, SubscriptionState, WakeId,
 };
-use crate::Timestamp;
+use crate::{StreamName, Timestamp};
 
 /// Delay after the first failure.
 const FIRST_RETRY_MILLIS: u64 = 1_000;
 /// Maximum delay, before jitter.
 const LAST_RETRY_MILLIS: u64 = 60_000;
+
+/// Random bits for one decision.
+#[derive(Debug, Clone, Copy)]
+pub struct RandomBits(pub u128);
+
+impl RandomBits {
+    /// Derives other random bits, for a second wake within the same decision.
+    pub(super) fn derive(self) -> Self {
+        Self(self.0.rotate_left(64) ^ 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c834)
+    }
+}
 
 /// The delay after `failures` consecutive failures: 1 s, doubled up to 60 s, plus or minus a random
 /// amount of up to 20 %.
@@ -24,6 +35,24 @@ pub fn backoff(failures: u32, RandomBits(bits): RandomBits) -> Duration {
     let fifth = millis / 5;
     let jitter = (bits % u128::from(2 * fifth + 1)) as u64;
     Duration::from_millis(millis - fifth + jitter)
+}
+
+/// The side effect that the current state requires.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SubscriptionEffect {
+    /// Nothing to do until the next event or the [deadline](super::Tracker::deadline).
+    None,
+    /// Call the webhook.
+    CallWebhook,
+    /// Write an event to the wake stream (section 7.2).
+    WriteWakeEvent {
+        /// The wake stream.
+        wake_stream: StreamName,
+        /// A stream with pending work.
+        stream: StreamName,
+        /// The generation of the wake.
+        generation: u64,
+    },
 }
 
 /// A call of a webhook.
@@ -69,63 +98,81 @@ impl Attempt {
     }
 }
 
-impl Tracker {
-    /// Starts a call of the webhook, and with it the lease. `None` if there is no wake to deliver.
-    pub fn attempt(&mut self, now: Timestamp) -> Option<Attempt> {
-        let (Phase::Waking { wake, .. }, Delivery::Webhook { url }) =
-            (&self.state.phase, &self.state.config.delivery)
-        else {
-            return None;
-        };
-        let url = url.clone();
-        let wake_id = wake.id.clone();
-        self.emit(SubscriptionEvent::Attempted { expires_at: self.lease_end(now) });
-        let callback_url = self.state.callback_url.clone();
-        let generation = self.state.generation;
-        Some(Attempt { url, callback_url, wake_id, generation, streams: self.work() })
+/// The side effect that is due now, unless it is `undertaken` for the current generation.
+pub(super) fn effect(
+    state: &SubscriptionState,
+    now: Timestamp,
+    undertaken: Option<u64>,
+) -> SubscriptionEffect {
+    let generation = state.generation;
+    let Phase::Waking { wake, .. } = &state.phase else { return SubscriptionEffect::None };
+    if !state.may_retry(now) || undertaken == Some(generation) {
+        return SubscriptionEffect::None;
     }
-
-    /// Processes the result of a call. Ignores it if the wake has ended.
-    pub fn delivered(
-        &mut self,
-        attempt: &Attempt,
-        outcome: DeliveryOutcome,
-        now: Timestamp,
-        random: RandomBits,
-    ) {
-        self.settle(now, random);
-        let current = self.state.wake().is_some_and(|wake| wake.id == attempt.wake_id);
-        let calling = matches!(self.state.phase, Phase::Waking { lease: Some(_), .. });
-        match outcome {
-            _ if !current => {}
-            DeliveryOutcome::Done => {
-                for reported in &attempt.streams {
-                    let life = self.state.links.get(&reported.path).and_then(|link| link.life);
-                    let tail = self.offset(&reported.path, reported.tail);
-                    if life.is_some() && life == reported.life && reported.tail_offset.names(tail) {
-                        self.advance(&reported.path, reported.tail, now);
-                    }
-                }
-                self.emit(SubscriptionEvent::Released { reason: Release::Done });
-                self.settle(now, next(random));
+    match &state.config.delivery {
+        Delivery::Webhook { .. } => SubscriptionEffect::CallWebhook,
+        Delivery::PullWake { wake_stream: None } => SubscriptionEffect::None,
+        Delivery::PullWake { wake_stream: Some(wake_stream) } => {
+            SubscriptionEffect::WriteWakeEvent {
+                wake_stream: wake_stream.clone(),
+                stream: wake.stream.clone(),
+                generation,
             }
-            DeliveryOutcome::Accepted if calling => self.emit(SubscriptionEvent::Delivered),
-            DeliveryOutcome::Failed if calling => self.fail(now, random),
-            // The webhook has already called back.
-            DeliveryOutcome::Accepted | DeliveryOutcome::Failed => {}
         }
     }
+}
 
-    /// Processes whether the event of a wake was written to the wake stream.
-    pub fn notified(&mut self, generation: u64, written: bool, now: Timestamp, random: RandomBits) {
-        let waking = matches!(self.state.phase, Phase::Waking { .. });
-        match written {
-            _ if !waking || self.state.generation != generation => {}
-            true if self.state.failures == 0 => {}
-            true => self.emit(SubscriptionEvent::Notified),
-            false => self.fail(now, random),
-        }
+/// Starts a call of the webhook, and with it the lease.
+pub(super) fn attempt(
+    ledger: &mut Ledger,
+    wake_streams: &mut WakeStreams,
+    now: Timestamp,
+) -> Option<Attempt> {
+    let state = ledger.state();
+    let Phase::Waking { wake, .. } = &state.phase else { return None };
+    let Delivery::Webhook { url } = &state.config.delivery else { return None };
+    let attempt = Attempt {
+        url: url.clone(),
+        callback_url: state.callback_url.clone(),
+        wake_id: wake.id.clone(),
+        generation: state.generation,
+        streams: wake_streams.select(ledger),
+    };
+    let expires_at = state.lease_end(now);
+    ledger.emit(SubscriptionEvent::Attempted { expires_at });
+    Some(attempt)
+}
+
+/// Whether a linked stream still contains the data that a call has reported.
+pub(super) fn still_has(ledger: &Ledger, reported: &StreamInfo) -> bool {
+    let life = ledger.linked_life(&reported.path);
+    let tail = ledger.offset(&reported.path, reported.tail);
+    life.is_some() && life == reported.life && reported.tail_offset.names(tail)
+}
+
+/// Records whether the event of a wake was written. Ignores a wake that was claimed or has ended.
+pub(super) fn notified(
+    ledger: &mut Ledger,
+    generation: u64,
+    written: bool,
+    now: Timestamp,
+    random: RandomBits,
+) {
+    let state = ledger.state();
+    if !matches!(state.phase, Phase::Waking { .. }) || state.generation != generation {
+        return;
     }
+    if !written {
+        fail(ledger, now, random);
+    } else if state.failures > 0 {
+        ledger.emit(SubscriptionEvent::Notified);
+    }
+}
+
+/// Records that no worker could be woken.
+pub(super) fn fail(ledger: &mut Ledger, now: Timestamp, random: RandomBits) {
+    let delay = backoff(ledger.state().failures + 1, random);
+    ledger.emit(SubscriptionEvent::Failed { retry_at: now.plus(delay) });
 }
 
 #[cfg(test)]

@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::config::millis;
-use super::{Backlog, LinkType, Phase, SubscriptionConfig, SubscriptionId, Tracker};
+use super::ledger::Ledger;
+use super::membership::Membership;
+use super::{Backlog, LinkType, Phase, SubscriptionConfig, SubscriptionId};
 use crate::stream::StreamId;
 use crate::{Offset, StreamName, Timestamp};
 
@@ -121,64 +123,6 @@ pub struct Acknowledged {
     pub next_wake: bool,
 }
 
-impl Tracker {
-    /// Describes the subscription and a page of its streams.
-    pub fn describe(&self, id: &SubscriptionId, page: &LinkPage) -> Description {
-        let from = page.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut links = self.state.links.range::<StreamName, _>((from, Bound::Unbounded));
-        let limit = page.limit.clamp(1, MAX_LINKS_PAGE);
-        let links_page = links.by_ref().take(limit).map(|(path, link)| LinkInfo {
-            path: path.clone(),
-            link_type: link.link_type(),
-            acked_offset: self.offset(path, link.acked),
-        });
-        let links_page: Vec<LinkInfo> = links_page.collect();
-        let more = links.next().is_some();
-        let status = match (self.state.failures, &self.state.phase) {
-            _ if self.waiting.count() > 0 => Status::Failed,
-            (0, _) | (_, Phase::Leased { .. }) => Status::Active,
-            _ => Status::Failed,
-        };
-        Description {
-            id: id.clone(),
-            config: self.state.config.clone(),
-            next: links_page.last().filter(|_| more).map(|last| last.path.clone()),
-            links: links_page,
-            created_at: self.state.created_at,
-            status,
-        }
-    }
-
-    /// Returns the linked streams with pending work. If one wake cannot contain all of them,
-    /// successive wakes rotate through them.
-    pub(super) fn work(&mut self) -> Vec<StreamInfo> {
-        let after = self.last_reported.take().filter(|_| self.ahead.len() > MAX_WAKE_STREAMS);
-        let from = after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        let behind = self.ahead.range::<StreamName, _>((from, Bound::Unbounded));
-        let before = after.iter().flat_map(|after| self.ahead.range::<StreamName, _>(..=after));
-        let streams = behind.chain(before).take(MAX_WAKE_STREAMS);
-        let streams: Vec<StreamInfo> = streams.filter_map(|path| self.info(path)).collect();
-        self.last_reported = streams.last().map(|last| last.path.clone());
-        self.wake_tails = streams.iter().map(|info| (info.path.clone(), info.tail)).collect();
-        streams
-    }
-
-    fn info(&self, path: &StreamName) -> Option<StreamInfo> {
-        let link = self.state.links.get(path)?;
-        let tail = self.linked_tail(path).map_or(link.acked, |tail| tail.position);
-        Some(StreamInfo {
-            path: path.clone(),
-            link_type: link.link_type(),
-            life: link.life,
-            acked: link.acked,
-            tail,
-            acked_offset: self.offset(path, link.acked),
-            tail_offset: self.offset(path, tail),
-            has_pending: self.ahead.contains(path),
-        })
-    }
-}
-
 impl LinkType {
     fn as_str(self) -> &'static str {
         match self {
@@ -189,6 +133,39 @@ impl LinkType {
 }
 
 impl Description {
+    /// Describes a subscription and a page of its streams.
+    pub(super) fn of(
+        id: &SubscriptionId,
+        ledger: &Ledger,
+        membership: &Membership,
+        page: &LinkPage,
+    ) -> Self {
+        let state = ledger.state();
+        let from = page.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut links = state.links.range::<StreamName, _>((from, Bound::Unbounded));
+        let limit = page.limit.clamp(1, MAX_LINKS_PAGE);
+        let links_page = links.by_ref().take(limit).map(|(path, link)| LinkInfo {
+            path: path.clone(),
+            link_type: link.link_type(),
+            acked_offset: ledger.offset(path, link.acked),
+        });
+        let links_page: Vec<LinkInfo> = links_page.collect();
+        let more = links.next().is_some();
+        let status = match (state.failures, &state.phase) {
+            _ if membership.is_full() => Status::Failed,
+            (0, _) | (_, Phase::Leased { .. }) => Status::Active,
+            _ => Status::Failed,
+        };
+        Self {
+            id: id.clone(),
+            config: state.config.clone(),
+            next: links_page.last().filter(|_| more).map(|last| last.path.clone()),
+            links: links_page,
+            created_at: state.created_at,
+            status,
+        }
+    }
+
     /// The response body of section 6.3. `signing` is added to webhook subscriptions. A known
     /// backlog is added too, and the member `full` if it is full.
     pub fn to_json(&self, signing: Option<&Signing>, backlog: Option<Backlog>) -> Vec<u8> {

@@ -1,12 +1,14 @@
-//! Leases: claims, releases and fencing (PROTOCOL.md sections 7.2 and 7.3).
+//! Wakes and leases: their start, claims, expiry and fencing (PROTOCOL.md sections 7.2 and 7.3).
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::delivery::fail;
+use super::ledger::Ledger;
+use super::wake_streams::WakeStreams;
 use super::{
-    AckRejection, Phase, RandomBits, Release, ReleaseRequest, StreamInfo, SubscriptionEvent,
-    Tracker,
+    AckRejection, Phase, RandomBits, Release, StreamInfo, SubscriptionEvent, SubscriptionState,
 };
 use crate::Timestamp;
 
@@ -59,70 +61,87 @@ pub struct Grant {
     pub streams: Vec<StreamInfo>,
 }
 
-impl Tracker {
-    /// Claims the work for `worker`, whether or not it has seen the wake event.
-    pub fn claim(
-        &mut self,
-        worker: &str,
-        now: Timestamp,
-        random: RandomBits,
-    ) -> Result<Grant, ClaimRejection> {
-        if self.state.config.is_webhook() {
-            return Err(ClaimRejection::NotPullWake);
+/// Starts a wake, if there is none and one is due.
+pub(super) fn wake(ledger: &mut Ledger, now: Timestamp, random: RandomBits) {
+    let state = ledger.state();
+    if state.phase == Phase::Idle
+        && state.may_retry(now)
+        && let Some(stream) = ledger.pending().first().cloned()
+    {
+        let generation = state.generation + 1;
+        ledger.emit(SubscriptionEvent::Woken { wake_id: WakeId::of(random.0), generation, stream });
+    }
+}
+
+/// Gives the lease of the current wake to a worker.
+pub(super) fn claim(
+    ledger: &mut Ledger,
+    wake_streams: &mut WakeStreams,
+    worker: &str,
+    now: Timestamp,
+) -> Result<Grant, ClaimRejection> {
+    let state = ledger.state();
+    let generation = state.generation;
+    if let Some(hold) = state.holds.values().next() {
+        let current_holder = hold.worker.clone();
+        return Err(ClaimRejection::AlreadyClaimed { current_holder, generation });
+    }
+    match &state.phase {
+        Phase::Idle => Err(ClaimRejection::NoPendingWork),
+        Phase::Leased { holder, .. } => Err(ClaimRejection::AlreadyClaimed {
+            current_holder: holder.clone().unwrap_or_default(),
+            generation,
+        }),
+        Phase::Waking { wake, .. } => {
+            let wake_id = wake.id.clone();
+            let expires_at = state.lease_end(now);
+            ledger.emit(SubscriptionEvent::Claimed { worker: worker.to_owned(), expires_at });
+            Ok(Grant { wake_id, generation, streams: wake_streams.select(ledger) })
         }
-        self.settle(now, random);
-        if let Some(hold) = self.state.holds.values().next() {
-            return Err(ClaimRejection::AlreadyClaimed {
-                current_holder: hold.worker.clone(),
-                generation: self.state.generation,
-            });
-        }
-        // Without a wake stream, only a claim needs a wake.
-        self.wake(now, random);
-        match &self.state.phase {
-            Phase::Idle => Err(ClaimRejection::NoPendingWork),
-            Phase::Leased { holder, .. } => Err(ClaimRejection::AlreadyClaimed {
-                current_holder: holder.clone().unwrap_or_default(),
-                generation: self.state.generation,
-            }),
-            Phase::Waking { wake, .. } => {
-                let wake_id = wake.id.clone();
-                let expires_at = self.lease_end(now);
-                self.emit(SubscriptionEvent::Claimed { worker: worker.to_owned(), expires_at });
-                let generation = self.state.generation;
-                Ok(Grant { wake_id, generation, streams: self.work() })
+    }
+}
+
+/// Ends the lease if its time has come.
+pub(super) fn expire(ledger: &mut Ledger, now: Timestamp, random: RandomBits) {
+    match ledger.state().phase {
+        Phase::Leased { expires_at, .. } if expires_at <= now => {
+            ledger.emit(SubscriptionEvent::Released { reason: Release::Expired });
+            // Increase the backoff for webhooks that accept work and never call back.
+            if ledger.state().config.is_webhook() {
+                fail(ledger, now, random);
             }
         }
-    }
-
-    /// Releases the work of a worker. `token` is the generation for which its token was issued.
-    pub fn release(
-        &mut self,
-        token: u64,
-        request: &ReleaseRequest,
-        now: Timestamp,
-        random: RandomBits,
-    ) -> Result<(), AckRejection> {
-        self.settle(now, random);
-        self.fence(token, request.generation, &request.wake_id)?;
-        self.emit(SubscriptionEvent::Released { reason: Release::Given });
-        self.settle(now, random);
-        Ok(())
-    }
-
-    /// Rejects requests for any wake except the current one.
-    pub(super) fn fence(
-        &self,
-        token: u64,
-        generation: u64,
-        wake_id: &str,
-    ) -> Result<(), AckRejection> {
-        let current = self.state.generation;
-        let same_wake = self.state.wake().is_some_and(|wake| wake.id.0 == wake_id);
-        if token == current && generation == current && same_wake {
-            Ok(())
-        } else {
-            Err(AckRejection::Fenced)
+        Phase::Waking { lease: Some(lease), .. } if lease <= now => {
+            ledger.emit(SubscriptionEvent::Released { reason: Release::Expired });
+            fail(ledger, now, random);
         }
+        _ => {}
+    }
+}
+
+/// The next time at which the lease or the delay after a failure ends.
+pub(super) fn deadline(ledger: &Ledger, now: Timestamp) -> Option<Timestamp> {
+    let state = ledger.state();
+    let deadline = match &state.phase {
+        Phase::Idle => state.retry_at.filter(|_| !ledger.pending().is_empty()),
+        Phase::Waking { lease, .. } => state.retry_at.or(*lease),
+        Phase::Leased { expires_at, .. } => Some(*expires_at),
+    };
+    // An overdue deadline that is still set waits for an event, not for time.
+    deadline.filter(|deadline| *deadline > now)
+}
+
+/// Rejects requests for any wake except the current one.
+pub(super) fn fence(
+    state: &SubscriptionState,
+    token: u64,
+    generation: u64,
+    wake_id: &str,
+) -> Result<(), AckRejection> {
+    let same_wake = state.wake().is_some_and(|wake| wake.id.0 == wake_id);
+    if token == state.generation && generation == state.generation && same_wake {
+        Ok(())
+    } else {
+        Err(AckRejection::Fenced)
     }
 }

@@ -5,8 +5,10 @@
 use serde::Serialize;
 use serde_json::Value;
 
+use super::ack::check_offset;
+use super::ledger::Ledger;
 use super::request::{check_known, object, stream_name};
-use super::{InvalidAck, InvalidRequest, Phase, Release, SubscriptionEvent, Tracker};
+use super::{InvalidAck, InvalidRequest, SubscriptionEvent};
 use crate::{Offset, StreamName, Timestamp};
 
 /// A request to move the cursor of a pending stream forward, and to deliver the stream from there
@@ -52,30 +54,25 @@ impl SeekRequest {
             stream_name(name).map_err(|why| InvalidRequest::Name { name: name.to_owned(), why })?;
         Ok(Self { stream, from: offset("from")?, to: offset("to")? })
     }
-}
 
-impl Tracker {
-    /// Moves the cursor of a stream, and ends its hold, its pause and its failures. Also ends the
-    /// protocol's lease and a webhook's backoff, because they cover all streams.
-    pub fn seek(&mut self, request: &SeekRequest, now: Timestamp) -> Result<(), SeekRejection> {
-        let SeekRequest { stream, from, to } = request;
-        let link = self.state.links.get(stream).filter(|link| link.life.is_some());
+    /// Checks the request, and returns the event that sets the cursor.
+    pub(super) fn decide(
+        &self,
+        ledger: &Ledger,
+        now: Timestamp,
+    ) -> Result<SubscriptionEvent, SeekRejection> {
+        let Self { stream, from, to } = self;
+        let link = ledger.state().links.get(stream).filter(|link| link.life.is_some());
         let link = link.ok_or(SeekRejection::NoPendingWork)?;
-        if !from.names(self.offset(stream, link.acked)) {
+        if !from.names(ledger.offset(stream, link.acked)) {
             return Err(SeekRejection::CursorMoved);
         }
-        if !self.ahead.contains(stream) {
+        if !ledger.pending().contains(stream) {
             return Err(SeekRejection::NoPendingWork);
         }
-        self.check_offset(stream, *to).map_err(SeekRejection::InvalidOffset)?;
+        check_offset(ledger, stream, *to).map_err(SeekRejection::InvalidOffset)?;
         // The wait continues through a retry, so that retries cannot silence an alert.
         let at = if to == from { link.acked_at } else { Some(now) };
-        self.revoke_turn(stream);
-        self.emit(self.acked(stream, to.position(), at));
-        self.compare(stream);
-        if self.state.phase != Phase::Idle || self.state.retry_at.is_some() {
-            self.emit(SubscriptionEvent::Released { reason: Release::Given });
-        }
-        Ok(())
+        Ok(ledger.acked(stream, to.position(), at))
     }
 }

@@ -15,7 +15,7 @@ use super::holds::WITH_HOLDS;
 use super::wire::{decode, encode};
 use super::{
     Link, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, MalformedEvents, SubscriptionEvent,
-    SubscriptionState, Tracker, encode_events,
+    SubscriptionState, encode_events,
 };
 use crate::{Batch, StreamName};
 
@@ -47,14 +47,11 @@ pub struct SnapshotPart {
     pub next: Option<StreamName>,
 }
 
-impl Tracker {
-    /// Encodes the part of a snapshot that starts after a stream. The state must not change between
-    /// the parts.
-    #[doc(hidden)]
-    pub fn snapshot_part(&self, after: Option<&StreamName>) -> SnapshotPart {
-        let state = &self.state;
+impl SnapshotPart {
+    /// Encodes the part of a snapshot that starts after a stream.
+    pub(super) fn of(state: &SubscriptionState, after: Option<&StreamName>) -> Self {
         if state.links.len() <= MAX_WHOLE_LINKS {
-            return SnapshotPart { batch: self.end_of_snapshot(self.snapshot()), next: None };
+            return Self { batch: end_of_snapshot(state.snapshot(), state.version), next: None };
         }
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = state.links.range::<StreamName, _>((from, Bound::Unbounded));
@@ -64,20 +61,19 @@ impl Tracker {
         let batch = match next {
             Some(_) => encode(&[Stored::SnapshotLinks { links }]),
             None => {
-                self.end_of_snapshot(SubscriptionEvent::Snapshot { state: without_links(state) })
+                let snapshot = SubscriptionEvent::Snapshot { state: without_links(state) };
+                end_of_snapshot(snapshot, state.version)
             }
         };
-        SnapshotPart { batch, next }
+        Self { batch, next }
     }
+}
 
-    /// Older releases ignore the members of a state that they do not know, but refuse an event.
-    fn end_of_snapshot(&self, snapshot: SubscriptionEvent) -> Option<Batch> {
-        match self.state.version {
-            version @ WITH_HOLDS.. => {
-                encode_events(&[snapshot, SubscriptionEvent::Format { version }])
-            }
-            _ => encode_events(&[snapshot]),
-        }
+/// Older releases ignore the members of a state that they do not know, but refuse an event.
+fn end_of_snapshot(snapshot: SubscriptionEvent, version: u32) -> Option<Batch> {
+    match version {
+        WITH_HOLDS.. => encode_events(&[snapshot, SubscriptionEvent::Format { version }]),
+        _ => encode_events(&[snapshot]),
     }
 }
 

@@ -162,6 +162,26 @@ impl SubscriptionState {
         }
     }
 
+    /// Whether a worker of the protocol has the lease, or a webhook is being called.
+    pub(super) fn has_lease(&self) -> bool {
+        matches!(self.phase, Phase::Leased { .. } | Phase::Waking { lease: Some(_), .. })
+    }
+
+    /// The end of a lease that starts now.
+    pub(super) fn lease_end(&self, now: Timestamp) -> Timestamp {
+        now.plus(self.config.lease_ttl)
+    }
+
+    /// Whether the delay after the last failure, if any, has passed.
+    pub(super) fn may_retry(&self, now: Timestamp) -> bool {
+        self.retry_at.is_none_or(|retry_at| retry_at <= now)
+    }
+
+    /// The complete state as a single event.
+    pub(super) fn snapshot(&self) -> SubscriptionEvent {
+        SubscriptionEvent::Snapshot { state: Box::new(self.clone()) }
+    }
+
     /// The generation of the current wake if a worker may already know its streams.
     fn reported_generation(&self) -> Option<u64> {
         let is_reported = match &self.phase {

@@ -1,19 +1,20 @@
-//! The live state of a subscription: its durable state, the tails of its streams, and all
-//! decisions.
+//! The live state of a subscription. Each decision is a sequence of calls to its parts.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
-use super::backlog::Waits;
-use super::holds::{Sharing, WITH_HOLDS};
-use super::membership::Waiting;
+use super::backlog::BacklogView;
+use super::holds::Sharing;
+use super::ledger::Ledger;
+use super::membership::Membership;
+use super::wake_streams::WakeStreams;
 use super::{
-    LinkType, NewSubscription, Phase, Release, Seen, SubscriptionConfig, SubscriptionEvent,
-    SubscriptionState, WakeId, backoff,
+    AckRejection, AckRequest, Attempt, Backlog, BacklogPage, BacklogQuery, ClaimRejection,
+    DeliveryOutcome, Description, Grant, LinkPage, LinkType, NewSubscription, Phase, RandomBits,
+    Release, ReleaseRequest, SeekRejection, SeekRequest, Seen, SnapshotPart, SubscriptionConfig,
+    SubscriptionEffect, SubscriptionEvent, SubscriptionId, SubscriptionState, Tail, WorkRejection,
+    WorkRequest, WorkResponse, ack, delivery, lease,
 };
-use crate::stream::{Epochs, StreamId};
-use crate::{Offset, StreamName, Timestamp};
+use crate::{StreamName, Timestamp};
 
 /// The live state of a subscription.
 ///
@@ -22,65 +23,13 @@ use crate::{Offset, StreamName, Timestamp};
 /// response that depends on them.
 #[derive(Debug, Clone)]
 pub struct Tracker {
-    pub(super) state: SubscriptionState,
-    /// The known tails of streams.
-    pub(super) tails: HashMap<StreamName, Tail>,
-    /// The tails from before [`forget_tails`](Self::forget_tails), until they are observed again.
-    pub(super) former_tails: HashMap<StreamName, Tail>,
-    /// The linked streams with pending work: their tail is past the cursor.
-    pub(super) ahead: BTreeSet<StreamName>,
-    /// The backlog. Unlike `ahead`, it remains while the tails are looked up again.
-    pub(super) waits: Waits,
-    /// The streams that the last claim or webhook call has received, with their tails.
-    pub(super) wake_tails: HashMap<StreamName, u64>,
-    /// The last stream in the previous wake. If one wake cannot contain all streams, the next one
-    /// starts after it.
-    pub(super) last_reported: Option<StreamName>,
-    /// Number of matching streams that were not linked because of the limit.
-    pub(super) unlinked: u64,
-    /// The streams that were not linked since all streams were last looked up.
-    pub(super) waiting: Waiting,
-    pub(super) sharing: Sharing,
-    pub(super) events: Vec<SubscriptionEvent>,
+    ledger: Ledger,
+    membership: Membership,
+    wake_streams: WakeStreams,
+    sharing: Sharing,
 }
 
-/// The tail of a stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tail {
-    /// The incarnation of the stream.
-    pub life: StreamId,
-    /// The position after its last message.
-    pub position: u64,
-    /// The epochs of its offsets. `None` if its node does not report them, during an upgrade.
-    #[serde(default)]
-    pub epochs: Option<Epochs>,
-    /// The time of a recent append. A stream that had no pending work waits since then.
-    #[serde(default)]
-    pub appended_at: Timestamp,
-}
-
-/// Random bits for one decision.
-#[derive(Debug, Clone, Copy)]
-pub struct RandomBits(pub u128);
-
-/// The side effect that the current state requires.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SubscriptionEffect {
-    /// Nothing to do until the next event or the [deadline](Tracker::deadline).
-    None,
-    /// Call the webhook.
-    CallWebhook,
-    /// Write an event to the wake stream (section 7.2).
-    WriteWakeEvent {
-        /// The wake stream.
-        wake_stream: StreamName,
-        /// A stream with pending work.
-        stream: StreamName,
-        /// The generation of the wake.
-        generation: u64,
-    },
-}
-
+/// The subscription as a whole.
 impl Tracker {
     /// Creates a subscription. `seen` contains the existing streams that match the pattern or are
     /// listed. They are linked at their tails, so that old messages are not delivered (section
@@ -91,16 +40,7 @@ impl Tracker {
         seen: impl IntoIterator<Item = (StreamName, Tail)>,
         now: Timestamp,
     ) -> Self {
-        let state = SubscriptionState::new(config.clone(), callback_url.clone(), now);
-        let mut tracker = Self::load(state);
-        tracker.events.push(SubscriptionEvent::Created {
-            config: config.clone(),
-            callback_url,
-            at: now,
-        });
-        if config.lacks_wake_stream() {
-            tracker.raise_format();
-        }
+        let mut tracker = Self::new(Ledger::create(config.clone(), callback_url, now));
         let seen: BTreeMap<StreamName, Tail> = seen.into_iter().collect();
         for stream in &config.streams {
             tracker.link(stream, LinkType::Explicit, seen.get(stream).cloned());
@@ -114,71 +54,40 @@ impl Tracker {
     /// Restores a subscription from its stored state. The tails of its streams must be
     /// [observed](Self::see) before it hands out work.
     pub fn load(state: SubscriptionState) -> Self {
+        Self::new(Ledger::load(state))
+    }
+
+    fn new(ledger: Ledger) -> Self {
         Self {
-            sharing: Sharing::load(&state),
-            state,
-            tails: HashMap::new(),
-            former_tails: HashMap::new(),
-            ahead: BTreeSet::new(),
-            waits: Waits::default(),
-            wake_tails: HashMap::new(),
-            last_reported: None,
-            unlinked: 0,
-            waiting: Waiting::default(),
-            events: Vec::new(),
+            sharing: Sharing::load(ledger.state()),
+            ledger,
+            membership: Membership::default(),
+            wake_streams: WakeStreams::default(),
         }
-    }
-
-    /// Forgets all tails, which must be [observed](Self::see) again. Leases and turns remain.
-    pub fn forget_tails(&mut self) {
-        self.former_tails.extend(std::mem::take(&mut self.tails));
-        self.ahead.clear();
-        self.waiting = Waiting::default();
-    }
-
-    /// The known tail of the incarnation that is linked.
-    pub(super) fn linked_tail(&self, stream: &StreamName) -> Option<&Tail> {
-        let life = self.state.links.get(stream)?.life?;
-        self.tails.get(stream).filter(|tail| tail.life == life)
-    }
-
-    /// Like [`linked_tail`](Self::linked_tail), but also one that must be observed again.
-    pub(super) fn last_tail(&self, stream: &StreamName) -> Option<&Tail> {
-        let life = self.state.links.get(stream)?.life?;
-        let is_linked = |tail: &&Tail| tail.life == life;
-        let former = || self.former_tails.get(stream).filter(is_linked);
-        self.tails.get(stream).filter(is_linked).or_else(former)
-    }
-
-    /// The offset that reads return for a position in a linked stream.
-    pub(super) fn offset(&self, stream: &StreamName, position: u64) -> Offset {
-        let epochs = self.linked_tail(stream).and_then(|tail| tail.epochs.clone());
-        let epochs = epochs.or_else(|| self.state.links.get(stream)?.life.map(Epochs::of));
-        epochs.map_or(Offset::new(position), |epochs| epochs.offset(position))
     }
 
     /// The state of the subscription, valid once all events are durable.
     pub fn state(&self) -> &SubscriptionState {
-        &self.state
+        self.ledger.state()
     }
 
     /// Takes the events that are not durable yet.
     pub fn take_events(&mut self) -> Vec<SubscriptionEvent> {
-        std::mem::take(&mut self.events)
+        self.ledger.take_events()
     }
 
     /// Whether any stream has pending work.
     pub fn has_work(&self) -> bool {
-        !self.ahead.is_empty()
+        !self.ledger.pending().is_empty()
     }
 
     /// Confirms that the subscription has this configuration; `false` if it differs.
     pub fn confirm(&mut self, creation: &NewSubscription, callback_url: Option<String>) -> bool {
-        if !creation.is_met_by(&self.state.config) {
+        if !creation.is_met_by(&self.state().config) {
             return false;
         }
-        if callback_url.is_some() && callback_url != self.state.callback_url {
-            self.emit(SubscriptionEvent::CallbackMoved { callback_url });
+        if callback_url.is_some() && callback_url != self.state().callback_url {
+            self.ledger.emit(SubscriptionEvent::CallbackMoved { callback_url });
         }
         true
     }
@@ -187,134 +96,309 @@ impl Tracker {
     /// a wake if work is pending and no worker holds any. Must be called after every decision, and at
     /// the [deadline](Self::deadline).
     pub fn settle(&mut self, now: Timestamp, random: RandomBits) {
-        match &self.state.phase {
-            Phase::Leased { expires_at, .. } if *expires_at <= now => {
-                self.emit(SubscriptionEvent::Released { reason: Release::Expired });
-                // Increase the backoff for webhooks that accept work and never call back.
-                if self.state.config.is_webhook() {
-                    self.fail(now, random);
-                }
-            }
-            Phase::Waking { lease: Some(lease), .. } if *lease <= now => {
-                self.emit(SubscriptionEvent::Released { reason: Release::Expired });
-                self.fail(now, random);
-            }
-            _ => {}
+        lease::expire(&mut self.ledger, now, random);
+        self.sharing.settle(&mut self.ledger, now);
+        let is_unclaimed = matches!(self.state().phase, Phase::Waking { lease: None, .. });
+        if is_unclaimed && !self.sharing.is_claimable(&self.ledger) {
+            self.ledger.emit(SubscriptionEvent::Released { reason: Release::NoWork });
         }
-        self.settle_holds(now);
-        if matches!(self.state.phase, Phase::Waking { lease: None, .. }) && !self.is_claimable() {
-            self.emit(SubscriptionEvent::Released { reason: Release::NoWork });
-        }
-        if !self.state.config.lacks_wake_stream() {
+        if !self.state().config.lacks_wake_stream() {
             self.wake(now, random);
-        }
-    }
-
-    /// Starts a wake, if there is none and one is due.
-    pub(super) fn wake(&mut self, now: Timestamp, random: RandomBits) {
-        let may_wake = self.state.retry_at.is_none_or(|retry_at| retry_at <= now);
-        if self.state.phase == Phase::Idle
-            && may_wake
-            && self.is_claimable()
-            && let Some(stream) = self.ahead.first().cloned()
-        {
-            let generation = self.state.generation + 1;
-            self.emit(SubscriptionEvent::Woken {
-                wake_id: WakeId::of(random.0),
-                generation,
-                stream,
-            });
-        }
-    }
-
-    /// Returns the side effect that is due now. `undertaken` is the generation of the wake for
-    /// which it was already performed or started.
-    pub fn effect(&self, now: Timestamp, undertaken: Option<u64>) -> SubscriptionEffect {
-        let generation = self.state.generation;
-        let due = self.state.retry_at.is_none_or(|retry_at| retry_at <= now);
-        match &self.state.phase {
-            Phase::Waking { wake, .. } if due && undertaken != Some(generation) => {
-                match &self.state.config.delivery {
-                    super::Delivery::Webhook { .. } => SubscriptionEffect::CallWebhook,
-                    super::Delivery::PullWake { wake_stream: None } => SubscriptionEffect::None,
-                    super::Delivery::PullWake { wake_stream: Some(wake_stream) } => {
-                        SubscriptionEffect::WriteWakeEvent {
-                            wake_stream: wake_stream.clone(),
-                            stream: wake.stream.clone(),
-                            generation,
-                        }
-                    }
-                }
-            }
-            _ => SubscriptionEffect::None,
         }
     }
 
     /// The next time at which the state changes without an event.
     pub fn deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let deadline = match &self.state.phase {
-            Phase::Idle => self.state.retry_at.filter(|_| self.has_work()),
-            Phase::Waking { lease, .. } => self.state.retry_at.or(*lease),
-            Phase::Leased { expires_at, .. } => Some(*expires_at),
-        };
-        // An overdue deadline that is still set waits for an event, not for time.
-        let of_wake = deadline.filter(|deadline| *deadline > now);
-        of_wake.into_iter().chain(self.deadline_of_holds()).min()
+        lease::deadline(&self.ledger, now).into_iter().chain(self.sharing.deadline()).min()
+    }
+
+    /// Describes the subscription and a page of its streams.
+    pub fn describe(&self, id: &SubscriptionId, page: &LinkPage) -> Description {
+        Description::of(id, &self.ledger, &self.membership, page)
+    }
+
+    /// Returns the summary of the pending work.
+    pub fn backlog(&self, now: Timestamp) -> Backlog {
+        self.backlog_view().summary(now)
+    }
+
+    /// Returns the summary, and a page of the pending streams, oldest first.
+    pub fn backlog_page(&self, query: &BacklogQuery, now: Timestamp) -> BacklogPage {
+        self.backlog_view().page(query, now)
+    }
+
+    fn backlog_view(&self) -> BacklogView<'_> {
+        BacklogView::new(&self.ledger, &self.membership, &self.wake_streams, &self.sharing)
+    }
+
+    /// Moves the cursor of a stream, and ends its hold, its pause and its failures. Also ends the
+    /// protocol's lease and a webhook's backoff, because they cover all streams.
+    pub fn seek(&mut self, request: &SeekRequest, now: Timestamp) -> Result<(), SeekRejection> {
+        let acked = request.decide(&self.ledger, now)?;
+        self.sharing.revoke_turn(&mut self.ledger, &request.stream);
+        self.ledger.emit(acked);
+        self.compare(&request.stream);
+        if self.state().phase != Phase::Idle || self.state().retry_at.is_some() {
+            self.ledger.emit(SubscriptionEvent::Released { reason: Release::Given });
+        }
+        Ok(())
     }
 
     /// The complete state as a single event.
     pub fn snapshot(&self) -> SubscriptionEvent {
-        SubscriptionEvent::Snapshot { state: Box::new(self.state.clone()) }
+        self.state().snapshot()
     }
 
-    pub(super) fn emit(&mut self, event: SubscriptionEvent) {
-        self.state.apply(&event);
-        self.events.push(event);
+    /// Encodes the part of a snapshot that starts after a stream. The state must not change between
+    /// the parts.
+    #[doc(hidden)]
+    pub fn snapshot_part(&self, after: Option<&StreamName>) -> SnapshotPart {
+        SnapshotPart::of(self.state(), after)
     }
 
-    /// Keeps out the releases that know no holds.
-    pub(super) fn raise_format(&mut self) {
-        if self.state.version < WITH_HOLDS {
-            self.emit(SubscriptionEvent::Format { version: WITH_HOLDS });
+    /// Updates the pending work, the backlog and the queue for a stream whose cursor or tail has
+    /// changed.
+    fn compare(&mut self, stream: &StreamName) {
+        self.ledger.compare(stream);
+        self.sharing.requeue(&self.ledger, stream);
+    }
+}
+
+/// The linked streams and their tails (PROTOCOL.md section 6).
+impl Tracker {
+    /// Processes an observation of a stream. A new stream that matches the pattern is linked at its
+    /// start, because none of it has been processed. If [`MAX_LINKED_STREAMS`] have pending work,
+    /// it is not linked until it is observed again: see [`can_catch_up`](Self::can_catch_up).
+    ///
+    /// [`MAX_LINKED_STREAMS`]: super::MAX_LINKED_STREAMS
+    pub fn see(&mut self, stream: &StreamName, seen: Seen) {
+        // A new incarnation must not replace the pending data of the linked one without a notice.
+        if let Seen::At(tail) = &seen
+            && self.ledger.linked_life(stream).is_some_and(|life| life != tail.life)
+            && self.ledger.removal(stream).is_some()
+        {
+            self.ledger.observe_end(stream);
+            self.compare(stream);
+        }
+        self.membership.see(&mut self.ledger, stream, seen);
+        self.compare(stream);
+    }
+
+    /// Whether a report says that the linked incarnation has ended, without naming it. A lookup may
+    /// have overtaken such a report, so only another lookup can tell whether it is true.
+    pub fn is_doubtful(&self, stream: &StreamName, seen: &Seen) -> bool {
+        let linked = self.ledger.linked_life(stream);
+        linked.is_some() && linked != seen.life()
+    }
+
+    /// Whether the tail of a stream is known.
+    pub fn has_seen(&self, stream: &StreamName) -> bool {
+        self.ledger.tail(stream).is_some()
+    }
+
+    /// Forgets all tails, which must be [observed](Self::see) again. Leases and turns remain.
+    pub fn forget_tails(&mut self) {
+        self.ledger.forget_tails();
+        self.membership.forget_waiting();
+    }
+
+    /// Returns the number of streams that were not linked because of the limit since the last call.
+    pub fn take_unlinked(&mut self) -> u64 {
+        self.membership.take_unlinked()
+    }
+
+    /// Whether there is room for streams that were not linked because of the limit. The caller then
+    /// [forgets the tails](Self::forget_tails), and observes all streams that match the pattern.
+    pub fn can_catch_up(&self) -> bool {
+        self.membership.can_catch_up(&self.ledger)
+    }
+
+    /// Takes as many waiting streams as there is room for. The caller must observe them again,
+    /// which costs less than to [catch up](Self::can_catch_up).
+    #[doc(hidden)]
+    pub fn take_waiting(&mut self) -> BTreeSet<StreamName> {
+        self.membership.take_waiting(&self.ledger)
+    }
+
+    /// Links a stream explicitly. If it was not linked before, its cursor starts at the tail
+    /// (section 6.4).
+    pub fn add_stream(&mut self, stream: &StreamName, tail: Option<Tail>) {
+        if self.state().links.get(stream).is_none_or(|link| !link.explicit) {
+            self.link(stream, LinkType::Explicit, tail);
         }
     }
 
-    /// Records that no worker could be woken.
-    pub(super) fn fail(&mut self, now: Timestamp, random: RandomBits) {
-        let delay = backoff(self.state.failures + 1, random);
-        self.emit(SubscriptionEvent::Failed { retry_at: now.plus(delay) });
+    /// Removes an explicit link. A stream that matches the pattern stays linked and keeps its
+    /// cursor.
+    pub fn remove_stream(&mut self, stream: &StreamName) {
+        if self.ledger.unlink(stream) {
+            self.compare(stream);
+        }
     }
 
-    /// The end of a lease that starts now.
-    pub(super) fn lease_end(&self, now: Timestamp) -> Timestamp {
-        now.plus(self.state.config.lease_ttl)
+    fn link(&mut self, stream: &StreamName, link_type: LinkType, tail: Option<Tail>) {
+        if let Some(latest) = self.ledger.link(stream, link_type, tail) {
+            self.see(stream, Seen::At(latest));
+        }
+    }
+}
+
+/// Wakes and their lease (PROTOCOL.md section 7).
+impl Tracker {
+    /// Returns the side effect that is due now. `undertaken` is the generation of the wake for
+    /// which it was already performed or started.
+    pub fn effect(&self, now: Timestamp, undertaken: Option<u64>) -> SubscriptionEffect {
+        delivery::effect(self.state(), now, undertaken)
     }
 
-    /// Updates `ahead`, the backlog and the queue for a stream whose cursor or tail has changed.
-    pub(super) fn compare(&mut self, stream: &StreamName) {
-        let link = self.state.links.get(stream).zip(self.linked_tail(stream));
-        let ahead = link.is_some_and(|(link, tail)| tail.position > link.acked);
-        if ahead {
-            self.ahead.insert(stream.clone());
+    /// Starts a call of the webhook, and with it the lease. `None` if there is no wake to deliver.
+    pub fn attempt(&mut self, now: Timestamp) -> Option<Attempt> {
+        delivery::attempt(&mut self.ledger, &mut self.wake_streams, now)
+    }
+
+    /// Processes the result of a call. Ignores it if the wake has ended.
+    pub fn delivered(
+        &mut self,
+        attempt: &Attempt,
+        outcome: DeliveryOutcome,
+        now: Timestamp,
+        random: RandomBits,
+    ) {
+        self.settle(now, random);
+        let is_current = self.state().wake().is_some_and(|wake| wake.id == attempt.wake_id);
+        let is_calling = matches!(self.state().phase, Phase::Waking { lease: Some(_), .. });
+        match outcome {
+            _ if !is_current => {}
+            DeliveryOutcome::Done => {
+                for reported in &attempt.streams {
+                    if delivery::still_has(&self.ledger, reported) {
+                        self.advance(&reported.path, reported.tail, now);
+                    }
+                }
+                self.finish_wake(now, random);
+            }
+            DeliveryOutcome::Accepted if is_calling => {
+                self.ledger.emit(SubscriptionEvent::Delivered);
+            }
+            DeliveryOutcome::Failed if is_calling => delivery::fail(&mut self.ledger, now, random),
+            // The webhook has already called back.
+            DeliveryOutcome::Accepted | DeliveryOutcome::Failed => {}
+        }
+    }
+
+    /// Processes whether the event of a wake was written to the wake stream.
+    pub fn notified(&mut self, generation: u64, written: bool, now: Timestamp, random: RandomBits) {
+        delivery::notified(&mut self.ledger, generation, written, now, random);
+    }
+
+    /// Claims the work for `worker`, whether or not it has seen the wake event.
+    pub fn claim(
+        &mut self,
+        worker: &str,
+        now: Timestamp,
+        random: RandomBits,
+    ) -> Result<Grant, ClaimRejection> {
+        if self.state().config.is_webhook() {
+            return Err(ClaimRejection::NotPullWake);
+        }
+        self.settle(now, random);
+        // Without a wake stream, only a claim needs a wake.
+        self.wake(now, random);
+        lease::claim(&mut self.ledger, &mut self.wake_streams, worker, now)
+    }
+
+    /// Processes the progress report of a worker. `token` is the generation for which its token was
+    /// issued. Returns whether another wake follows.
+    pub fn ack(
+        &mut self,
+        token: u64,
+        request: &AckRequest,
+        now: Timestamp,
+        random: RandomBits,
+    ) -> Result<bool, AckRejection> {
+        // End an expired lease first, even if its timer has not fired yet.
+        self.settle(now, random);
+        lease::fence(self.state(), token, request.generation, &request.wake_id)?;
+        ack::check_all(&self.ledger, &request.acks)?;
+        for ack in &request.acks {
+            if ack::applies(&self.ledger, ack) {
+                self.advance(&ack.stream, ack.offset.position(), now);
+            }
+        }
+        if request.done {
+            self.finish_wake(now, random);
         } else {
-            self.ahead.remove(stream);
+            let expires_at = self.state().lease_end(now);
+            self.ledger.emit(SubscriptionEvent::Extended { expires_at });
         }
-        self.update_wait(stream);
-        self.requeue(stream);
+        Ok(request.done && self.state().phase != Phase::Idle)
     }
 
-    pub(super) fn link(&mut self, stream: &StreamName, link_type: LinkType, tail: Option<Tail>) {
-        let (incarnation, acked) = tail.as_ref().map(|tail| (tail.life, tail.position)).unzip();
-        let acked = acked.unwrap_or(0);
-        self.emit(SubscriptionEvent::Linked {
-            stream: stream.clone(),
-            link_type,
-            life: incarnation,
-            acked,
-        });
-        let is_newer = |known: &&Tail| Some(known.life) != incarnation || known.position > acked;
-        if let Some(seen) = self.tails.get(stream).filter(is_newer).cloned().or(tail) {
-            self.see(stream, Seen::At(seen));
+    /// Releases the work of a worker. `token` is the generation for which its token was issued.
+    pub fn release(
+        &mut self,
+        token: u64,
+        request: &ReleaseRequest,
+        now: Timestamp,
+        random: RandomBits,
+    ) -> Result<(), AckRejection> {
+        self.settle(now, random);
+        lease::fence(self.state(), token, request.generation, &request.wake_id)?;
+        self.ledger.emit(SubscriptionEvent::Released { reason: Release::Given });
+        self.settle(now, random);
+        Ok(())
+    }
+
+    fn wake(&mut self, now: Timestamp, random: RandomBits) {
+        if self.sharing.is_claimable(&self.ledger) {
+            lease::wake(&mut self.ledger, now, random);
         }
+    }
+
+    /// Ends the wake of a worker that is done, and starts the next one if work remains.
+    fn finish_wake(&mut self, now: Timestamp, random: RandomBits) {
+        self.ledger.emit(SubscriptionEvent::Released { reason: Release::Done });
+        self.settle(now, random.derive());
+    }
+
+    /// Advances a cursor. Never moves it backwards.
+    fn advance(&mut self, stream: &StreamName, position: u64, now: Timestamp) {
+        if self.state().links.get(stream).is_some_and(|link| link.acked < position) {
+            self.ledger.emit(self.ledger.acked(stream, position, Some(now)));
+            self.compare(stream);
+        }
+    }
+}
+
+/// Holds, with which workers share the subscription.
+impl Tracker {
+    /// Processes the results of a request, extends the worker's lease, and opens the request in
+    /// place of the worker's previous one.
+    pub fn accept(&mut self, request: WorkRequest, now: Timestamp) -> Result<(), WorkRejection> {
+        self.sharing.accept(&mut self.ledger, request, now)
+    }
+
+    /// Ends the open request of a worker without a response. Its holds remain.
+    pub fn close_request(&mut self, worker: &str) {
+        self.sharing.close_request(worker);
+    }
+
+    /// Ends the requests whose responses are due, and returns each with the id of its worker.
+    pub fn take_responses(
+        &mut self,
+        id: &SubscriptionId,
+        now: Timestamp,
+    ) -> Vec<(String, WorkResponse)> {
+        self.sharing.take_responses(self.ledger.state(), id, now)
+    }
+
+    /// The last error that a worker has reported for the next batch of a stream.
+    pub fn error_of(&self, stream: &StreamName) -> Option<&str> {
+        self.sharing.error_of(stream)
+    }
+
+    /// Drops all errors, and those that running handlers will report, because messages were erased.
+    pub fn forget_errors(&mut self) {
+        self.sharing.forget_errors(self.ledger.state());
     }
 }

@@ -7,14 +7,15 @@ use std::ops::Bound;
 
 use super::BacklogCursor;
 use crate::stream::StreamId;
+use crate::subscription::{Link, Tail};
 use crate::{StreamName, Timestamp};
 
 /// The pending data of one stream.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wait {
-    pub(super) life: StreamId,
+pub(in crate::subscription) struct Wait {
+    life: StreamId,
     /// The position of the cursor.
-    pub(super) acked: u64,
+    pub(in crate::subscription) acked: u64,
     pub(super) bytes: u64,
     pub(super) since: Timestamp,
 }
@@ -29,8 +30,21 @@ pub(in crate::subscription) struct Waits {
 }
 
 impl Waits {
-    /// Sets the wait of a stream. It keeps its beginning unless its cursor has changed.
-    pub(super) fn update(&mut self, stream: &StreamName, wait: Wait) {
+    /// Sets the wait of a stream whose tail is past its cursor. It keeps its beginning unless the
+    /// cursor has changed. `created` is the time at which the subscription was created.
+    pub(in crate::subscription) fn update(
+        &mut self,
+        stream: &StreamName,
+        link: &Link,
+        tail: &Tail,
+        created: Timestamp,
+    ) {
+        let wait = Wait {
+            life: tail.life,
+            acked: link.acked,
+            bytes: tail.position - link.acked,
+            since: link.acked_at.unwrap_or(created).max(tail.appended_at),
+        };
         match self.by_name.get_mut(stream) {
             Some(known) if known.life == wait.life && known.acked == wait.acked => {
                 self.bytes -= u128::from(known.bytes);
@@ -45,14 +59,14 @@ impl Waits {
         self.bytes += u128::from(wait.bytes);
     }
 
-    pub(super) fn remove(&mut self, stream: &StreamName) {
+    pub(in crate::subscription) fn remove(&mut self, stream: &StreamName) {
         if let Some(wait) = self.by_name.remove(stream) {
             self.order.remove(&wait.cursor(stream));
             self.bytes -= u128::from(wait.bytes);
         }
     }
 
-    pub(super) fn get(&self, stream: &StreamName) -> Option<&Wait> {
+    pub(in crate::subscription) fn get(&self, stream: &StreamName) -> Option<&Wait> {
         self.by_name.get(stream)
     }
 

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use crate::subscription::SubscriptionState;
+use crate::subscription::ledger::Ledger;
 use crate::{StreamName, Timestamp};
 
 /// What a stream with work waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
+enum Lane {
     /// For a worker.
     Ready,
     /// For a worker that holds no other suspect.
@@ -36,8 +38,53 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// Queues the stored notices. Other streams enter when their tails are observed.
+    pub(super) fn load(state: &SubscriptionState) -> Self {
+        let mut queue = Self::default();
+        for stream in state.removed.streams().filter(|it| !state.holds.contains_key(*it)) {
+            queue.enter(stream, Lane::Notices, state.created_at);
+        }
+        queue
+    }
+
+    /// Moves a stream to the lane that its state requires.
+    pub(super) fn update(&mut self, ledger: &Ledger, stream: &StreamName) {
+        let state = ledger.state();
+        let since = ledger.tail(stream).map_or(state.created_at, |tail| tail.appended_at);
+        if state.holds.contains_key(stream) {
+            self.enter(stream, Lane::Held, since);
+        } else if ledger.pending().contains(stream) {
+            match state.failing.get(stream) {
+                Some(failures) => self.pause(stream, failures.retry_at),
+                None => self.enter(stream, Lane::Ready, since),
+            }
+        } else if state.removed.first(stream).is_some() {
+            self.enter(stream, Lane::Notices, since);
+        } else {
+            self.leave(stream);
+        }
+    }
+
+    /// Keeps a stream from workers until a time, which is also its new turn.
+    pub(super) fn pause(&mut self, stream: &StreamName, until: Timestamp) {
+        self.enter_at(stream, Lane::Paused, until);
+    }
+
+    /// Makes the streams whose pauses have ended wait for a worker.
+    pub(super) fn end_due_pauses(&mut self, state: &SubscriptionState, now: Timestamp) {
+        while let Some(stream) = self.next_due(now) {
+            let lane = if state.is_suspect(&stream) { Lane::Suspects } else { Lane::Ready };
+            self.enter(&stream, lane, now);
+        }
+    }
+
+    /// Moves a held stream behind those that wait now, because its batch is done.
+    pub(super) fn end_turn(&mut self, stream: &StreamName, now: Timestamp) {
+        self.enter_at(stream, Lane::Held, now);
+    }
+
     /// Moves a stream to a lane. It keeps its turn, or else waits since the given time.
-    pub(super) fn enter(&mut self, stream: &StreamName, lane: Lane, since: Timestamp) {
+    fn enter(&mut self, stream: &StreamName, lane: Lane, since: Timestamp) {
         match self.places.get(stream) {
             Some((current, _)) if *current == lane => {}
             Some(&(_, turn)) => self.place(stream, lane, turn),
@@ -46,7 +93,7 @@ impl Queue {
     }
 
     /// Moves a stream to a lane, with a new turn.
-    pub(super) fn enter_at(&mut self, stream: &StreamName, lane: Lane, since: Timestamp) {
+    fn enter_at(&mut self, stream: &StreamName, lane: Lane, since: Timestamp) {
         self.tickets += 1;
         self.place(stream, lane, Turn { since, ticket: self.tickets });
     }
@@ -72,7 +119,7 @@ impl Queue {
     }
 
     /// A stream whose pause has ended.
-    pub(super) fn next_due(&self, now: Timestamp) -> Option<StreamName> {
+    fn next_due(&self, now: Timestamp) -> Option<StreamName> {
         let (turn, stream) = self.first(Lane::Paused)?;
         (turn.since <= now).then(|| stream.clone())
     }

@@ -130,6 +130,11 @@ impl Removals {
 }
 
 impl SubscriptionState {
+    /// The number of failed attempts at the cursor of a stream.
+    pub(super) fn failures_of(&self, stream: &StreamName) -> u32 {
+        self.failing.get(stream).map_or(0, |failures| failures.count)
+    }
+
     /// Whether the next message of a stream may kill processes.
     pub(super) fn is_suspect(&self, stream: &StreamName) -> bool {
         self.failing.get(stream).is_some_and(|it| it.expiries >= EXPIRIES_OF_SUSPECT)

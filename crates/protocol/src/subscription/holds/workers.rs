@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Hold, WorkRejection, WorkRequest};
+use crate::subscription::SubscriptionState;
 use crate::{StreamName, Timestamp};
 
 /// Maximum number of workers of a subscription whose leases run.
@@ -31,8 +32,8 @@ const FENCES_PER_MILLI: u64 = 1_000;
 /// A worker whose lease runs.
 #[derive(Debug, Clone)]
 pub(super) struct Worker {
-    pub(super) lease: Duration,
-    pub(super) is_exclusive: bool,
+    lease: Duration,
+    is_exclusive: bool,
     first_pause: Duration,
     /// `None` after a restart, until the subscription runs.
     expires_at: Option<Timestamp>,
@@ -51,12 +52,19 @@ pub(super) struct Worker {
 
 /// A request that has no response yet.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct OpenRequest {
-    pub(super) after: u64,
+struct OpenRequest {
+    after: u64,
     capacity: usize,
     /// The order in which the requests have arrived.
     ticket: u64,
     due_at: Timestamp,
+}
+
+/// The order in which workers receive holds, lowest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    holds: usize,
+    ticket: u64,
 }
 
 /// All workers by their ids.
@@ -67,11 +75,15 @@ pub(super) struct Workers {
 }
 
 impl Workers {
-    /// Adds a stored hold.
-    pub(super) fn restore(&mut self, stream: &StreamName, hold: &Hold, is_suspect: bool) {
-        let new = || Worker::new(Duration::from_millis(hold.lease_ms), hold.exclusive);
-        let worker = self.all.entry(hold.worker.clone()).or_insert_with(new);
-        worker.hold(hold.fence, stream, is_suspect);
+    /// Restores the workers of the stored holds.
+    pub(super) fn load(state: &SubscriptionState) -> Self {
+        let mut workers = Self::default();
+        for (stream, hold) in &state.holds {
+            let new = || Worker::new(Duration::from_millis(hold.lease_ms), hold.exclusive);
+            let worker = workers.all.entry(hold.worker.clone()).or_insert_with(new);
+            worker.hold(hold.fence, stream, state.is_suspect(stream));
+        }
+        workers
     }
 
     /// Extends the lease of a worker, and opens its request.
@@ -122,8 +134,18 @@ impl Workers {
         self.all.get(id)
     }
 
-    pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Worker> {
-        self.all.get_mut(id)
+    /// Adds a new hold to its worker.
+    pub(super) fn hold(&mut self, stream: &StreamName, hold: &Hold, is_suspect: bool) {
+        if let Some(worker) = self.all.get_mut(&hold.worker) {
+            worker.hold(hold.fence, stream, is_suspect);
+        }
+    }
+
+    /// Removes a hold from its worker, unless that worker has expired.
+    pub(super) fn release(&mut self, hold: &Hold) {
+        if let Some(worker) = self.all.get_mut(&hold.worker) {
+            worker.release(hold.fence);
+        }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Worker)> {
@@ -140,8 +162,9 @@ impl Workers {
         self.all.extract_if(.., is_expired).map(|(_, worker)| worker).collect()
     }
 
-    /// Ends the requests whose responses are due.
-    pub(super) fn take_due(&mut self, now: Timestamp) -> Vec<(String, OpenRequest)> {
+    /// Ends the requests whose responses are due. Returns the id of each worker, and the last fence
+    /// that it knows.
+    pub(super) fn take_due(&mut self, now: Timestamp) -> Vec<(String, u64)> {
         let due = |(id, worker): (&String, &mut Worker)| {
             let newest = worker.holds.last_key_value().map_or(0, |(fence, _)| *fence);
             let has_news = worker.has_news;
@@ -149,7 +172,7 @@ impl Workers {
                 .request
                 .take_if(|request| has_news || newest > request.after || request.due_at <= now)?;
             worker.has_news = false;
-            Some((id.clone(), request))
+            Some((id.clone(), request.after))
         };
         self.all.iter_mut().filter_map(due).collect()
     }
@@ -178,6 +201,14 @@ impl Worker {
         }
     }
 
+    pub(super) fn lease(&self) -> Duration {
+        self.lease
+    }
+
+    pub(super) fn is_exclusive(&self) -> bool {
+        self.is_exclusive
+    }
+
     pub(super) fn holds(&self) -> &BTreeMap<u64, StreamName> {
         &self.holds
     }
@@ -187,11 +218,11 @@ impl Worker {
         self.wants_work || !self.holds.is_empty()
     }
 
-    /// The worker's rank for the next grant, lowest first; `None` if it asks for no more.
-    pub(super) fn rank(&self, now: Timestamp) -> Option<(usize, u64)> {
+    /// The worker's rank for the next grant; `None` if it asks for no more.
+    pub(super) fn rank(&self, now: Timestamp) -> Option<Rank> {
         let is_alive = self.expires_at.is_some_and(|end| now < end);
         let request = self.request.filter(|it| is_alive && self.holds.len() < it.capacity)?;
-        Some((self.holds.len(), request.ticket))
+        Some(Rank { holds: self.holds.len(), ticket: request.ticket })
     }
 
     pub(super) fn admits_suspect(&self) -> bool {
@@ -204,7 +235,7 @@ impl Worker {
         self.last_fence.max(millis.saturating_mul(FENCES_PER_MILLI)).saturating_add(1)
     }
 
-    pub(super) fn hold(&mut self, fence: u64, stream: &StreamName, is_suspect: bool) {
+    fn hold(&mut self, fence: u64, stream: &StreamName, is_suspect: bool) {
         self.last_fence = self.last_fence.max(fence);
         self.holds.insert(fence, stream.clone());
         if is_suspect {
@@ -212,7 +243,7 @@ impl Worker {
         }
     }
 
-    pub(super) fn release(&mut self, fence: u64) {
+    fn release(&mut self, fence: u64) {
         self.holds.remove(&fence);
         self.suspect.take_if(|suspect| *suspect == fence);
         self.has_news = true;

@@ -1,0 +1,281 @@
+//! The grant of a hold, and the ways in which it ends.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::errors::HandlerErrors;
+use super::grants::{GrantRound, next_hold};
+use super::queue::Queue;
+use super::responses::response;
+use super::workers::Workers;
+use super::{HoldResult, Outcome, Subject, WorkRejection, WorkRequest, WorkResponse};
+use crate::subscription::ack::check_offset;
+use crate::subscription::ledger::Ledger;
+use crate::subscription::{
+    InvalidAck, Phase, SubscriptionEvent, SubscriptionId, SubscriptionState,
+};
+use crate::{Offset, StreamName, Timestamp};
+
+/// The time for which a stream rests after a worker could read nothing. Without it, half a
+/// character or a deletion that is not reported yet would keep a worker busy.
+const REST: Duration = Duration::from_secs(1);
+
+/// What a subscription knows of its holds only in memory.
+///
+/// Each stored hold is also a hold of one of the workers. They begin together in
+/// [`grant`](Self::grant), and end together in [`end_hold`](Self::end_hold).
+#[derive(Debug, Clone)]
+pub(in crate::subscription) struct Sharing {
+    queue: Queue,
+    workers: Workers,
+    /// Acknowledgements beyond the known tail, each with the time at which it counts as a failure.
+    early: BTreeMap<StreamName, (Offset, Timestamp)>,
+    errors: HandlerErrors,
+}
+
+impl Sharing {
+    pub(in crate::subscription) fn load(state: &SubscriptionState) -> Self {
+        Self {
+            queue: Queue::load(state),
+            workers: Workers::load(state),
+            early: BTreeMap::new(),
+            errors: HandlerErrors::default(),
+        }
+    }
+
+    /// Opens the request of a worker, and applies its results.
+    pub(in crate::subscription) fn accept(
+        &mut self,
+        ledger: &mut Ledger,
+        request: WorkRequest,
+        now: Timestamp,
+    ) -> Result<(), WorkRejection> {
+        let config = &ledger.state().config;
+        if config.is_webhook() {
+            return Err(WorkRejection::NotPullWake);
+        }
+        self.workers.open(&request, config.lease_ttl, now)?;
+        for result in request.results {
+            self.take_result(ledger, &request.worker, result, now);
+        }
+        Ok(())
+    }
+
+    pub(in crate::subscription) fn close_request(&mut self, worker: &str) {
+        self.workers.close(worker);
+    }
+
+    /// Ends the holds and pauses whose time has come, and grants the streams that are ready.
+    pub(in crate::subscription) fn settle(&mut self, ledger: &mut Ledger, now: Timestamp) {
+        for (stream, (offset, until)) in std::mem::take(&mut self.early) {
+            self.finish(ledger, &stream, offset, until, now);
+        }
+        self.expire_workers(ledger, now);
+        self.queue.end_due_pauses(ledger.state(), now);
+        self.grant(ledger, now);
+    }
+
+    /// The next time at which [`settle`](Self::settle) has something to do, or a response is due.
+    pub(in crate::subscription) fn deadline(&self) -> Option<Timestamp> {
+        let early = self.early.values().map(|(_, until)| *until);
+        early.chain(self.queue.deadline()).chain(self.workers.deadline()).min()
+    }
+
+    /// Ends the requests whose responses are due, and returns each with the id of its worker.
+    pub(in crate::subscription) fn take_responses(
+        &mut self,
+        state: &SubscriptionState,
+        id: &SubscriptionId,
+        now: Timestamp,
+    ) -> Vec<(String, WorkResponse)> {
+        let due = self.workers.take_due(now).into_iter();
+        due.filter_map(|(worker, after)| {
+            let response = response(state, id, self.workers.get(&worker)?, after);
+            Some((worker, response))
+        })
+        .collect()
+    }
+
+    /// Updates the place of a stream in the queue, after anything about it has changed.
+    pub(in crate::subscription) fn requeue(&mut self, ledger: &Ledger, stream: &StreamName) {
+        if !ledger.state().failing.contains_key(stream) {
+            self.errors.remove(stream);
+        }
+        self.queue.update(ledger, stream);
+    }
+
+    /// Ends the hold or the pause of a stream. The caller must put it into the queue again.
+    pub(in crate::subscription) fn revoke_turn(
+        &mut self,
+        ledger: &mut Ledger,
+        stream: &StreamName,
+    ) {
+        if ledger.state().holds.contains_key(stream) {
+            self.give_back(ledger, stream);
+        }
+        self.queue.leave(stream);
+    }
+
+    /// Whether a worker of the protocol could begin now.
+    pub(in crate::subscription) fn is_claimable(&self, ledger: &Ledger) -> bool {
+        !ledger.pending().is_empty()
+            && ledger.state().holds.is_empty()
+            && self.queue.has_ready_data()
+    }
+
+    /// The number of workers that hold a stream or ask for one.
+    pub(in crate::subscription) fn living_workers(&self) -> usize {
+        self.workers.iter().filter(|(_, worker)| worker.is_living()).count()
+    }
+
+    pub(in crate::subscription) fn error_of(&self, stream: &StreamName) -> Option<&str> {
+        self.errors.get(stream)
+    }
+
+    pub(in crate::subscription) fn forget_errors(&mut self, state: &SubscriptionState) {
+        self.errors.erase(state.holds.keys());
+    }
+
+    /// Gives the streams that have waited longest to the least busy workers that ask for more.
+    fn grant(&mut self, ledger: &mut Ledger, now: Timestamp) {
+        let is_claimed = matches!(ledger.state().phase, Phase::Leased { .. });
+        if is_claimed || self.queue.next(true).is_none() {
+            return;
+        }
+        let mut round = GrantRound::new(&self.workers, now);
+        while let Some((id, worker)) = round.next_worker(&self.workers) {
+            let Some(stream) = self.queue.next(worker.admits_suspect()).cloned() else { continue };
+            if let Some(hold) = next_hold(ledger, &stream, &id, worker, now) {
+                round.count_grant(worker);
+                self.workers.hold(&stream, &hold, ledger.state().is_suspect(&stream));
+                ledger.raise_format();
+                ledger.emit(SubscriptionEvent::Granted { stream: stream.clone(), hold });
+            }
+            self.requeue(ledger, &stream);
+            round.ask_again(id, &self.workers, now);
+        }
+    }
+
+    /// Applies a result, unless the worker has no such hold.
+    fn take_result(
+        &mut self,
+        ledger: &mut Ledger,
+        worker: &str,
+        result: HoldResult,
+        now: Timestamp,
+    ) {
+        let Some(holder) = self.workers.get(worker) else { return };
+        let Some(stream) = holder.holds().get(&result.fence).cloned() else { return };
+        match result.outcome {
+            Outcome::Done(offset) => {
+                self.finish(ledger, &stream, offset, now.plus(holder.lease()), now);
+            }
+            Outcome::Failed(error) => self.report_failure(ledger, &stream, error, now),
+            Outcome::Returned => self.give_back(ledger, &stream),
+        }
+    }
+
+    fn expire_workers(&mut self, ledger: &mut Ledger, now: Timestamp) {
+        for worker in self.workers.take_expired(now) {
+            for stream in worker.holds().values() {
+                let retry_at = now.plus(worker.pause(ledger.state().failures_of(stream)));
+                self.fail_hold(ledger, stream, true, retry_at);
+                self.errors.remove(stream);
+            }
+        }
+    }
+
+    /// Applies an acknowledgement. One beyond the known tail waits for that tail, at most `until`.
+    fn finish(
+        &mut self,
+        ledger: &mut Ledger,
+        stream: &StreamName,
+        offset: Offset,
+        until: Timestamp,
+        now: Timestamp,
+    ) {
+        let Some(hold) = ledger.state().holds.get(stream) else { return };
+        match hold.subject {
+            Subject::Batch => {}
+            Subject::Nothing => return self.give_back(ledger, stream),
+            Subject::Notice { .. } | Subject::Removed => {
+                let reported = SubscriptionEvent::Reported { stream: stream.clone(), offset };
+                return self.end_hold(ledger, stream, reported);
+            }
+        }
+        if offset == hold.offset {
+            self.give_back(ledger, stream);
+            if ledger.pending().contains(stream) {
+                self.queue.pause(stream, now.plus(REST));
+            }
+            return;
+        }
+        let position = offset.position();
+        let is_early = ledger.linked_tail(stream).is_none_or(|tail| tail.position < position);
+        if is_early && now < until {
+            self.early.entry(stream.clone()).or_insert((offset, until));
+            return;
+        }
+        let checked = if is_early {
+            Err(InvalidAck::BeyondTail)
+        } else {
+            check_offset(ledger, stream, offset)
+        };
+        match checked {
+            Ok(()) => {
+                self.queue.end_turn(stream, now);
+                let acked = ledger.acked(stream, position, Some(now));
+                self.end_hold(ledger, stream, acked);
+            }
+            Err(why) => self.report_failure(ledger, stream, format!("invalid result: {why}"), now),
+        }
+    }
+
+    fn report_failure(
+        &mut self,
+        ledger: &mut Ledger,
+        stream: &StreamName,
+        error: String,
+        now: Timestamp,
+    ) {
+        let Some(hold) = ledger.state().holds.get(stream) else { return };
+        let Some(worker) = self.workers.get(&hold.worker) else { return };
+        let retry_at = now.plus(worker.pause(ledger.state().failures_of(stream)));
+        if hold.subject == Subject::Batch {
+            self.errors.record(stream, error);
+        }
+        self.fail_hold(ledger, stream, false, retry_at);
+    }
+
+    /// Only a failure at the current cursor counts.
+    fn fail_hold(
+        &mut self,
+        ledger: &mut Ledger,
+        stream: &StreamName,
+        expired: bool,
+        retry_at: Timestamp,
+    ) {
+        if ledger.state().holds.get(stream).is_some_and(|hold| hold.subject == Subject::Batch) {
+            let failed =
+                SubscriptionEvent::StreamFailed { stream: stream.clone(), expired, retry_at };
+            self.end_hold(ledger, stream, failed);
+        } else {
+            self.give_back(ledger, stream);
+        }
+    }
+
+    fn give_back(&mut self, ledger: &mut Ledger, stream: &StreamName) {
+        self.end_hold(ledger, stream, SubscriptionEvent::Returned { stream: stream.clone() });
+    }
+
+    fn end_hold(&mut self, ledger: &mut Ledger, stream: &StreamName, event: SubscriptionEvent) {
+        if let Some(hold) = ledger.state().holds.get(stream) {
+            self.workers.release(hold);
+        }
+        self.early.remove(stream);
+        self.errors.end_hold(stream);
+        ledger.emit(event);
+        ledger.compare(stream);
+        self.requeue(ledger, stream);
+    }
+}
