@@ -4,13 +4,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Attempt, Delivery, DeliveryOutcome, SubscriptionEffect, SubscriptionEvent,
+    Attempt, Delivery, DeliveryOutcome, SubscriptionEffect, SubscriptionEvent, SubscriptionState,
+    Tracker, Wake,
 };
 use streamkeeper_supervisor::{ExitReason, TaskRef};
 
-use super::actor::State;
 use super::call_queue::CallPermit;
+use super::context::ActorContext;
 use super::message::Message;
 use super::wake_event::{WakeEvent, write};
 use super::webhooks::{TOKEN_LIFETIME, TokenPurpose, TokenScope, WebhookFailure, WebhookOutcome};
@@ -19,7 +21,7 @@ use crate::trace_parent::TraceContext;
 /// Number of consecutive failures at which a metric counts a webhook as failing.
 const FAILURES_TO_COUNT: u32 = 5;
 
-/// The planned and running side effects.
+/// The planned and running side effects. Dropping them cancels the webhook call.
 #[derive(Default)]
 pub(super) struct Effects {
     /// The generation of the latest wake that is being delivered or was delivered.
@@ -49,17 +51,6 @@ enum Next {
 }
 
 impl Effects {
-    /// Cancels all side effects.
-    pub(super) fn cancel(&mut self) {
-        (self.next, self.permit) = (None, None);
-        if let Some(calling) = self.calling.take() {
-            calling.task.kill();
-        }
-        if let Some(waiting) = self.waiting_for_permit.take() {
-            waiting.kill();
-        }
-    }
-
     /// Sets the trace of the request that changed the streams.
     pub(super) fn set_latest_trace(&mut self, trace: Option<Arc<TraceContext>>) {
         self.latest_trace = trace;
@@ -87,116 +78,104 @@ impl Effects {
     pub(super) fn notified(&mut self, generation: u64, written: bool) {
         self.planned.take_if(|planned| *planned == generation && !written);
     }
-}
 
-impl Drop for Effects {
-    fn drop(&mut self) {
-        self.cancel();
-    }
-}
-
-impl State {
     /// Plans the next effect. This is part of the decision, because a webhook call starts a lease.
-    pub(super) fn plan(&mut self) {
-        let now = self.system.runtime.clock.now();
-        let Some(tracker) = &mut self.tracker else { return };
-        match tracker.effect(now, self.effects.planned) {
-            SubscriptionEffect::None => self.effects.permit = None,
+    pub(super) fn plan(
+        &mut self,
+        context: &ActorContext,
+        tracker: &mut Tracker,
+        incarnation: StreamId,
+    ) {
+        let now = context.now();
+        match tracker.effect(now, self.planned) {
+            SubscriptionEffect::None => self.permit = None,
             SubscriptionEffect::CallWebhook => {
-                let permit = self.effects.permit.take();
+                let permit = self.permit.take();
                 let Delivery::Webhook { url } = &tracker.state().config.delivery else { return };
                 let failures = tracker.state().failures;
-                match permit.or_else(|| self.system.calls.try_acquire(url, failures)) {
+                match permit.or_else(|| context.system().calls.try_acquire(url, failures)) {
                     Some(permit) => {
                         let Some(attempt) = tracker.attempt(now) else { return };
-                        self.effects.planned = Some(attempt.generation);
-                        self.effects.next = Some(Next::Call(Arc::new(attempt), permit));
+                        self.planned = Some(attempt.generation);
+                        self.next = Some(Next::Call(Arc::new(attempt), permit));
                     }
-                    None => {
-                        let url = url.clone();
-                        self.wait_for_permit(url, failures);
-                    }
+                    None => self.wait_for_permit(context, url.clone(), failures),
                 }
             }
             SubscriptionEffect::WriteWakeEvent { wake_stream, stream, generation } => {
-                self.effects.planned = Some(generation);
+                self.planned = Some(generation);
                 let event = WakeEvent {
                     wake_stream,
-                    subscription: self.id.clone(),
-                    life: self.log.incarnation(),
+                    subscription: context.id().clone(),
+                    life: incarnation,
                     stream,
                     generation,
                     at: now,
                 };
-                self.effects.next = Some(Next::Write(event));
+                self.next = Some(Next::Write(event));
             }
         }
     }
 
-    /// Counts the webhook if the events of a decision contain its fifth failure in a row.
-    pub(super) fn count_failing_webhook(&self, events: &[SubscriptionEvent]) {
-        let Some(state) = self.tracker.as_ref().map(|tracker| tracker.state()) else { return };
-        let is_failure = |event| matches!(event, &SubscriptionEvent::Failed { .. });
-        if state.failures == FAILURES_TO_COUNT
-            && state.config.is_webhook()
-            && events.iter().any(is_failure)
-        {
-            metrics::counter!("streamkeeper_webhook_circuits_opened_total").increment(1);
-        }
-    }
-
-    fn wait_for_permit(&mut self, url: String, failures: u32) {
-        if self.effects.waiting_for_permit.is_some() {
+    fn wait_for_permit(&mut self, context: &ActorContext, url: String, failures: u32) {
+        if self.waiting_for_permit.is_some() {
             return;
         }
         metrics::counter!("streamkeeper_webhook_calls_queued_total").increment(1);
-        let calls = self.system.calls.clone();
-        let myself = self.myself.clone();
+        let waiter = context.clone();
         let wait = async move {
-            if let Some(permit) = calls.acquire(&url, failures).await {
-                // The actor may have ended.
-                let _ = myself.cast(Message::CallPermit(permit));
+            if let Some(permit) = waiter.system().calls.acquire(&url, failures).await {
+                waiter.send(Message::CallPermit(permit));
             }
         };
-        let waiting = self.system.runtime.tasks.spawn("webhook_permit", wait);
-        self.effects.waiting_for_permit = Some(waiting);
+        let waiting = context.system().runtime.tasks.spawn("webhook_permit", wait);
+        self.waiting_for_permit = Some(waiting);
     }
 
-    /// Runs the planned effect, now that the decision is durable.
-    pub(super) fn execute(&mut self) {
-        let state = self.tracker.as_ref().map(|tracker| tracker.state());
-        let wake = state.and_then(|state| state.wake());
+    /// Runs the planned effect, now that the decision is durable. `wake` is the current wake.
+    pub(super) fn execute(
+        &mut self,
+        context: &ActorContext,
+        wake: Option<&Wake>,
+        incarnation: StreamId,
+    ) {
         // A call whose wake has ended is obsolete.
         let is_obsolete =
             |calling: &mut Calling| wake.is_none_or(|wake| wake.id != calling.attempt.wake_id);
-        if let Some(calling) = self.effects.calling.take_if(is_obsolete) {
+        if let Some(calling) = self.calling.take_if(is_obsolete) {
             // Either the receiver has called back, or its lease has expired.
             calling.task.kill();
         }
-        match self.effects.next.take() {
+        match self.next.take() {
             None => {}
-            Some(Next::Call(attempt, permit)) => self.call(attempt, permit),
-            Some(Next::Write(event)) => self.write(event),
+            Some(Next::Call(attempt, permit)) => self.call(context, attempt, permit, incarnation),
+            Some(Next::Write(event)) => write_event(context, event),
         }
     }
 
-    fn call(&mut self, attempt: Arc<Attempt>, permit: CallPermit) {
-        let Some(webhooks) = self.system.webhooks.clone() else {
-            tracing::warn!(subscription = %self.id, "webhook not called: webhooks are not enabled");
+    fn call(
+        &mut self,
+        context: &ActorContext,
+        attempt: Arc<Attempt>,
+        permit: CallPermit,
+        incarnation: StreamId,
+    ) {
+        let Some(webhooks) = context.system().webhooks.clone() else {
+            let subscription = context.id();
+            tracing::warn!(%subscription, "webhook not called: webhooks are not enabled");
             return;
         };
         let scope = TokenScope {
-            subscription: self.id.clone(),
-            life: self.log.incarnation(),
+            subscription: context.id().clone(),
+            life: incarnation,
             generation: attempt.generation,
             purpose: TokenPurpose::Callback,
         };
-        let expires_at = self.system.runtime.clock.now().plus(TOKEN_LIFETIME);
-        let id = self.id.clone();
-        let myself = self.myself.clone();
+        let expires_at = context.now().plus(TOKEN_LIFETIME);
+        let id = context.id().clone();
         let calling = attempt.clone();
-        let trace = self.effects.trace_of(attempt.generation);
-        let system = self.system.clone();
+        let trace = self.trace_of(attempt.generation);
+        let system = context.system().clone();
         let call = async move {
             let token = webhooks.issue_token(&scope, expires_at);
             let body = Bytes::from(attempt.body(&id, &token));
@@ -222,34 +201,54 @@ impl State {
             outcome
         };
         let attempt = calling.clone();
-        let call = self.system.runtime.tasks.spawn_then("webhook_call", call, move |called| {
+        let call = context.spawn("webhook_call", call, move |called| {
             let outcome = match called {
                 Ok(outcome) => outcome,
                 Err(ExitReason::Panicked(_)) => DeliveryOutcome::Failed,
                 // The call was cancelled, so its outcome is not needed.
-                Err(_) => return,
+                Err(_) => return None,
             };
-            let _ = myself.cast(Message::Called { attempt, outcome });
+            Some(Message::Called { attempt, outcome })
         });
-        self.effects.calling = Some(Calling { attempt: calling, task: call });
+        self.calling = Some(Calling { attempt: calling, task: call });
     }
+}
 
-    fn write(&self, event: WakeEvent) {
-        let system = self.system.clone();
-        let myself = self.myself.clone();
-        let generation = event.generation;
-        let write = async move {
-            let written = write(&system, &event).await;
-            if let Err(why) = &written {
-                let subscription = &event.subscription;
-                let wake_stream = &event.wake_stream;
-                tracing::warn!(%subscription, %wake_stream, why, "wake event not written");
-            }
-            written.is_ok()
-        };
-        self.system.runtime.tasks.spawn_then("wake_event", write, move |written| {
-            let written = written.unwrap_or(false);
-            let _ = myself.cast(Message::Notified { generation, written });
-        });
+impl Drop for Effects {
+    fn drop(&mut self) {
+        if let Some(calling) = &self.calling {
+            calling.task.kill();
+        }
+        if let Some(waiting) = &self.waiting_for_permit {
+            waiting.kill();
+        }
+    }
+}
+
+fn write_event(context: &ActorContext, event: WakeEvent) {
+    let system = context.system().clone();
+    let generation = event.generation;
+    let write = async move {
+        let written = write(&system, &event).await;
+        if let Err(why) = &written {
+            let subscription = &event.subscription;
+            let wake_stream = &event.wake_stream;
+            tracing::warn!(%subscription, %wake_stream, why, "wake event not written");
+        }
+        written.is_ok()
+    };
+    context.spawn("wake_event", write, move |written| {
+        Some(Message::Notified { generation, written: written.unwrap_or(false) })
+    });
+}
+
+/// Counts the webhook if the events of a decision contain its fifth failure in a row.
+pub(super) fn count_failing_webhook(state: &SubscriptionState, events: &[SubscriptionEvent]) {
+    let is_failure = |event| matches!(event, &SubscriptionEvent::Failed { .. });
+    if state.failures == FAILURES_TO_COUNT
+        && state.config.is_webhook()
+        && events.iter().any(is_failure)
+    {
+        metrics::counter!("streamkeeper_webhook_circuits_opened_total").increment(1);
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ractor::{ActorId, ActorRef};
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::SubscriptionKey;
 use super::message::{Message, Refusal, Reply, Request};
@@ -16,9 +16,26 @@ use crate::runtime::{Permit, ReplyError};
 #[derive(Debug, Default)]
 pub(crate) struct ActorEnd {
     /// Cancelled when the actor has ended, for any reason.
-    pub(crate) ended: CancellationToken,
+    ended: CancellationToken,
     /// Whether the subscription is gone. Requests without an answer were then never processed.
-    pub(crate) retired: AtomicBool,
+    retired: AtomicBool,
+}
+
+/// The actor's side of an [`ActorEnd`]. Dropping it signals the end.
+pub(super) struct EndGuard {
+    end: Arc<ActorEnd>,
+    _ended: DropGuard,
+}
+
+impl EndGuard {
+    pub(super) fn new(end: Arc<ActorEnd>) -> Self {
+        Self { _ended: end.ended.clone().drop_guard(), end }
+    }
+
+    /// Tells callers that the subscription is gone.
+    pub(super) fn retire(&self) {
+        self.end.retired.store(true, Ordering::Release);
+    }
 }
 
 /// One incarnation of a subscription's actor.

@@ -1,23 +1,36 @@
 //! Request handling of a subscription: decides each request and prepares the answer.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use ractor::ActorProcessingErr;
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Backlog, Description, LinkPage, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, NewSubscription,
-    StartFrom, Tracker,
+    Backlog, Description, LinkPage, MAX_LINKED_STREAMS, NewSubscription, StartFrom, Tracker,
 };
+use streamkeeper_protocol::{StreamName, Timestamp};
 
-use super::actor::{Commit, State};
+use super::context::ActorContext;
 use super::message::{
     Claim, Conflict, Created, Denial, Refusal, Reply, Request, Token, TooManyStreams,
 };
 use super::tail_lookup::TailLookup;
-use super::work::SubscriptionScope;
+use super::tails::{TailFollower, apply_lookup};
+use super::work::WorkRequests;
 use crate::error::Unavailable;
+
+/// What the actor must do next for an operation.
+#[must_use]
+pub(super) enum NextStep {
+    /// Nothing: the request is answered.
+    None,
+    /// Wait for the tail lookup that has started.
+    AwaitTails(AwaitingTails),
+    /// Complete the decision, commit its events, and answer.
+    Decide(PendingReply),
+    /// Delete the subscription, and answer.
+    Delete(PendingReply),
+    /// Answer and end, because the subscription does not exist.
+    Retire(PendingReply),
+}
 
 /// A response that is sent once its commit is durable.
 pub(super) enum PendingReply {
@@ -46,7 +59,7 @@ pub(super) enum AwaitingTails {
 }
 
 impl PendingReply {
-    fn new<T: Send + 'static, R: Send + 'static>(
+    pub(super) fn new<T: Send + 'static, R: Send + 'static>(
         reply: Reply<T, R>,
         answer: Result<T, Refusal<R>>,
     ) -> Self {
@@ -54,6 +67,13 @@ impl PendingReply {
             let answer = committed.map_err(Refusal::Unavailable).and(answer);
             reply.send(answer);
         }))
+    }
+
+    pub(super) fn rejected<T: Send + 'static, R: Send + 'static>(
+        reply: Reply<T, R>,
+        why: R,
+    ) -> Self {
+        Self::new(reply, Err(Refusal::Rejected(why)))
     }
 
     pub(super) fn send(self) {
@@ -83,195 +103,125 @@ impl AwaitingTails {
     }
 }
 
-impl State {
-    pub(super) fn request(&mut self, mut request: Request) -> Result<(), ActorProcessingErr> {
-        request.taken();
-        match self.tracker {
-            Some(_) => self.request_of_existing(request),
-            None => match request.not_found() {
-                Some(Request::Create { creation, callback_url, reply }) => {
-                    self.create(creation, callback_url, reply);
-                    Ok(())
-                }
-                _ => Ok(()),
-            },
+/// Applies a request to a subscription that exists.
+pub(super) fn apply(
+    context: &ActorContext,
+    tracker: &mut Tracker,
+    tails: &mut TailFollower,
+    work: &mut WorkRequests,
+    request: Request,
+    incarnation: StreamId,
+) -> NextStep {
+    let now = context.now();
+    // Expire old leases first, so that no answer is based on one.
+    tracker.settle(now, context.random_bits());
+    let random = context.random_bits();
+    let answer = match request {
+        Request::Create { creation, callback_url, reply } => {
+            let same = tracker.confirm(&creation, callback_url);
+            let description = tracker.describe(context.id(), &LinkPage::default());
+            let created = Created { fresh: false, description };
+            let conflict = Err(Refusal::Rejected(Conflict::Exists));
+            PendingReply::new(reply, if same { Ok(created) } else { conflict })
         }
-    }
-
-    fn request_of_existing(&mut self, request: Request) -> Result<(), ActorProcessingErr> {
-        let now = self.system.runtime.clock.now();
-        let random = self.random_bits();
-        let incarnation = self.log.incarnation();
-        let Some(tracker) = &mut self.tracker else { return Ok(()) };
-        // Expire old leases first, so that no answer is based on one.
-        tracker.settle(now, random);
-        let random = self.random_bits();
-        let Some(tracker) = &mut self.tracker else { return Ok(()) };
-        let answer = match request {
-            Request::Create { creation, callback_url, reply } => {
-                let same = tracker.confirm(&creation, callback_url);
-                let description = tracker.describe(&self.id, &LinkPage::default());
-                let created = Created { fresh: false, description };
-                let conflict = Err(Refusal::Rejected(Conflict::Exists));
-                PendingReply::new(reply, if same { Ok(created) } else { conflict })
-            }
-            Request::Describe { page, reply } => PendingReply::Description(page, reply),
-            Request::Backlog { query, reply } => {
-                PendingReply::new(reply, Ok(tracker.backlog_page(&query, now)))
-            }
-            Request::Seek { request, reply } => {
-                PendingReply::new(reply, tracker.seek(&request, now).map_err(Refusal::Rejected))
-            }
-            // A stream may confirm an append before the subscription hears of it.
-            Request::DeleteIfIdle { reply } if tracker.backlog(now).is_empty() => {
-                self.refresh_tails(AwaitingTails::DeleteIfIdle { reply });
-                return Ok(());
-            }
-            Request::DeleteIfIdle { reply } => return self.delete_if_idle(reply),
-            Request::Delete { reply } => return self.delete(reply),
-            Request::AddStreams { streams, reply } => {
-                self.add_streams(streams, reply);
-                return Ok(());
-            }
-            Request::RemoveStream { stream, reply } => {
-                self.work.change_scope(tracker);
-                tracker.remove_stream(&stream);
-                PendingReply::new(reply, Ok(()))
-            }
-            Request::Claim { worker, reply } => {
-                let lease_ttl = tracker.state().config.lease_ttl;
-                let grant = tracker.claim(&worker, now, random);
-                let claim = grant.map(|grant| Claim { grant, incarnation, lease_ttl });
-                PendingReply::new(reply, claim.map_err(Refusal::Rejected))
-            }
-            Request::Ack { token, request, reply } => {
-                let may = admit(tracker, token, incarnation);
-                let acked = may.and_then(|()| {
-                    let acked = tracker.ack(token.generation, &request, now, random);
-                    acked.map_err(Denial::Rejected)
-                });
-                PendingReply::new(reply, acked.map_err(Refusal::Rejected))
-            }
-            Request::Release { token, request, reply } => {
-                let may = admit(tracker, token, incarnation);
-                let released = may.and_then(|()| {
-                    let released = tracker.release(token.generation, &request, now, random);
-                    released.map_err(Denial::Rejected)
-                });
-                PendingReply::new(reply, released.map_err(Refusal::Rejected))
-            }
-            Request::Scope { reply } => {
-                self.send_scope(reply);
-                PendingReply::None
-            }
-            // These requests bypass the queue.
-            Request::Work { reply, .. } => PendingReply::new(reply, Ok(None)),
-        };
-        self.decide(answer)
-    }
-
-    pub(super) fn send_scope(&mut self, reply: Reply<Arc<SubscriptionScope>>) {
-        let state = self.tracker.as_ref().map(Tracker::state);
-        let scope = state.map(|state| self.work.scope(state, self.interest.named()));
-        reply.send(scope.ok_or(Refusal::NotFound));
-    }
-
-    fn create(
-        &mut self,
-        creation: NewSubscription,
-        callback_url: Option<String>,
-        reply: Reply<Created, Conflict>,
-    ) {
-        let patterns = &self.system.patterns;
-        let config = creation.config.clone();
-        self.interest.pattern(patterns, config.pattern.as_ref());
-        self.interest.streams(patterns, &config.streams);
-        let named = config.streams.clone();
-        let then = AwaitingTails::Create { creation, callback_url, reply };
-        self.look_up_tails(Some(config), named, then);
-    }
-
-    fn add_streams(&mut self, streams: BTreeSet<StreamName>, reply: Reply<(), TooManyStreams>) {
-        if self.interest.count_with(&streams) > MAX_NAMED_STREAMS {
-            reply.send(Err(Refusal::Rejected(TooManyStreams)));
-            return;
+        Request::Describe { page, reply } => PendingReply::Description(page, reply),
+        Request::Backlog { query, reply } => {
+            PendingReply::new(reply, Ok(tracker.backlog_page(&query, now)))
         }
-        self.interest.streams(&self.system.patterns, &streams);
-        let then = AwaitingTails::Add { streams: streams.clone(), reply };
-        self.look_up_tails(None, streams, then);
-    }
-
-    fn delete_if_idle(&mut self, reply: Reply<(), Backlog>) -> Result<(), ActorProcessingErr> {
-        let now = self.system.runtime.clock.now();
-        let backlog = self.tracker.as_ref().map_or_default(|tracker| tracker.backlog(now));
-        if backlog.is_empty() {
-            return self.delete(reply);
+        Request::Seek { request, reply } => {
+            PendingReply::new(reply, tracker.seek(&request, now).map_err(Refusal::Rejected))
         }
-        self.decide(PendingReply::new(reply, Err(Refusal::Rejected(backlog))))
-    }
-
-    pub(super) fn delete<R: Send + 'static>(
-        &mut self,
-        reply: Reply<(), R>,
-    ) -> Result<(), ActorProcessingErr> {
-        let entry = self.log.delete();
-        self.commit(entry, Commit::Deletion(PendingReply::new(reply, Ok(()))))
-    }
-
-    /// Continues the operation that has waited for a tail lookup.
-    pub(super) fn continue_after_lookup(
-        &mut self,
-        then: AwaitingTails,
-        tails: TailLookup,
-    ) -> Result<(), ActorProcessingErr> {
-        // Updates from streams are newer than the lookup.
-        let ended = self.apply_tail_updates();
-        if self.tracker.is_some() {
-            self.accept_work();
+        // A stream may confirm an append before the subscription hears of it.
+        Request::DeleteIfIdle { reply } if tracker.backlog(now).is_empty() => {
+            tails.refresh(context, tracker);
+            return NextStep::AwaitTails(AwaitingTails::DeleteIfIdle { reply });
         }
-        let answer = match then {
-            AwaitingTails::Load => {
-                self.apply_lookup(tails, &ended);
-                PendingReply::None
+        Request::DeleteIfIdle { reply } => return delete_if_idle(tracker, reply, now),
+        Request::Delete { reply } => return NextStep::Delete(PendingReply::new(reply, Ok(()))),
+        Request::AddStreams { streams, reply } => {
+            if let Err(too_many) = tails.follow_added(context, &streams) {
+                reply.send(Err(Refusal::Rejected(too_many)));
+                return NextStep::None;
             }
-            AwaitingTails::DeleteIfIdle { reply } => {
-                self.apply_lookup(tails, &ended);
-                return self.delete_if_idle(reply);
-            }
-            AwaitingTails::Create { creation, reply, .. }
-                if let Some(conflict) = conflict(creation.from, &tails) =>
-            {
-                // The subscription is not created, so the actor is not needed.
-                self.retire();
-                reply.send(Err(Refusal::Rejected(conflict)));
-                return Ok(());
-            }
-            AwaitingTails::Create { creation, callback_url, reply } => {
-                let now = self.system.runtime.clock.now();
-                let (skipped, delivered) = match creation.from {
-                    StartFrom::Now => (tails, Vec::new()),
-                    StartFrom::Beginning | StartFrom::Empty => (Vec::new(), tails),
-                };
-                let seen = skipped.into_iter().filter_map(|(stream, tail)| Some((stream, tail?)));
-                self.tracker = Some(Tracker::create(creation.config, callback_url, seen, now));
-                self.apply_lookup(delivered, &ended);
-                let Some(tracker) = &self.tracker else { return Ok(()) };
-                let description = tracker.describe(&self.id, &LinkPage::default());
-                self.apply_tail_updates();
-                tracing::info!(subscription = %self.id, "subscription created");
-                PendingReply::new(reply, Ok(Created { fresh: true, description }))
-            }
-            AwaitingTails::Add { streams, reply } => {
-                let Some(tracker) = &mut self.tracker else { return Ok(()) };
-                self.work.change_scope(tracker);
-                let tails: BTreeMap<_, _> = tails.into_iter().collect();
-                for stream in streams {
-                    tracker.add_stream(&stream, tails.get(&stream).cloned().flatten());
-                }
-                PendingReply::new(reply, Ok(()))
-            }
-        };
-        self.decide(answer)
+            return NextStep::AwaitTails(AwaitingTails::Add { streams, reply });
+        }
+        Request::RemoveStream { stream, reply } => {
+            work.change_scope(tracker);
+            tracker.remove_stream(&stream);
+            PendingReply::new(reply, Ok(()))
+        }
+        Request::Claim { worker, reply } => {
+            let lease_ttl = tracker.state().config.lease_ttl;
+            let grant = tracker.claim(&worker, now, random);
+            let claim = grant.map(|grant| Claim { grant, incarnation, lease_ttl });
+            PendingReply::new(reply, claim.map_err(Refusal::Rejected))
+        }
+        Request::Ack { token, request, reply } => {
+            let may = admit(tracker, token, incarnation);
+            let acked = may.and_then(|()| {
+                let acked = tracker.ack(token.generation, &request, now, random);
+                acked.map_err(Denial::Rejected)
+            });
+            PendingReply::new(reply, acked.map_err(Refusal::Rejected))
+        }
+        Request::Release { token, request, reply } => {
+            let may = admit(tracker, token, incarnation);
+            let released = may.and_then(|()| {
+                let released = tracker.release(token.generation, &request, now, random);
+                released.map_err(Denial::Rejected)
+            });
+            PendingReply::new(reply, released.map_err(Refusal::Rejected))
+        }
+        Request::Scope { reply } => {
+            reply.send(Ok(work.scope(tracker.state(), tails.named())));
+            PendingReply::None
+        }
+        // The inbox passes these requests to `WorkRequests` instead.
+        Request::Work { reply, .. } => PendingReply::new(reply, Ok(None)),
+    };
+    NextStep::Decide(answer)
+}
+
+/// Creates a subscription from the lookup of its streams.
+pub(super) fn create(
+    context: &ActorContext,
+    creation: NewSubscription,
+    callback_url: Option<String>,
+    tails: TailLookup,
+) -> Result<Tracker, Conflict> {
+    if let Some(conflict) = conflict(creation.from, &tails) {
+        return Err(conflict);
+    }
+    let (skipped, delivered) = match creation.from {
+        StartFrom::Now => (tails, Vec::new()),
+        StartFrom::Beginning | StartFrom::Empty => (Vec::new(), tails),
+    };
+    let seen = skipped.into_iter().filter_map(|(stream, tail)| Some((stream, tail?)));
+    let mut tracker = Tracker::create(creation.config, callback_url, seen, context.now());
+    // The updates since the lookup are still queued, including those of ended streams.
+    apply_lookup(&mut tracker, delivered, &HashSet::new());
+    tracing::info!(subscription = %context.id(), "subscription created");
+    Ok(tracker)
+}
+
+/// Links streams by name, at the tails that their lookup has found.
+pub(super) fn add_streams(tracker: &mut Tracker, streams: BTreeSet<StreamName>, tails: TailLookup) {
+    let tails: BTreeMap<_, _> = tails.into_iter().collect();
+    for stream in streams {
+        tracker.add_stream(&stream, tails.get(&stream).cloned().flatten());
+    }
+}
+
+pub(super) fn delete_if_idle(
+    tracker: &Tracker,
+    reply: Reply<(), Backlog>,
+    now: Timestamp,
+) -> NextStep {
+    let backlog = tracker.backlog(now);
+    if backlog.is_empty() {
+        NextStep::Delete(PendingReply::new(reply, Ok(())))
+    } else {
+        NextStep::Decide(PendingReply::rejected(reply, backlog))
     }
 }
 

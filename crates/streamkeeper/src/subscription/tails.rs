@@ -2,151 +2,87 @@
 //! changes that may have been missed.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ractor::ActorProcessingErr;
-use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    LinkType, MAX_LINKED_STREAMS, Seen, SubscriptionConfig, SubscriptionEvent, Tracker,
+    LinkType, MAX_LINKED_STREAMS, MAX_NAMED_STREAMS, Seen, SubscriptionConfig, SubscriptionEvent,
+    SubscriptionId, SubscriptionState, Tracker,
 };
+use streamkeeper_protocol::{StreamName, Timestamp};
 use streamkeeper_storage::StorageError;
 
-use super::actor::{Busy, State};
-use super::message::Message;
-use super::operations::AwaitingTails;
+use super::context::ActorContext;
+use super::interest::Interest;
+use super::message::{Message, TooManyStreams};
+use super::pattern_index::Interested;
 use super::tail_lookup::{TailLookup, look_up_tails};
-
-/// Time for which an actor that was started to create a subscription waits for the creation
-/// request.
-const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
+use super::tail_updates::TailUpdates;
+use crate::trace_parent::TraceContext;
 
 /// Minimum time between two warnings that a subscription is full.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-impl State {
-    /// Subscribes to the streams first and looks up their tails afterwards, so that no append in
-    /// between is missed.
-    pub(super) fn begin(&mut self, may_be_absent: bool) {
-        match &self.tracker {
-            Some(tracker) => {
-                let state = tracker.state();
-                let patterns = &self.system.patterns;
-                self.interest.pattern(patterns, state.config.pattern.as_ref());
-                let named = state.links.iter().filter(|(_, link)| link.explicit);
-                self.interest.streams(patterns, named.map(|(stream, _)| stream));
-                let linked = state.links.keys().cloned().collect();
-                let config = state.config.clone();
-                self.look_up_tails(Some(config), linked, AwaitingTails::Load);
-            }
-            None if may_be_absent => {
-                drop(self.myself.send_after(CREATION_TIMEOUT, || Message::CreationTimeout));
-            }
-            // Send a message, because an actor cannot end before it has started.
-            None => drop(self.myself.cast(Message::CreationTimeout)),
-        }
+/// Keeps a tracker informed of the tails of its streams.
+///
+/// It subscribes to a stream first and looks up its tail afterwards, so that no append in between
+/// is missed. The result of each lookup arrives as [`Message::TailsFound`].
+pub(super) struct TailFollower {
+    interest: Interest,
+    /// The actor's follower number for streams of other systems.
+    number: u64,
+    /// Whether to look up the tails of all streams again as soon as the actor is idle.
+    is_outdated: bool,
+    /// The time of the last warning that the subscription is full.
+    warned_at: Option<Timestamp>,
+}
+
+impl TailFollower {
+    pub(super) fn new(context: &ActorContext) -> Self {
+        let system = context.system();
+        let number = system.followers.fetch_add(1, Ordering::Relaxed);
+        let who = Interested::Subscription(context.id().clone());
+        let interest = Interest::new(who, TailUpdates::new(context.myself().clone()));
+        let interest = interest.remote(system.remote_streams.clone(), number);
+        Self { interest, number, is_outdated: false, warned_at: None }
     }
 
-    /// Looks up the tails of all streams again, because updates from other systems may be lost, or
-    /// streams wait to be linked. Returns `false` if the subscription does not exist.
-    pub(super) fn refresh_tails(&mut self, then: AwaitingTails) -> bool {
-        let Some(tracker) = &mut self.tracker else { return false };
-        let state = tracker.state();
-        let linked = state.links.keys().cloned().collect();
-        let config = state.config.clone();
-        // Updates that arrive from now on are newer than the lookup.
-        tracker.forget_tails();
-        self.look_up_tails(Some(config), linked, then);
-        true
+    /// Follows and looks up the streams of a subscription that was loaded.
+    pub(super) fn follow_stored(&mut self, context: &ActorContext, state: &SubscriptionState) {
+        let patterns = &context.system().patterns;
+        self.interest.pattern(patterns, state.config.pattern.as_ref());
+        let named = state.links.iter().filter(|(_, link)| link.explicit);
+        self.interest.streams(patterns, named.map(|(stream, _)| stream));
+        self.look_up_all(context, state);
     }
 
-    /// Looks up the waiting streams for which there is room. Returns whether there are any.
-    pub(super) fn look_up_waiting(&mut self) -> bool {
-        // Other systems would go on reporting each stream that is looked up by name.
-        let tracker = self.tracker.as_mut().filter(|_| self.system.remote_streams.is_none());
-        let waiting = tracker.map_or_default(Tracker::take_waiting);
-        if waiting.is_empty() {
-            return false;
-        }
-        self.look_up_tails(None, waiting, AwaitingTails::Load);
-        true
+    /// Follows and looks up the streams of a subscription that is about to be created.
+    pub(super) fn follow_new(&mut self, context: &ActorContext, config: &SubscriptionConfig) {
+        let patterns = &context.system().patterns;
+        self.interest.pattern(patterns, config.pattern.as_ref());
+        self.interest.streams(patterns, &config.streams);
+        self.look_up(context, Some(config.clone()), config.streams.clone());
     }
 
-    /// Applies the queued updates, and returns the incarnations whose end they report.
-    pub(super) fn apply_tail_updates(&mut self) -> HashSet<StreamId> {
-        let mut ended = HashSet::new();
-        let Some(tracker) = &mut self.tracker else { return ended };
-        let (updates, trace) = self.interest.updates.take();
-        if !updates.is_empty() {
-            self.effects.set_latest_trace(trace);
+    /// Follows and looks up streams that are about to be linked by name.
+    pub(super) fn follow_added(
+        &mut self,
+        context: &ActorContext,
+        streams: &BTreeSet<StreamName>,
+    ) -> Result<(), TooManyStreams> {
+        if self.interest.count_with(streams) > MAX_NAMED_STREAMS {
+            return Err(TooManyStreams);
         }
-        for (stream, seen) in updates {
-            if let Seen::Gone(incarnation) = seen {
-                ended.insert(incarnation);
-            }
-            if tracker.is_doubtful(&stream, &seen) {
-                self.tails_outdated = true;
-            } else {
-                tracker.see(&stream, seen);
-            }
-        }
-        ended
-    }
-
-    /// Applies a lookup of all streams, except where updates are newer. The `ended` incarnations
-    /// were deleted during the lookup.
-    pub(super) fn apply_lookup(&mut self, mut tails: TailLookup, ended: &HashSet<StreamId>) {
-        let Some(tracker) = &mut self.tracker else { return };
-        // Linked streams come first, because their pending work decides how many others fit.
-        tails.sort_by_cached_key(|(stream, tail)| {
-            let is_linked = tracker.state().links.contains_key(stream);
-            (!is_linked, tail.as_ref().map(|tail| tail.appended_at))
-        });
-        for (stream, tail) in tails {
-            if !tracker.has_seen(&stream) {
-                let tail = tail.filter(|tail| !ended.contains(&tail.life));
-                tracker.see(&stream, tail.map_or(Seen::Absent, Seen::At));
-            }
-        }
-    }
-
-    /// Counts the streams that were not linked because the subscription is full.
-    pub(super) fn report_unlinked(&mut self) {
-        let unlinked = self.tracker.as_mut().map_or(0, Tracker::take_unlinked);
-        if unlinked == 0 {
-            return;
-        }
-        metrics::counter!("streamkeeper_subscription_streams_unlinked_total").increment(unlinked);
-        let now = self.system.runtime.clock.now();
-        if self.warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
-            self.warned_at = Some(now);
-            tracing::warn!(
-                subscription = %self.id,
-                limit = MAX_LINKED_STREAMS,
-                "subscription is full: new streams wait until its workers acknowledge others"
-            );
-        }
-    }
-
-    /// Logs the streams that have ended with pending data.
-    pub(super) fn report_removals(&self, events: &[SubscriptionEvent]) {
-        let mut ended = events.iter().filter_map(|event| match event {
-            SubscriptionEvent::Ended { stream, removed } => removed.as_ref()?.end.map(|_| stream),
-            _ => None,
-        });
-        if let Some(stream) = ended.next() {
-            tracing::info!(
-                subscription = %self.id,
-                %stream,
-                others = ended.count(),
-                "stream expired or was deleted before its data was acknowledged"
-            );
-        }
+        self.interest.streams(&context.system().patterns, streams);
+        self.look_up(context, None, streams.clone());
+        Ok(())
     }
 
     /// Subscribes to explicitly linked streams, and unsubscribes from unlinked ones.
-    pub(super) fn follow(&mut self, events: &[SubscriptionEvent]) {
-        let patterns = &self.system.patterns;
+    pub(super) fn follow_links(&mut self, context: &ActorContext, events: &[SubscriptionEvent]) {
+        let patterns = &context.system().patterns;
         for event in events {
             match event {
                 SubscriptionEvent::Linked { stream, link_type: LinkType::Explicit, .. } => {
@@ -160,39 +96,167 @@ impl State {
         }
     }
 
-    pub(super) fn look_up_tails(
+    /// Stops all updates from streams of this system.
+    pub(super) fn unfollow_all(&mut self, context: &ActorContext) {
+        self.interest.forget_all(&context.system().patterns);
+    }
+
+    /// The streams that are followed by name.
+    pub(super) fn named(&self) -> impl Iterator<Item = &StreamName> {
+        self.interest.named()
+    }
+
+    /// Asks for [`Message::TailsMoved`] at the next update, or now if updates are queued.
+    pub(super) fn listen(&self, context: &ActorContext) {
+        if !self.interest.updates.listen() {
+            self.stop_listening();
+            context.send(Message::TailsMoved);
+        }
+    }
+
+    pub(super) fn stop_listening(&self) {
+        self.interest.updates.stop_listening();
+    }
+
+    /// Applies the queued updates, if there are any. Returns the incarnations whose end they
+    /// report, and the trace of the latest update.
+    pub(super) fn apply_updates(
         &mut self,
+        tracker: &mut Tracker,
+    ) -> Option<(HashSet<StreamId>, Option<Arc<TraceContext>>)> {
+        let (updates, trace) = self.interest.updates.take();
+        if updates.is_empty() {
+            return None;
+        }
+        let mut ended = HashSet::new();
+        for (stream, seen) in updates {
+            if let Seen::Gone(incarnation) = seen {
+                ended.insert(incarnation);
+            }
+            if tracker.is_doubtful(&stream, &seen) {
+                self.outdate();
+            } else {
+                tracker.see(&stream, seen);
+            }
+        }
+        Some((ended, trace))
+    }
+
+    /// Makes a lookup of all tails due, because updates may be lost or out of order.
+    pub(super) fn outdate(&mut self) {
+        self.is_outdated = true;
+    }
+
+    /// Starts a lookup if tails are outdated, or streams wait for room. Returns whether it did.
+    pub(super) fn look_up_due(
+        &mut self,
+        context: &ActorContext,
+        tracker: Option<&mut Tracker>,
+    ) -> bool {
+        let is_outdated = std::mem::take(&mut self.is_outdated);
+        let Some(tracker) = tracker else { return false };
+        if !is_outdated && self.look_up_waiting(context, tracker) {
+            return true;
+        }
+        let is_due = is_outdated || tracker.can_catch_up();
+        if is_due {
+            self.refresh(context, tracker);
+        }
+        is_due
+    }
+
+    /// Looks up the tails of all streams again.
+    pub(super) fn refresh(&self, context: &ActorContext, tracker: &mut Tracker) {
+        // Updates that arrive from now on are newer than the lookup.
+        tracker.forget_tails();
+        self.look_up_all(context, tracker.state());
+    }
+
+    /// Looks up the waiting streams for which there is room. Returns whether there are any.
+    fn look_up_waiting(&self, context: &ActorContext, tracker: &mut Tracker) -> bool {
+        // Other systems would go on reporting each stream that is looked up by name.
+        if !context.system().is_alone() {
+            return false;
+        }
+        let waiting = tracker.take_waiting();
+        if waiting.is_empty() {
+            return false;
+        }
+        self.look_up(context, None, waiting);
+        true
+    }
+
+    fn look_up_all(&self, context: &ActorContext, state: &SubscriptionState) {
+        self.look_up(context, Some(state.config.clone()), state.links.keys().cloned().collect());
+    }
+
+    fn look_up(
+        &self,
+        context: &ActorContext,
         config: Option<SubscriptionConfig>,
         named: BTreeSet<StreamName>,
-        then: AwaitingTails,
     ) {
-        self.busy = Busy::AwaitingTails(then);
-        let system = self.system.clone();
-        let myself = self.myself.clone();
-        let follower = self.follower;
+        let system = context.system().clone();
+        let follower = self.number;
         let look_up = async move { look_up_tails(&system, follower, config.as_ref(), named).await };
-        self.system.runtime.tasks.spawn_then("tail_lookup", look_up, move |found| {
+        context.spawn("tail_lookup", look_up, |found| {
             let tails = found.unwrap_or_else(|reason| {
                 Err(StorageError::Unavailable(format!("looking up streams: {reason}")))
             });
-            // The actor may have ended.
-            let _ = myself.cast(Message::TailsFound(tails));
+            Some(Message::TailsFound(tails))
         });
     }
 
-    pub(super) fn tails_found(
-        &mut self,
-        tails: Result<TailLookup, StorageError>,
-    ) -> Result<(), ActorProcessingErr> {
-        let Busy::AwaitingTails(then) = std::mem::replace(&mut self.busy, Busy::No) else {
-            return Ok(());
-        };
-        match tails {
-            Ok(tails) => self.continue_after_lookup(then, tails),
-            Err(error) => {
-                then.fail(&error.clone().into());
-                self.failed(error)
-            }
+    /// Counts the streams that were not linked because the subscription is full.
+    pub(super) fn report_unlinked(&mut self, context: &ActorContext, unlinked: u64) {
+        if unlinked == 0 {
+            return;
         }
+        metrics::counter!("streamkeeper_subscription_streams_unlinked_total").increment(unlinked);
+        let now = context.now();
+        if self.warned_at.is_none_or(|at| now.since(at) >= WARNING_INTERVAL) {
+            self.warned_at = Some(now);
+            tracing::warn!(
+                subscription = %context.id(),
+                limit = MAX_LINKED_STREAMS,
+                "subscription is full: new streams wait until its workers acknowledge others"
+            );
+        }
+    }
+}
+
+/// Applies a lookup of all streams, except where updates are newer. The `ended` incarnations were
+/// deleted during the lookup.
+pub(super) fn apply_lookup(
+    tracker: &mut Tracker,
+    mut tails: TailLookup,
+    ended: &HashSet<StreamId>,
+) {
+    // Linked streams come first, because their pending work decides how many others fit.
+    tails.sort_by_cached_key(|(stream, tail)| {
+        let is_linked = tracker.state().links.contains_key(stream);
+        (!is_linked, tail.as_ref().map(|tail| tail.appended_at))
+    });
+    for (stream, tail) in tails {
+        if !tracker.has_seen(&stream) {
+            let tail = tail.filter(|tail| !ended.contains(&tail.life));
+            tracker.see(&stream, tail.map_or(Seen::Absent, Seen::At));
+        }
+    }
+}
+
+/// Logs the streams that have ended with pending data.
+pub(super) fn report_removals(id: &SubscriptionId, events: &[SubscriptionEvent]) {
+    let mut ended = events.iter().filter_map(|event| match event {
+        SubscriptionEvent::Ended { stream, removed } => removed.as_ref()?.end.map(|_| stream),
+        _ => None,
+    });
+    if let Some(stream) = ended.next() {
+        tracing::info!(
+            subscription = %id,
+            %stream,
+            others = ended.count(),
+            "stream expired or was deleted before its data was acknowledged"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! The requests `work` of a subscription's actor.
 //!
-//! They bypass the actor's queue. Each decision takes all that have arrived, so they share its
-//! commit. A request then remains open until the tracker has its response.
+//! Each decision takes all that wait in the [inbox](super::inbox). A request then remains open
+//! until the tracker has its response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use streamkeeper_protocol::subscription::{
 };
 use streamkeeper_storage::Revision;
 
+use super::inbox::ArrivedWork;
 use super::message::{Refusal, Reply};
 use crate::error::Unavailable;
-use crate::runtime::Permit;
 
 /// The reply to a request `work`. `None` ends it without a response.
 pub(crate) type WorkReply = Reply<Option<WorkResponse>, WorkRejection>;
@@ -39,11 +39,9 @@ pub struct SubscriptionScope {
     pub added: Vec<StreamName>,
 }
 
-/// The requests `work` that have no response yet.
+/// The requests `work` that a decision has taken, and that have no response yet.
 #[derive(Default)]
 pub(super) struct WorkRequests {
-    /// Their permits limit their number.
-    arrived: Vec<(WorkCall, WorkReply, Permit)>,
     /// At most one for each worker of the tracker.
     open: BTreeMap<String, WorkReply>,
     /// The responses that wait for the commit in flight.
@@ -55,14 +53,6 @@ pub(super) struct WorkRequests {
 }
 
 impl WorkRequests {
-    pub(super) fn arrive(&mut self, call: WorkCall, reply: WorkReply, permit: Permit) {
-        self.arrived.push((call, reply, permit));
-    }
-
-    pub(super) fn has_arrivals(&self) -> bool {
-        !self.arrived.is_empty()
-    }
-
     pub(super) fn has_open(&self) -> bool {
         !self.open.is_empty()
     }
@@ -89,11 +79,17 @@ impl WorkRequests {
     }
 
     /// Passes the new requests to the tracker, and closes those whose callers have left.
-    pub(super) fn accept(&mut self, tracker: &mut Tracker, revision: Revision, now: Timestamp) {
+    pub(super) fn accept(
+        &mut self,
+        tracker: &mut Tracker,
+        arrived: Vec<ArrivedWork>,
+        revision: Revision,
+        now: Timestamp,
+    ) {
         if std::mem::replace(&mut self.revision, revision) != revision {
             tracker.forget_errors();
         }
-        for (WorkCall { request, scope }, mut reply, _permit) in std::mem::take(&mut self.arrived) {
+        for (WorkCall { request, scope }, mut reply, _permit) in arrived {
             reply.taken();
             let is_current = |scope| self.scope.as_ref().is_some_and(|it| Arc::ptr_eq(it, &scope));
             if !scope.is_none_or(is_current) {
@@ -132,17 +128,15 @@ impl WorkRequests {
         }
     }
 
-    /// Ends the undecided requests, because the tracker ends.
-    pub(super) fn reject(&mut self, why: &Unavailable) {
-        for (_, reply, _) in self.arrived.drain(..) {
-            reply.send(Err(Refusal::Unavailable(why.clone())));
-        }
+    /// Makes the workers ask again, because the tracker ends.
+    pub(super) fn dismiss(&mut self) {
         self.scope = None;
         self.dismiss_open();
     }
 
-    pub(super) fn not_found(&mut self) {
-        let arrived = self.arrived.drain(..).map(|(_, reply, _)| reply);
+    /// Answers the new and the open requests that the subscription does not exist.
+    pub(super) fn not_found(&mut self, arrived: Vec<ArrivedWork>) {
+        let arrived = arrived.into_iter().map(|(_, reply, _)| reply);
         for reply in arrived.chain(std::mem::take(&mut self.open).into_values()) {
             reply.send(Err(Refusal::NotFound));
         }
