@@ -167,6 +167,12 @@ pub enum JoinError {
          {BRIDGE_RELEASE} first, or `streamkeeper cluster forget` it if it is dead"
     )]
     OutdatedNode(String),
+    /// The stored format is one that this release only reads, and raising it failed for this reason.
+    #[error(
+        "cannot raise the stored format of the cluster: {0}. No stream was changed, and the next \
+         start tries again"
+    )]
+    Format(String),
     /// JetStream does not meet a requirement of the cluster.
     #[error(transparent)]
     Bucket(#[from] BucketError),
@@ -225,7 +231,7 @@ pub struct NodeStatus {
 
 impl Cluster {
     /// Joins the cluster with a system that was started [in it](InCluster::in_cluster), upon the
-    /// same storage.
+    /// same storage. If the stored format is older than 4, this raises it to 4.
     ///
     /// # Errors
     ///
@@ -251,6 +257,8 @@ impl Cluster {
             return Err(JoinError::NameTaken { name, url });
         }
         let relay = Relay::new(ClusterKey::new(&bucket.secret().await?), ca, limits).await?;
+        // After all checks, so that a refused node leaves the format as it is.
+        bucket.make_writable(&storage.shards.jetstream).await?;
         let node = Node::new(&name, url, lease, storage.shards, keeper, bucket, relay);
         storage.node.set(&node);
         node.storage.jetstream.notify_erasures(Box::new(move |number| {

@@ -378,7 +378,6 @@ impl From<AppendError> for Problem {
             AppendError::Rejected(rejection) => rejection.into(),
             AppendError::InvalidJson(error) => error.into(),
             AppendError::EmptyArray => Self::invalid("empty_array", error),
-            AppendError::NotesUnsupported => Self::invalid("notes_unsupported", error),
             AppendError::OverLimit { .. } => Self::stream_limit_reached(error),
             AppendError::Unavailable(error) => error.into(),
             _ => Self::unmapped(error),

@@ -179,9 +179,8 @@ async fn agree_on_format(
             if patiently(TIMEOUT, || stored.upgrade_after(0), is_temporary).await.unwrap_or(false) {
                 return Ok(LATEST);
             }
-            // Another node may be first. The key may also stay absent, which means the same as 1:
-            // JetStream may be full.
-            drop(bucket.create(FORMAT_KEY, "1".into()).await);
+            // Another node was first, or the cluster has the first format, in which the key may
+            // be absent.
             Ok(stored.version().await.unwrap_or(1))
         }
     }

@@ -12,10 +12,8 @@ use streamkeeper_storage::Feature;
 
 /// The key in the bucket that has the version of the format. `FORMAT.md` lists the versions.
 pub const FORMAT_KEY: &str = "format";
-/// The version from which on writers use a journal.
-pub(crate) const WITH_JOURNAL: u32 = 3;
-/// The version from which on producers may have notes.
-const WITH_NOTES: u32 = 4;
+/// The oldest version that this release writes. Earlier ones are only read.
+pub(crate) const OLDEST_WRITTEN: u32 = 4;
 /// The version from which on subscriptions may have holds.
 const WITH_HOLDS: u32 = 5;
 /// The latest version that this release reads. New clusters have it.
@@ -50,7 +48,6 @@ pub(crate) const MAX_SHARDS: u32 = 1024;
 /// The first version that has a feature.
 pub(crate) fn version_with(feature: Feature) -> u32 {
     match feature {
-        Feature::ProducerNotes => WITH_NOTES,
         Feature::Holds => WITH_HOLDS,
     }
 }
@@ -64,7 +61,7 @@ pub(crate) fn shard_count(value: &[u8]) -> Option<u32> {
 
 /// The value of the key [`SHARDS`] in a format.
 pub(crate) fn shards_value(count: u32, format: &str) -> String {
-    if format == "1" { count.to_string() } else { format!("{count} format={format}") }
+    format!("{count} format={format}")
 }
 
 /// The version in a value of [`FORMAT_KEY`] or [`FORMAT_HEADER`], or else the first one.

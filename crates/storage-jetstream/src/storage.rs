@@ -42,7 +42,7 @@ use crate::shards::ShardStreams;
 use crate::streams::Streams;
 use crate::streams::{sweep, trim};
 use crate::task::Background;
-use crate::upgrade;
+use crate::upgrade::{self, StoredFormat};
 use crate::write::inspect::Announcement;
 use crate::write::queue::Request;
 
@@ -133,6 +133,12 @@ impl JetStreamStorage {
         self.node.shards.len() as u32
     }
 
+    /// The upgrade that must precede the first takeover, if the cluster has a format that this
+    /// release only reads.
+    pub fn required_upgrade(&self) -> Option<StoredFormat> {
+        self.node.streams.required_upgrade()
+    }
+
     /// Takes over a shard. From now on the previous owner can no longer write. `node` is the name
     /// that other nodes see as the owner.
     ///
@@ -141,8 +147,8 @@ impl JetStreamStorage {
     ///
     /// # Errors
     ///
-    /// JetStream does not answer within 20 s, another node takes the shard over meanwhile, or there
-    /// is no such shard.
+    /// JetStream does not answer within 20 s, another node takes the shard over meanwhile, there is
+    /// no such shard, or the cluster lacks its [required upgrade](Self::required_upgrade).
     pub async fn acquire(&self, shard: u32, node: &str) -> Result<Term, AcquireError> {
         let count = self.shard_count();
         let slot = self.node.shards.get(shard as usize);
@@ -155,6 +161,8 @@ impl JetStreamStorage {
             // The shard was lost just now.
             owned.end().await;
         }
+        let format = self.node.streams.expect_writable_format().await;
+        format.map_err(|error| AcquireError::Unavailable { shard, reason: error.to_string() })?;
         let source = &self.node.streams.source;
         let token = source.link.client.new_inbox();
         let deadline = Instant::now() + TIMEOUT;

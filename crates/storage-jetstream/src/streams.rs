@@ -59,8 +59,8 @@ pub(crate) struct Streams {
     pub(crate) ancestors: Ancestors,
     /// Maximum number of messages in an atomic batch, as reported by the servers so far.
     pub(crate) batch_messages: AtomicUsize,
-    /// The version of the cluster's format, which limits what a shard may write. A shard reads all
-    /// versions regardless.
+    /// The version of the cluster's format, which limits the features that may be stored. A shard
+    /// reads all versions regardless.
     pub(crate) format: AtomicU32,
     /// Locked by each step of an erasure, and shared by sweeps: a message that is purged cannot be
     /// overwritten any more.

@@ -228,7 +228,8 @@ impl JetStreamImport {
         let connected = connect::open(&options, Purpose::Import).await?;
         let source = connected.source.clone();
         let bucket = connected.bucket.clone();
-        let storage = JetStreamStorage::start(connected, options);
+        // No node starts between the first imported stream and the switch to the latest format.
+        let storage = JetStreamStorage::start(Connected { format: LATEST, ..connected }, options);
         Ok(Self { storage, source, bucket, revision: 0 })
     }
 

@@ -15,7 +15,8 @@ use tokio::time::sleep;
 
 use crate::format::names::ClusterNames;
 use crate::format::{
-    FORMAT_HEADER, FORMAT_KEY, LATEST, SHARDS, shard_count, shards_value, version, version_with,
+    FORMAT_HEADER, FORMAT_KEY, LATEST, OLDEST_WRITTEN, SHARDS, shard_count, shards_value, version,
+    version_with,
 };
 use crate::nats::answer::ANSWER;
 use crate::nats::direct;
@@ -185,6 +186,22 @@ impl Streams {
             tracing::info!("the cluster was upgraded to format {version}");
         }
         Ok(self.format())
+    }
+
+    /// The upgrade to the oldest format that this release writes, unless the cluster is known to
+    /// have it. A later format would close the way back to releases that read this one.
+    pub(crate) fn required_upgrade(&self) -> Option<StoredFormat> {
+        let upgrade = || StoredFormat { target: OLDEST_WRITTEN, ..self.stored_format() };
+        (self.format() < OLDEST_WRITTEN).then(upgrade)
+    }
+
+    /// Fails if the cluster has a format that this release only reads.
+    pub(crate) async fn expect_writable_format(&self) -> Result<(), Failure> {
+        if self.format() >= OLDEST_WRITTEN || self.refresh_format().await? >= OLDEST_WRITTEN {
+            return Ok(());
+        }
+        let format = self.format();
+        Err(format!("the cluster has format {format}, which this release does not write").into())
     }
 
     /// Raises the format. Only for a server that owns all shards, and so has no older peers.

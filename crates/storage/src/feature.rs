@@ -3,8 +3,6 @@
 /// A kind of data that older releases cannot read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
-    /// The notes of producers.
-    ProducerNotes,
     /// The holds of subscriptions, and subscriptions without a wake stream.
     Holds,
 }

@@ -85,12 +85,6 @@ pub enum AppendError {
     /// The body for a JSON stream is an empty array (section 9.1.3).
     #[error("an empty JSON array appends nothing")]
     EmptyArray,
-    /// The request has the note of a producer, and a node of the cluster could not read it.
-    #[error(
-        "the cluster cannot store the note of a producer while it has a node of an older release. Nothing was \
-         written. Upgrade all nodes, and `streamkeeper cluster forget` the dead ones"
-    )]
-    NotesUnsupported,
     /// The append would exceed [`SystemConfig::stream_bytes`](crate::SystemConfig::stream_bytes).
     #[error("the stream would hold more than {limit} bytes, the most that a stream may hold")]
     OverLimit {

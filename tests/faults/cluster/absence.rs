@@ -47,7 +47,6 @@ fn has_logged(node: &Node, text: &str, name: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_takeover_ends_a_stream_only_after_it_has_asked_all_servers() {
     let Some(mut cluster) = Cluster::with_servers(3, LONG_LEASE) else { return };
-    cluster.create_in_first_format().await;
     let shard = Shard::open(&cluster, 0).await;
     let [purged, damaged, short] = ["purged", "damaged", "short"].map(|prefix| name_on(0, prefix));
     let node = start(&cluster).await;

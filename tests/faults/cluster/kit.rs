@@ -67,10 +67,11 @@ impl Cluster {
         JetStreamOptions { nats, sync_check, shards, replicas, ..JetStreamOptions::default() }
     }
 
-    /// Creates the cluster in the format that has no journal and no replacements.
+    /// Creates the cluster in format 1, which its first server raises.
     pub(crate) async fn create_in_first_format(&self) {
         drop(JetStreamStorage::connect(self.options()).await.expect("it connects"));
         self.nats.set_format("streamkeeper", "1").expect("it is set");
+        self.nats.request(0, "$KV.streamkeeper.shards", &SHARDS.to_string()).expect("it is set");
     }
 
     pub(crate) fn node(&self, name: &str) -> Node {

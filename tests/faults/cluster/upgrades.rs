@@ -1,17 +1,18 @@
 //! Versions: stored data of an earlier release, data of a later one, and nodes of two versions.
 
-use std::env;
 use std::path::PathBuf;
+use std::{env, io, thread};
 
-use async_nats::jetstream::{self, Context};
+use async_nats::jetstream::{self, Context, kv};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
 use streamkeeper_storage_jetstream::JetStreamStorage;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::{
-    Connection, DEADLINE, Holder, Request, Stream, Subscription, rig, until,
+    Connection, DEADLINE, Holder, Request, Server, Stream, Subscription, rig, until,
 };
+use tokio::task::block_in_place;
 
 use crate::cluster::kit::{Cluster, LONG_LEASE, Node, SHARDS, settle};
 use crate::cluster::moves;
@@ -27,11 +28,34 @@ async fn connect(cluster: &Cluster) -> Context {
     jetstream::new(async_nats::connect(cluster.nats.urls()).await.unwrap())
 }
 
-/// Stores the messages of a sample, starts a node, and compares its answers with the recorded ones.
-async fn serve(cluster: &Cluster, sample: &str) -> Node {
+async fn bucket(cluster: &Cluster) -> kv::Store {
+    connect(cluster).await.get_key_value("streamkeeper").await.unwrap()
+}
+
+/// The revision of the last write to the bucket.
+async fn last_revision(cluster: &Cluster) -> u64 {
+    bucket(cluster).await.stream.cached_info().state.last_sequence
+}
+
+/// Checks both keys of the bucket that contain the version of the format.
+async fn expect_format(cluster: &Cluster, version: u32) {
+    let bucket = bucket(cluster).await;
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), version.to_string());
+    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format={version}"));
+}
+
+/// Starts a server without a name, which takes all shards.
+fn standalone(cluster: &Cluster) -> io::Result<Server> {
+    let nats = cluster.nats.urls().join(",");
+    Server::start(&["--storage", "jetstream", "--nats", &nats, "--nats-skip-sync-check"])
+}
+
+/// Stores the messages of a sample, and returns its recorded answers.
+async fn store(cluster: &Cluster, sample: &str) -> Vec<Value> {
     drop(JetStreamStorage::connect(cluster.options()).await.unwrap());
     let jetstream = connect(cluster).await;
-    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
+    let bucket = bucket(cluster).await;
+    bucket.put("shards", SHARDS.to_string().into()).await.unwrap();
     // Releases up to 0.1.1 have neither key, and 0.1.2 has only the first.
     bucket.stream.purge().filter("$KV.streamkeeper.format").await.unwrap();
     bucket.stream.purge().filter("$KV.streamkeeper.id").await.unwrap();
@@ -51,9 +75,19 @@ async fn serve(cluster: &Cluster, sample: &str) -> Node {
         let stream = jetstream.get_stream(format!("streamkeeper-{shard}")).await.unwrap();
         stream.purge().filter(format!("streamkeeper.{shard}.purged")).await.unwrap();
     }
+    answers
+}
 
+/// Stores the messages of a sample, starts a node, and compares its answers with the recorded ones.
+async fn serve(cluster: &Cluster, sample: &str) -> Node {
+    let answers = store(cluster, sample).await;
     let node = cluster.node("n1");
-    let text = Stream::at(node.address(), format!("{MOUNT}/text"), "text/plain");
+    compare(&node.server, answers).await;
+    node
+}
+
+async fn compare(server: &Server, answers: Vec<Value>) {
+    let text = moves::stream(server, "text");
     for answer in answers {
         let target = format!("{MOUNT}/{}", answer["read"].as_str().unwrap());
         let read = text.send(&Request::new("GET", &target)).await;
@@ -63,7 +97,6 @@ async fn serve(cluster: &Cluster, sample: &str) -> Node {
             assert_eq!(answer["next"], read.header("stream-next-offset").unwrap(), "{target}");
         }
     }
-    node
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,12 +127,46 @@ async fn erased_data_of_the_second_format_is_served_and_erased_again() {
 async fn data_of_the_first_format_is_served_and_continued() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     let node = serve(&cluster, SAMPLE).await;
-    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
+    expect_format(&cluster, 4).await;
     let text = Stream::at(node.address(), format!("{MOUNT}/text"), "text/plain");
     text.send(&text.post("again").producer("p", 1, 3)).await.expect(204);
     text.send(&text.post("p4").producer("p", 1, 4)).await.expect(200);
     assert_eq!(text.text().await, "one p0 p1 p2 p3 p4");
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tools_keep_the_first_format_and_a_server_without_a_name_raises_it() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let answers = store(&cluster, SAMPLE).await;
+    let revision = last_revision(&cluster).await;
+    let dir = tempfile::tempdir().unwrap();
+    moves::run(&cluster, dir.path(), "backup NATS copy").unwrap();
+    moves::run(&cluster, dir.path(), "log export NATS -o all.jsonl").unwrap();
+    assert_eq!(last_revision(&cluster).await, revision);
+    moves::refused(moves::run(&cluster, dir.path(), "log import all.jsonl NATS"), "has streams");
+    assert_eq!(bucket(&cluster).await.get("format").await.unwrap(), None);
+
+    let server = standalone(&cluster).unwrap();
+    expect_format(&cluster, 4).await;
+    compare(&server, answers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_start_together_complete_an_interrupted_raise() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let answers = store(&cluster, JOURNAL_SAMPLE).await;
+    // A raise writes this key first.
+    bucket(&cluster).await.put("shards", format!("{SHARDS} format=4").into()).await.unwrap();
+    let nodes = block_in_place(|| {
+        thread::scope(|scope| {
+            let first = scope.spawn(|| cluster.node("n1"));
+            let second = cluster.node("n2");
+            [first.join().unwrap(), second]
+        })
+    });
+    expect_format(&cluster, 4).await;
+    settle(&nodes.each_ref()).await;
+    compare(&nodes[0].server, answers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +233,7 @@ async fn back_up_and_erase(sample: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
+async fn a_cluster_keeps_the_fourth_format_until_it_is_upgraded_without_older_nodes() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     cluster.create_in_first_format().await;
     let jetstream = connect(&cluster).await;
@@ -188,28 +255,23 @@ async fn a_cluster_keeps_its_format_until_it_is_upgraded_without_older_nodes() {
     node.until_shards(&[("n1", SHARDS)]).await;
     let chat = moves::stream(&node.server, "chat");
     chat.send(&chat.put()).await.expect(201);
-    announce_old_node(&cluster, None).await;
+    announce_old_node(&cluster, Some(4)).await;
     moves::refused(upgrade(), "node old is too old");
-    let is_journaled = async || {
-        chat.append("1").await;
-        shard.get_last_raw_message_by_subject("streamkeeper.5._journal").await.ok()
-    };
-    assert!(is_journaled().await.is_none());
-    let bucket = jetstream.get_key_value("streamkeeper").await.unwrap();
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
+    chat.append("1").await;
+    shard.get_last_raw_message_by_subject("streamkeeper.5._journal").await.unwrap();
+    expect_format(&cluster, 4).await;
 
-    bucket.delete("node.old").await.unwrap();
+    bucket(&cluster).await.delete("node.old").await.unwrap();
     for _ in 0..2 {
         assert_eq!(upgrade().unwrap(), b"cluster streamkeeper has the latest format\n");
     }
-    until(DEADLINE, "a journaled append", is_journaled).await;
     let mut operator = Connection::open(node.operators_address().await).await;
     let metrics = operator.send(&Request::new("GET", "/metrics")).await;
     let metrics = metrics.text();
     let size =
         metrics.lines().find_map(|it| it.strip_prefix("streamkeeper_cluster_journal_bytes "));
     assert_ne!(size.unwrap(), "0");
-    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=5"));
+    expect_format(&cluster, 5).await;
     let republish = shard.info().await.unwrap().config.republish.clone();
     assert_eq!(republish.unwrap().source, "streamkeeper.5._owner");
     let written = chat.text().await;
@@ -231,44 +293,6 @@ async fn nodes_refuse_data_of_a_later_format() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_erasure_raises_the_first_format() {
-    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
-    cluster.create_in_first_format().await;
-    let node = cluster.node("n1");
-    let chat = moves::stream(&node.server, "chat");
-    chat.send(&chat.put().body(r#"["secret"]"#)).await.expect(201);
-    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
-
-    let erase = Request::new("PATCH", &chat.path).header("Stream-Erase", "message:0");
-    chat.send(&erase).await.expect(200);
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "2");
-    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), format!("{SHARDS} format=2"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_first_note_raises_the_format_once_no_older_node_is_listed() {
-    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
-    cluster.create_in_first_format().await;
-    let node = cluster.node("n1");
-    let chat = moves::stream(&node.server, "chat");
-    chat.send(&chat.put()).await.expect(201);
-    announce_old_node(&cluster, Some(3)).await;
-    let noted = chat.post("1").producer("job", 0, 0).note("1");
-    for request in [&chat.post_claim("job", 0, 0), &noted] {
-        chat.send(request).await.expect_problem(400, "notes_unsupported");
-    }
-    let without_note = chat.post("").producer("job", 0, 0).header("Producer-Claim", "true");
-    chat.send(&without_note).await.expect(204);
-    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
-
-    bucket.delete("node.old").await.unwrap();
-    chat.send(&noted).await.expect(200);
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "4");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_first_worker_with_holds_raises_the_format_once_no_older_node_is_listed() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     cluster.create_in_first_format().await;
@@ -283,12 +307,11 @@ async fn the_first_worker_with_holds_raises_the_format_once_no_older_node_is_lis
     refused.expect_problem(503, "storage_not_ready");
     // Notes need only the format that the older node reads.
     node.create("job").await.claim("job").await;
-    let bucket = connect(&cluster).await.get_key_value("streamkeeper").await.unwrap();
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "4");
+    expect_format(&cluster, 4).await;
 
-    bucket.delete("node.old").await.unwrap();
+    bucket(&cluster).await.delete("node.old").await.unwrap();
     worker.next(json!({})).await;
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "5");
+    expect_format(&cluster, 5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -307,8 +330,7 @@ async fn notes_survive_a_takeover_a_backup_and_an_import_into_an_older_cluster()
     let Some(older) = Cluster::start(LONG_LEASE) else { return };
     older.create_in_first_format().await;
     moves::run(&older, dir.path(), "log import all.jsonl NATS").unwrap();
-    let bucket = connect(&older).await.get_key_value("streamkeeper").await.unwrap();
-    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "5");
+    expect_format(&older, 5).await;
     let copy = moves::serve(&dir.path().join("copy"));
     for server in [&cluster.node("n1").server, &copy, &older.node("n1").server] {
         assert_eq!(moves::stream(server, "chat").claim("job").await.1.as_deref(), Some("1"));
@@ -366,17 +388,42 @@ async fn every_node_serves_every_stream_during_a_rolling_upgrade() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_release_serves_a_format_that_was_raised_during_a_rolling_upgrade() {
+    let Some(release) = last_release() else { return };
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    cluster.create_in_first_format().await;
+    let nats = cluster.nats.urls().join(",");
+    let old = cluster.start_binary(&release, &nats, "n1", &[]).unwrap();
+    let new = cluster.node("n2");
+    settle(&[&old, &new]).await;
+    expect_format(&cluster, 4).await;
+    let streams = [old.create("job").await, new.create("job").await];
+    for stream in &streams {
+        old.through(stream).append("a").await;
+        new.through(stream).append("b").await;
+    }
+
+    // The way back.
+    assert!(new.server.terminate(DEADLINE).unwrap().success());
+    let replaced = cluster.start_binary(&release, &nats, "n2", &[]).unwrap();
+    settle(&[&old, &replaced]).await;
+    for stream in streams.iter().map(|stream| replaced.through(stream)) {
+        stream.append("c").await;
+        assert_eq!(stream.text().await, "abc");
+    }
+}
+
 /// Writes a heartbeat of the node `old`, with this version of the requests between nodes.
 async fn announce_old_node(cluster: &Cluster, version: Option<u64>) {
-    let bucket = connect(cluster).await.get_key_value("streamkeeper").await.unwrap();
     let url = format!("http://{}", rig::address());
     // The node is leaving, so that it gets no shards.
     let old = json!({"url": url, "shards": {}, "leaving": true, "start": 1, "beat": 1, "version": version});
-    bucket.put("node.old", old.to_string().into()).await.unwrap();
+    bucket(cluster).await.put("node.old", old.to_string().into()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_does_not_join_while_an_outdated_one_is_listed() {
+async fn no_server_starts_or_raises_the_format_while_an_outdated_node_is_listed() {
     let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
     cluster.create_in_first_format().await;
     for version in [None, Some(2), Some(3)] {
@@ -386,6 +433,12 @@ async fn a_node_does_not_join_while_an_outdated_one_is_listed() {
             assert!(said.contains(part), "{said}");
         }
     }
+    let said = standalone(&cluster).unwrap_err().to_string();
+    assert!(said.contains("node old is too old"), "{said}");
+    let bucket = bucket(&cluster).await;
+    assert_eq!(bucket.get("format").await.unwrap().unwrap(), "1");
+    assert_eq!(bucket.get("shards").await.unwrap().unwrap(), SHARDS.to_string());
+
     assert!(super::operators::cluster_command(&cluster, &["forget", "old"]).status.success());
     cluster.node("n1").until_shards(&[("n1", SHARDS)]).await;
 

@@ -8,8 +8,8 @@
 //! subscription. Each operation must end in bounded time. Further clients record a
 //! [history](super::history) of each fault, which must be linearizable.
 //!
-//! The cluster begins in the format of older releases, and is upgraded during one of the first
-//! faults.
+//! The cluster begins in format 1, which its first node raises to 4. It is upgraded to the latest
+//! format during one of the first faults.
 //!
 //! | variable | |
 //! |---|---|

@@ -1,12 +1,13 @@
-//! Switches a cluster to the latest stored format, once no node is left that cannot read it.
+//! Switches a cluster to a later stored format, once no node is left that cannot read it.
 
 use std::fmt::Display;
 use std::time::Duration;
 
 use streamkeeper_storage::Feature;
-use streamkeeper_storage_jetstream::StoredFormat;
+use streamkeeper_storage_jetstream::{JetStreamStorage, StoredFormat};
 use tokio::time::{Instant, sleep};
 
+use crate::JoinError;
 use crate::membership::bucket::ClusterBucket;
 
 /// Maximum time to retry. JetStream may elect a leader, and a heartbeat may interrupt an attempt.
@@ -41,6 +42,20 @@ fn failed(error: impl Display) -> UpgradeError {
     UpgradeError::JetStream(error.to_string())
 }
 
+/// Repeats an attempt while JetStream fails it, for up to [`TIMEOUT`].
+async fn repeat<Attempt>(attempt: impl Fn() -> Attempt) -> Result<(), UpgradeError>
+where
+    Attempt: Future<Output = Result<(), UpgradeError>>,
+{
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match attempt().await {
+            Err(UpgradeError::JetStream(_)) if Instant::now() < deadline => sleep(PAUSE).await,
+            outcome => return outcome,
+        }
+    }
+}
+
 impl ClusterBucket {
     /// Whether the cluster has the latest format; `None` if JetStream does not answer.
     pub async fn has_latest_format(&self) -> Option<bool> {
@@ -54,22 +69,41 @@ impl ClusterBucket {
     ///
     /// See [`UpgradeError`].
     pub async fn upgrade_format(&self) -> Result<(), UpgradeError> {
-        self.upgrade(&self.format()?).await
+        let format = self.format()?;
+        repeat(|| self.try_upgrade(&format)).await
     }
 
     /// Switches the cluster to the first format that has a feature.
     pub(crate) async fn upgrade_format_for(&self, feature: Feature) -> Result<(), UpgradeError> {
-        self.upgrade(&self.format()?.up_to(feature)).await
+        let format = self.format()?.up_to(feature);
+        repeat(|| self.try_upgrade(&format)).await
     }
 
-    async fn upgrade(&self, format: &StoredFormat) -> Result<(), UpgradeError> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match self.try_upgrade(format).await {
-                Err(UpgradeError::JetStream(_)) if Instant::now() < deadline => sleep(PAUSE).await,
-                outcome => return outcome,
-            }
+    /// Raises a format that this release only reads to the oldest one that it writes. A server calls
+    /// this before it takes over its first shard.
+    ///
+    /// # Errors
+    ///
+    /// A listed node cannot read that format, an import has begun, or JetStream does not answer.
+    pub async fn make_writable(&self, storage: &JetStreamStorage) -> Result<(), JoinError> {
+        let Some(format) = storage.required_upgrade() else { return Ok(()) };
+        repeat(|| self.try_make_writable(&format)).await.map_err(|error| match error {
+            UpgradeError::OlderNode(node) => JoinError::OutdatedNode(node),
+            UpgradeError::JetStream(reason) => JoinError::Format(format!("JetStream: {reason}")),
+            error => JoinError::Format(error.to_string()),
+        })
+    }
+
+    /// Omits two steps of [`try_upgrade`](Self::try_upgrade). The last owners of the shards may be
+    /// of any release, because only a takeover can replace them, and it fences them before it
+    /// writes. And the settings of the shards remain, because a node may lack the permission to
+    /// change them.
+    async fn try_make_writable(&self, format: &StoredFormat) -> Result<(), UpgradeError> {
+        if format.is_reached().await.map_err(failed)? {
+            return Ok(());
         }
+        self.check_nodes(format, 0).await?;
+        self.raise(format).await
     }
 
     async fn try_upgrade(&self, format: &StoredFormat) -> Result<(), UpgradeError> {
@@ -78,17 +112,23 @@ impl ClusterBucket {
             if let Some((shard, node)) = format.older_owner().await.map_err(failed)? {
                 return Err(UpgradeError::OlderOwner(shard, node));
             }
-            let revision = format.prepare_upgrade().await.map_err(failed)?;
-            // An older node may have joined since the first check.
-            self.check_nodes(format, revision).await?;
-            // Another node may have set a later version meanwhile.
-            if !format.is_reached().await.map_err(failed)?
-                && !format.upgrade_after(revision).await.map_err(failed)?
-            {
-                return Err(failed("the bucket has changed during each attempt"));
-            }
+            self.raise(format).await?;
         }
         format.republish_only_owners().await.map_err(failed)
+    }
+
+    /// Sets the version. The caller has checked the nodes, so that a refusal changes nothing.
+    async fn raise(&self, format: &StoredFormat) -> Result<(), UpgradeError> {
+        let revision = format.prepare_upgrade().await.map_err(failed)?;
+        // An older node may have joined since the caller's check.
+        self.check_nodes(format, revision).await?;
+        // Another node may have set a later version meanwhile.
+        if !format.is_reached().await.map_err(failed)?
+            && !format.upgrade_after(revision).await.map_err(failed)?
+        {
+            return Err(failed("the bucket has changed during each attempt"));
+        }
+        Ok(())
     }
 
     /// Fails if the bucket, as of a revision or later, lists an older node.

@@ -91,6 +91,7 @@ pub(crate) async fn open(
                 let needed = "so --node-name is needed to join it, or another --cluster-name";
                 return Err(failed(&format!("node {node} is running in {name}, {needed}")));
             }
+            bucket.make_writable(&storage).await.map_err(|error| failed(&error))?;
             storage.acquire_all("a server on its own").await.map_err(|error| failed(&error))?;
             OpenStorage::Standalone(storage)
         }

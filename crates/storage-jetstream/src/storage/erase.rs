@@ -12,8 +12,6 @@ use tokio::time::timeout;
 use super::JetStreamStorage;
 use crate::format::names::Replaced;
 use crate::format::places::Start;
-use crate::format::{FORMAT_KEY, SHARDS, shards_value};
-use crate::nats::answer::ANSWER;
 use crate::nats::errors::failed;
 use crate::nats::retry::patiently;
 use crate::streams::fetch::Located;
@@ -38,25 +36,6 @@ impl JetStreamStorage {
 
     pub(super) fn owns_all(&self) -> bool {
         (0..self.shard_count()).all(|shard| self.owns(shard))
-    }
-
-    /// Checks that all nodes can read replacements, and keeps out the releases that cannot.
-    async fn raise_format(&self) -> Result<(), StorageError> {
-        let streams = &self.node.streams;
-        if streams.notifier.get().is_none() && !self.owns_all() {
-            return Err(failed("the owners of the other shards would not learn of an erasure"));
-        }
-        let jetstream = streams.source.jetstream(ANSWER);
-        let bucket = jetstream.get_key_value(self.prefix()).await.map_err(failed)?;
-        let format = streams.source.link.value(&bucket, FORMAT_KEY).await?;
-        if format.as_ref().is_none_or(|(format, _)| format == "1") {
-            streams.notify().await?;
-            let shards = shards_value(self.shard_count(), "2");
-            bucket.put(SHARDS, shards.into()).await.map_err(failed)?;
-            let revision = format.map_or(0, |(_, revision)| revision);
-            bucket.update(FORMAT_KEY, "2".into(), revision).await.map_err(failed)?;
-        }
-        Ok(())
     }
 
     /// Moves the records of a stream out of the journal, and retires the key of their copies there.
@@ -149,9 +128,10 @@ impl Eraser for JetStreamStorage {
             let Some(replacement) = next? else {
                 return Ok(());
             };
-            if std::mem::take(&mut is_first) {
-                let raised = patiently(TIMEOUT, || self.raise_format(), |_| true).await;
-                raised.map_err(StorageError::before_it_began)?;
+            let reaches_all_owners = streams.notifier.get().is_some() || self.owns_all();
+            if std::mem::take(&mut is_first) && !reaches_all_owners {
+                let why = "the owners of the other shards would not learn of an erasure";
+                return Err(failed(why).before_it_began());
             }
             let (completer, commit) = Commit::pending();
             queue.push(Request::Replace(replacement, completer));

@@ -59,12 +59,6 @@ impl Streams {
         Ok(())
     }
 
-    /// Passes the number of the latest erasure to the other nodes, if there are any.
-    pub(crate) async fn notify(&self) -> Result<(), StorageError> {
-        let Some(notify) = self.notifier.get() else { return Ok(()) };
-        notify(self.cache.erasure()).await
-    }
-
     /// Overwrites the obsolete messages of a stream. The caller holds [`Streams::erasing`].
     pub(crate) async fn overwrite(&self, incarnation: &Incarnation) -> Result<(), StorageError> {
         let Some(replacements) = incarnation.replacements.get() else { return Ok(()) };
@@ -100,7 +94,8 @@ impl Streams {
         let bucket = self.source.jetstream(ANSWER).get_key_value(self.source.names.bucket()).await;
         let number = bucket.map_err(failed)?.put(ERASURE_KEY, "".into()).await.map_err(failed)?;
         self.cache.note_erasure(number);
-        self.notify().await
+        let Some(notify) = self.notifier.get() else { return Ok(()) };
+        notify(self.cache.erasure()).await
     }
 }
 

@@ -12,7 +12,6 @@ use streamkeeper_storage::StorageError;
 use streamkeeper_supervisor::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::format::WITH_JOURNAL;
 use crate::format::limits::Limits;
 use crate::streams::Streams;
 use crate::write::batch::{Batch, Outgoing, proof};
@@ -144,10 +143,7 @@ impl Writer {
 
     /// Writes a round of commits. The first key opens the journal of a shard.
     async fn commit(&mut self, writing: &mut Writing) -> Result<(), Failure> {
-        if !self.journal.has_key()
-            && self.streams.format() >= WITH_JOURNAL
-            && writing.round.wants_journal()
-        {
+        if !self.journal.has_key() && writing.round.wants_journal() {
             // Without a key, the records are written as groups.
             unless_lost(&self.write_key(writing).await).map_err(Failure::Lost)?;
         }

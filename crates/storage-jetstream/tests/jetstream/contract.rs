@@ -13,17 +13,3 @@ streamkeeper_storage::storage_contract!(
     },
     without_runs
 );
-
-mod without_journal {
-    use super::{Served, Tool, rig};
-
-    streamkeeper_storage::storage_contract!(
-        {
-            if !rig::require(Tool::Nats) {
-                return;
-            }
-            Served::without_journal()
-        },
-        without_runs
-    );
-}

@@ -83,6 +83,23 @@ async fn of_two_takeovers_at_once_only_one_lasts() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_shard_is_taken_over_in_a_format_that_is_only_read() {
+    if !rig::require(Tool::Nats) {
+        return;
+    }
+    let servers = shared();
+    let options = options(&servers, 1);
+    drop(JetStreamStorage::connect(options.clone()).await.expect("it connects"));
+    servers.set_format(&options.prefix, "3").expect("it is set");
+    let storage = JetStreamStorage::connect(options.clone()).await.expect("it connects");
+    let refusal = storage.acquire(0, "a").await.expect_err("it is refused").to_string();
+    assert!(refusal.contains("has format 3"), "{refusal}");
+
+    servers.set_format(&options.prefix, "4").expect("it is set");
+    storage.acquire(0, "a").await.expect("it takes the shard over");
+}
+
 /// A shard can be released to another node, and acquired again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_is_handed_over_and_back() {

@@ -52,15 +52,6 @@ impl Served {
         let servers = shared();
         Self { storage: owner(&options(&servers, 1), "a").await, _servers: servers }
     }
-
-    /// The same in the format of older releases.
-    pub(crate) async fn without_journal() -> Self {
-        let servers = shared();
-        let options = options(&servers, 1);
-        drop(JetStreamStorage::connect(options.clone()).await.expect("it connects"));
-        servers.set_format(&options.prefix, "1").expect("it is set");
-        Self { storage: owner(&options, "a").await, _servers: servers }
-    }
 }
 
 impl Deref for Served {

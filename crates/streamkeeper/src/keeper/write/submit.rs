@@ -11,14 +11,13 @@ use futures::FutureExt;
 use futures::future::{Either, ready};
 use streamkeeper_protocol::stream::{Append, AppendRejection, StreamId};
 use streamkeeper_protocol::{Batch, ContentType, Producer, StreamName, json};
-use streamkeeper_storage::Feature;
 
 use super::framing;
 use crate::registry::{CallError, PendingCall};
 use crate::retention::RetentionSystem;
 use crate::runtime::Permit;
 use crate::stream::{Message, Permits, View};
-use crate::{AppendError, AppendRequest, Appended, Streamkeeper, TraceContext, Unavailable};
+use crate::{AppendError, AppendRequest, Appended, Streamkeeper, TraceContext};
 
 /// An append that has its place in the order of its stream. It completes when the append is
 /// durable or has failed. Dropping it does not withdraw the append.
@@ -63,8 +62,7 @@ impl Streamkeeper {
     }
 
     /// Submits an append, which `bound` restricts to one incarnation. Most are submitted by the
-    /// call itself. The future waits only if the body needs the stream's type or is large JSON,
-    /// or if the storage has had no note of a producer yet.
+    /// call itself. The future waits only if the body needs the stream's type or is large JSON.
     pub(crate) fn submit<'a, 'n>(
         &'a self,
         name: &'n StreamName,
@@ -74,17 +72,9 @@ impl Streamkeeper {
     ) -> impl Future<Output = Result<PendingAppend<'a>, AppendError>> + Send + use<'a, 'n> {
         let trace = request.trace.clone();
         let permits = Permits::new(permit, request.body.len(), trace);
-        let storage = &self.system.runtime.storage;
-        let is_first_note = request.note.is_some() && storage.refuses(Feature::ProducerNotes);
-        let framed = if is_first_note { Err(Box::new(request)) } else { try_frame(request) };
-        match framed {
+        match try_frame(request) {
             Ok(append) => Either::Left(ready(self.submit_framed(name, append, bound, permits))),
             Err(request) => Either::Right(Box::pin(async move {
-                if is_first_note
-                    && !storage.allow(Feature::ProducerNotes).await.map_err(Unavailable::from)?
-                {
-                    return Err(AppendError::NotesUnsupported);
-                }
                 let append = self.frame_for_stream(name, request, bound).await;
                 if let Err(AppendError::Unavailable(_)) = append {
                     self.system.retention.note_refused_append(name);
