@@ -356,7 +356,9 @@ async fn every_node_serves_every_stream_during_a_rolling_upgrade() {
     }
 
     let subscription = Subscription::pull_wake(nodes[0].address(), 600_000).await;
-    subscription.append("a").await;
+    let tail = subscription.append("a").await.to_string();
+    let mut worker = Holder::new(&subscription, "w");
+    let hold = worker.next(json!({"lease_ms": 600_000})).await;
 
     let mut written = String::new();
     for _ in 0..nodes.len() {
@@ -375,17 +377,14 @@ async fn every_node_serves_every_stream_during_a_rolling_upgrade() {
                 assert_eq!(stream.text().await, next);
             }
             written = next;
-        }
-        // Holds wait for the last node.
-        let address = nodes[nodes.len() - 1].address();
-        let mut worker = Holder::new(&Subscription { address, ..subscription.clone() }, "w");
-        if name == "n3" {
-            assert_eq!(worker.next(json!({})).await["stream"], subscription.stream("a"));
-        } else {
-            let refused = worker.send(json!({})).await;
-            assert!([404, 503].contains(&refused.status), "{refused:?}");
+
+            worker.subscription.address = node.address();
+            let renewed = worker.work(json!({"lease_ms": 600_000})).await;
+            assert_eq!(renewed["held"], json!([hold["fence"]]));
         }
     }
+    worker.finish(&hold, &tail).await;
+    assert_eq!(worker.subscription.cursor("a").await.unwrap().to_string(), tail);
 }
 
 #[tokio::test(flavor = "multi_thread")]
