@@ -12,9 +12,9 @@ use streamkeeper_testkit::{Connection, DEADLINE, Request, Server, binary};
 
 use super::{Stored, answers, server, written_at};
 
-const RELEASES: [&str; 13] = [
+const RELEASES: [&str; 14] = [
     "ccd8d3b", "5781d37", "420b0f1", "5c7900d", "f53fb4e", "0797714", "d958152", "2e4da37",
-    "420bf33", "27d2357", "d192827", "0fd8781", "692575c",
+    "420bf33", "27d2357", "d192827", "0fd8781", "692575c", "843934a",
 ];
 
 impl Stored {
