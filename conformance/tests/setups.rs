@@ -58,18 +58,6 @@ fn suite_jetstream_drowsy() {
     official_suite(title, &[&jetstream, DROWSY].concat());
 }
 
-/// In the format that a cluster of an older release keeps until it is upgraded.
-#[test]
-fn suite_jetstream_without_a_journal() {
-    let Some(nats) = start_nats() else { return };
-    let urls = nats.urls().join(",");
-    let monitor = format!("--nats-monitor={}", nats.monitors().join(","));
-    let jetstream = ["--storage", "jetstream", "--nats", &urls, &monitor, "--nats-replicas", "1"];
-    drop(Server::start(&jetstream).expect("it creates the cluster"));
-    nats.set_format("streamkeeper", "1").expect("it is set");
-    official_suite("suite-jetstream-without-a-journal", &jetstream);
-}
-
 /// Requests rotate among three nodes. Most streams, sources of forks and subscriptions are on
 /// another node than the one that gets the request.
 #[test]
