@@ -16,7 +16,7 @@ import pytest
 
 import streamkeeper
 from gateway import Gateway
-from kit import HERE, LONG, ROOT, install, until
+from kit import HERE, ROOT, install, until
 from streamkeeper.streams import open_writer
 from writer_kit import ENVIRONMENT, code_of, is_append, run, stored
 
@@ -26,21 +26,21 @@ def url(server, name):
     return f"{server.url}/{name}"
 
 
-# Both kinds of writer have one sender, so each takes one of the two types.
+# Both kinds of writer have one sender, so they share the trials.
 @pytest.mark.parametrize(
-    "kind, trials, is_live",
+    "kind, is_live, share",
     [
-        ("sync", "^JSON", False),
-        ("async", "^text", False),
-        ("sync", "^JSON", True),
-        *([("async", "^text", True)] if LONG else []),
+        ("sync", False, "1/4"),
+        ("async", False, "2/4"),
+        ("sync", True, "3/4"),
+        ("async", True, "4/4"),
     ],
 )
-def test_the_shared_trials_pass(kind, trials, is_live):
+def test_the_shared_trials_pass(kind, is_live, share):
     if not shutil.which("node"):
         pytest.skip("there is no node")
     environment = {
-        "STREAMKEEPER_TRIALS": trials,
+        "STREAMKEEPER_TRIALS_SHARE": share,
         "STREAMKEEPER_TRIALS_LIVE": str(int(is_live)),
         **ENVIRONMENT,
         "STREAMKEEPER_BIN": str(streamkeeper.binary_path()),

@@ -29,14 +29,15 @@ def installed(tmp_path_factory):
     return folder
 
 
-@pytest.mark.parametrize("form", ["sync", "async"])
-def test_the_trials_pass_with_the_package_installed_outside_the_checkout(form, installed):
+@pytest.mark.parametrize("form, share", [("sync", "1/2"), ("async", "2/2")])
+def test_the_trials_pass_with_the_package_installed_outside_the_checkout(form, share, installed):
     if not shutil.which("node"):
         pytest.skip("there is no node")
     environment = {
         **os.environ,
         "PYTHONPATH": str(installed),
         "STREAMKEEPER_BIN": str(streamkeeper.binary_path()),
+        "STREAMKEEPER_TRIALS_SHARE": share,
     }
     adapter = [sys.executable, "-W", "error", HERE / "worker_adapter.py", form]
     trials = ROOT / "sdk/js/test/worker/trials.mjs"

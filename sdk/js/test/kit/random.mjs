@@ -20,6 +20,18 @@ export function randomOf(name, seed = SEED) {
 }
 
 /**
+ * The trials of this run. Variants of one program share a table: with STREAMKEEPER_TRIALS_SHARE=2/3,
+ * this is the second of three. The seed deals the trials out. Long runs take all of them.
+ * @template Trial
+ * @param {Trial[]} trials
+ */
+export function shareOf(trials) {
+  const share = (!IS_LONG && process.env.STREAMKEEPER_TRIALS_SHARE) || "1/1"
+  const [place, count] = share.split("/").map(Number)
+  return trials.filter((_, index) => (index + SEED) % count === place - 1)
+}
+
+/**
  * Runs some cases at a time. Returns a line for each one that has failed.
  * @template {{ name: string }} Case
  * @param {Case[]} cases

@@ -10,7 +10,7 @@ import { after, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import { StreamError, openWriter } from "streamkeeper/streams"
-import { IS_LONG, Program, ROOT, eventually, proxy } from "../kit/index.mjs"
+import { Program, ROOT, eventually, proxy } from "../kit/index.mjs"
 
 const server = await Program.server("--max-body", "8MiB").start()
 after(() => Program.endAll())
@@ -48,10 +48,10 @@ async function passTrials(variables) {
   assert.match(stderr, /^(\d+) of \1 trials pass$/m)
 }
 
-test("the shared trials pass", () => passTrials())
+test("the shared trials pass", () => passTrials({ STREAMKEEPER_TRIALS_SHARE: "1/2" }))
 
 test("the shared trials pass with live batches", () =>
-  passTrials({ STREAMKEEPER_TRIALS_LIVE: "1", STREAMKEEPER_TRIALS: IS_LONG ? "" : "^JSON" }))
+  passTrials({ STREAMKEEPER_TRIALS_LIVE: "1", STREAMKEEPER_TRIALS_SHARE: "2/2" }))
 
 test("the guide's programs work, and the job can run twice", async () => {
   const guide = readFileSync(join(ROOT, "docs/guides/writing.md"), "utf8")

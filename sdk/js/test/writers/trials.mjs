@@ -5,7 +5,7 @@
 // names a proxy of sdk/suite/kit/proxies.js, which is then put before the faults.
 
 import { readFileSync } from "node:fs"
-import { PASSES_LINES, failuresOf, lines } from "../kit/index.mjs"
+import { IS_LONG, PASSES_LINES, failuresOf, lines, randomOf, shareOf } from "../kit/index.mjs"
 import { Trial } from "./trial.mjs"
 
 const TYPES = { JSON: "application/json", text: "text/plain" }
@@ -17,13 +17,19 @@ const [kind, ...command] = process.argv.slice(2)
 const proxy = process.env.STREAMKEEPER_TRIALS_PROXY
 const { startProxy } = proxy ? await import("../../../suite/kit/proxies.js") : {}
 
-const rows = Object.entries(TYPES)
-  .flatMap(([label, type]) =>
-    table.map((row) => ({
+/** The seed chooses one content type for each trial, unless the run is long or selects trials. */
+function labelsOf({ name }) {
+  const labels = Object.keys(TYPES)
+  return IS_LONG || process.env.STREAMKEEPER_TRIALS ? labels : [randomOf(name).pick(labels)]
+}
+
+const rows = shareOf(table)
+  .flatMap((row) =>
+    labelsOf(row).map((label) => ({
       ...row,
       ...row[kind],
       name: `${label}: ${row.name}`,
-      type,
+      type: TYPES[label],
       isLive: PASSES_LINES,
       startFront: proxy && ((url) => startProxy(proxy, url)),
       printsCodes: kind === "package",
