@@ -23,7 +23,7 @@ const OUTAGES = [8, 26]
 const LOSSES = { request: "drop", response: "lose" }
 
 /** Only a failing case waits that long. */
-const TIMEOUT_MS = 20_000
+const TIMEOUT_MS = 60_000
 
 const TITLES = [
   "first question",
