@@ -75,7 +75,8 @@ fn a_workflow_runs_every_area_and_stage() {
 #[test]
 fn every_folder_of_tests_is_a_suite() {
     let manifest = read("tests/Cargo.toml");
-    let packages = read(".ci/sdk");
+    let scripts = read(".ci/sdk") + &read(".ci/run");
+    let is_named = |path: String| scripts.split([' ', ';']).any(|word| word == path);
     let mut wrong = Vec::new();
     for entry in fs::read_dir(root().join("tests")).expect("a folder").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -85,7 +86,7 @@ fn every_folder_of_tests_is_a_suite() {
             continue;
         }
         let is_rust = manifest.contains(&format!("name = \"{name}\"\npath = \"{name}/main.rs\""));
-        if !is_rust && !packages.contains(&format!(" tests/{name} ")) {
+        if !is_rust && !is_named(format!("tests/{name}")) {
             wrong.push(format!("tests/{name} is no suite: move it into the folder of its suite"));
         }
     }

@@ -3,9 +3,18 @@
 import pytest
 
 import streamkeeper
-from kit import Application, new_tag
+from kit import LONG, Application, new_tag
 from site_kit import Site
 from streamkeeper._client import live, live_route
+
+# Other people's frameworks, and the release files. A file that you name runs anyway.
+if not LONG:
+    collect_ignore = [
+        "test_convert_graphs.py",
+        "test_django.py",
+        "test_frameworks.py",
+        "test_package.py",
+    ]
 
 
 @pytest.fixture(scope="session")

@@ -1,7 +1,7 @@
 // Each AI example in Chromium, connected to a model by OPENAI_BASE_URL and MODEL alone. The tests of
 // one example continue one chat, and assert nothing about the model's words.
 //
-// The gate uses a strict mock. `.ci/long model` uses llama.cpp, and adds the guides.
+// `.ci/long packages` uses a strict mock. `.ci/long model` uses llama.cpp, and adds the guides.
 
 import assert from "node:assert/strict"
 import { after, before, describe, test } from "node:test"

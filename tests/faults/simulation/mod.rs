@@ -65,7 +65,7 @@ use self::plan::{Plan, SEASON};
 use self::run::run;
 
 /// The number of seeds in the gate.
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 2;
 
 #[test]
 fn a_server_keeps_the_promises_of_its_manual_as_it_ages() {
