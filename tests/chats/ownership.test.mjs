@@ -118,8 +118,10 @@ test("`erase` destroys all chats and no other stream, and reports its doubts", (
     assert.deepEqual(await namesOf(given.name), [...foreign.keys()].sort())
     assert.deepEqual(erasure, { chats: chats.filter(({ kind }) => kind).length, notErased: [] })
     // Only a history or a run leads to the stream that has the name of the chat itself.
-    const isReported = ([name, { path, isDoubtful }]) =>
-      isDoubtful && (path !== "" || doubtful.includes(name))
+    // JSON at the name of the chat `history` may also be the log of a chat with the owner's name.
+    const isReported = ([name, { path, headers, isDoubtful }]) =>
+      (isDoubtful && (path !== "" || doubtful.includes(name))) ||
+      (name === `users/${given.name}/history` && !headers)
     const expected = [...foreign].filter(isReported).map(([name]) => name)
     assert.deepEqual(doubtful, expected.sort())
   }))
