@@ -62,6 +62,8 @@ fn a_workflow_runs_every_area_and_stage() {
     let has = |text: &str, name: &str| text.split([' ', '\'', '\n']).any(|word| word == name);
     let stages = lines().filter_map(|line| Some(line.strip_prefix("stage_")?.split_once("()")?.0));
     let mut wrong = Vec::new();
+    // This stage only does earlier what the stages with tests would do anyway.
+    let stages = stages.filter(|stage| *stage != "build-tests");
     for name in stages.filter(|stage| !has(&of_areas, stage)).chain(areas) {
         for file in [".ci/long", ".github/workflows/weekly.yml"] {
             if !has(&read(file), name) {

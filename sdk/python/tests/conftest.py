@@ -10,7 +10,10 @@ from streamkeeper._client import live, live_route
 # Other people's frameworks, and the release files. A file that you name runs anyway.
 if not LONG:
     collect_ignore = [
+        "test_convert.py",
+        "test_convert_endings.py",
         "test_convert_graphs.py",
+        "test_convert_providers.py",
         "test_django.py",
         "test_frameworks.py",
         "test_package.py",
