@@ -63,19 +63,26 @@ test("events appear that happen while the tab is hidden, or between two pages", 
   await page.getByText("hidden started").first().waitFor()
 })
 
+/** Finds and measures a row in one turn of the page. A refresh could detach the element of a locator before its use. */
+function placeOf({ row, scrolls }) {
+  const box = document.querySelector("[role=log]")
+  const line = [...box.children].find(({ textContent }) => row.test(textContent))
+  if (scrolls) line.scrollIntoView({ block: "center" })
+  return line.getBoundingClientRect().top - box.getBoundingClientRect().top
+}
+
 test("a refresh keeps the row that a list is scrolled to, and typed text", async () => {
   for (let number = 0; number < 40; number++) await quarantine(`many/${number}`)
   const page = await open(server.admin)
   for (const [path, row] of [["events", /many\/15 quarantined/], ["log", /act="?kill"? stream="?many\/15/]]) {
     await page.goto(server.admin + path)
-    const line = page.getByRole("log").locator("> *").filter({ hasText: row })
-    await line.evaluate((line) => line.scrollIntoView({ block: "center" }))
-    const place = () => line.evaluate((line) => line.getBoundingClientRect().top - line.parentElement.getBoundingClientRect().top)
-    const before = await place()
+    await page.getByRole("log").locator("> *").filter({ hasText: row }).waitFor()
+    const before = await page.evaluate(placeOf, { row, scrolls: true })
     await quarantine(`later/${path}`)
     await refreshed(page)
     await page.getByRole("log").getByText(`later/${path}`).first().waitFor()
-    assert.ok(Math.abs((await place()) - before) < 3, path)
+    const after = await page.evaluate(placeOf, { row })
+    assert.ok(Math.abs(after - before) < 3, `the row of ${path} has moved from ${before} to ${after}`)
   }
   await page.goto(`${server.admin}streams`)
   await page.getByLabel("Names that contain").fill("half a na")
