@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        area: [quick, examples, server, cluster, packages, delivery]
+        area: [quick, examples, server, cluster, packages, delivery, extended]
     uses: ./.github/workflows/check.yml
     with:
       command: .ci/run ${{ matrix.area }}

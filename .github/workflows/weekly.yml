@@ -38,6 +38,7 @@ jobs:
           - cluster
           - packages
           - delivery
+          - extended
           - tools build frameworks release site
           - tools crates platforms
           - tools arm
