@@ -5,7 +5,7 @@ use std::process::Command;
 
 use streamkeeper_testkit::program::Program;
 use streamkeeper_testkit::rig::{self, Tool};
-use streamkeeper_testkit::{DEADLINE, Server, Stream};
+use streamkeeper_testkit::{DEADLINE, Server, Stream, eventually};
 
 use crate::docs::page::Page;
 
@@ -38,7 +38,8 @@ async fn the_example_prints_each_word_once_across_restarts_of_the_server_and_the
         .unwrap();
     let file = application.path().join("echo.mjs");
     let code = Page::read("README.md").blocks("js").concat();
-    fs::write(&file, code.replace("localhost:4437", &address.to_string())).unwrap();
+    let code = code.replace("localhost:4437", &address.to_string());
+    fs::write(&file, &code).unwrap();
     let start_example = || Program::spawn(Command::new("node").arg(&file));
 
     let server = start_server();
@@ -54,10 +55,15 @@ async fn the_example_prints_each_word_once_across_restarts_of_the_server_and_the
     let all = ["each", "word", "arrives", "once", "despite", "restarts"];
     assert_eq!(words(&first), all);
 
+    // Otherwise the next worker would wait for the lease of this one.
+    let subscription =
+        Stream::at(address, "/v1/stream/__ds/subscriptions/echo", "application/json");
+    let is_idle = async || subscription.read("").await.json()["backlog"]["streams"] == 0;
+    eventually("the answer is acknowledged", is_idle).await;
     drop(first);
+
+    fs::write(&file, code.replace("each word arrives once", "hello world")).unwrap();
     let second = start_example();
-    second.prints("restarts").await;
-    assert_eq!(words(&second), all);
-    let stored = inbox.read("offset=-1").await;
-    assert_eq!(stored.text(), r#"["each word arrives once","despite restarts"]"#);
+    second.prints("world").await;
+    assert_eq!(words(&second), [&all[..], &["hello", "world"]].concat());
 }
