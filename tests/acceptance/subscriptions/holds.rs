@@ -93,6 +93,22 @@ async fn workers_hold_different_streams_and_a_lost_response_is_repeated() {
 }
 
 #[tokio::test]
+async fn a_returned_stream_loses_its_place_only_if_its_handler_had_begun() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let subscription = subscribe(server.address()).await;
+    subscription.append("a").await;
+    subscription.append("b").await;
+    let mut worker = Holder::new(&subscription, "w");
+    let mut hold = worker.next(json!({"capacity": 1})).await;
+    for (begun, next) in [(json!(null), "a"), (json!(false), "a"), (json!(true), "b")] {
+        let results = json!([{"fence": hold["fence"], "begun": begun}]);
+        hold = worker.next(json!({"capacity": 1, "results": results})).await;
+        assert_eq!(hold["stream"], subscription.stream(next));
+        assert_eq!(hold["attempt"], 1);
+    }
+}
+
+#[tokio::test]
 async fn a_subscription_without_a_wake_stream_can_be_claimed() {
     let server = Shared::with(LONG_TIMEOUTS);
     let subscription = subscribe(server.address()).await;

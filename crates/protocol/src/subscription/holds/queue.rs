@@ -78,7 +78,7 @@ impl Queue {
         }
     }
 
-    /// Moves a held stream behind those that wait now, because its batch is done.
+    /// Moves a held stream behind those that wait now, because it has had its turn.
     pub(super) fn end_turn(&mut self, stream: &StreamName, now: Timestamp) {
         self.enter_at(stream, Lane::Held, now);
     }

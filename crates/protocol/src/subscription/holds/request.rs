@@ -59,8 +59,11 @@ pub enum Outcome {
     Done(Offset),
     /// Its handler has failed with this error.
     Failed(String),
-    /// It was not processed, and no attempt is counted.
+    /// It was not processed, and no attempt is counted. Its stream keeps its place in the queue.
     Returned,
+    /// Its handler has begun, and the worker has stopped it. No attempt is counted. The stream joins
+    /// the end of the queue, because the batch may be what stops its workers.
+    Interrupted,
 }
 
 /// Reason why a request `work` is rejected. None of its results was applied.
@@ -158,6 +161,7 @@ struct SentResult {
     fence: u64,
     offset: Option<Offset>,
     error: Option<String>,
+    begun: Option<bool>,
 }
 
 impl WorkRequest {
@@ -210,6 +214,7 @@ impl SentResult {
         let outcome = match (self.offset, self.error) {
             (Some(offset), None) => Outcome::Done(offset),
             (None, Some(error)) => Outcome::Failed(error),
+            (None, None) if self.begun == Some(true) => Outcome::Interrupted,
             (None, None) => Outcome::Returned,
             (Some(_), Some(_)) => {
                 return Err(InvalidRequest::Work("a result has `offset` and `error`".to_owned()));

@@ -172,6 +172,10 @@ impl Sharing {
             }
             Outcome::Failed(error) => self.report_failure(ledger, &stream, error, now),
             Outcome::Returned => self.give_back(ledger, &stream),
+            Outcome::Interrupted => {
+                self.queue.end_turn(&stream, now);
+                self.give_back(ledger, &stream);
+            }
         }
     }
 

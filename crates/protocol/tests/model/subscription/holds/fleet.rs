@@ -118,7 +118,7 @@ impl Worker {
     fn abort_if_late(&mut self, now: i64) {
         if now >= self.valid_until {
             let aborted = std::mem::take(&mut self.running).into_keys();
-            self.results.extend(aborted.map(|fence| (fence, Outcome::Returned)));
+            self.results.extend(aborted.map(|fence| (fence, Outcome::Interrupted)));
         }
     }
 }

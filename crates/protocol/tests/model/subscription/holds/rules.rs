@@ -3,7 +3,7 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use streamkeeper_protocol::subscription::Outcome::{Done, Failed, Returned};
+use streamkeeper_protocol::subscription::Outcome::{Done, Failed, Interrupted, Returned};
 use streamkeeper_protocol::subscription::{
     ClaimRejection, GrantedHold, HoldResult, MAX_LINKED_STREAMS, Phase, RandomBits, Seen,
     WorkRejection, WorkRequest,
@@ -49,6 +49,18 @@ fn a_returned_stream_keeps_its_place_and_counts_no_attempt() {
     server.finish("w", &first, Returned);
     let again = server.take("v", 1).remove(0);
     assert_eq!((again.stream, again.attempt), (first.stream, 1));
+}
+
+#[test]
+fn a_batch_that_stops_each_worker_lets_the_other_streams_take_their_turns() {
+    let mut server = with(&["e/b", "e/a"]);
+    let mut order = Vec::new();
+    for worker in ["first", "second", "third"] {
+        let hold = server.take(worker, 1).remove(0);
+        server.finish(worker, &hold, Interrupted);
+        order.push(format!("{} {}", hold.stream, hold.attempt));
+    }
+    assert_eq!(order, ["e/b 1", "e/a 1", "e/b 1"]);
 }
 
 #[test]
