@@ -77,20 +77,34 @@ def test_a_handler_finishes_within_the_grace_after_sigterm(jobs, code, wait):
     assert jobs.pending() == jobs.names[1:]
 
 
-def test_an_idle_worker_notices_a_signal_that_another_thread_has_received(jobs):
-    """The kernel chooses another thread if the process was paused, or is being resumed."""
-    code = """
-        import signal, threading
+@pytest.mark.parametrize(
+    "setup, wait, status",
+    [
+        ("", "None", 0),
+        ("", "time.sleep(600)", 0),
+        ("signal.signal(signal.SIGTERM, lambda *_: sys.exit(3))", "time.sleep(600)", 3),
+    ],
+    ids=["idle", "busy", "own handler"],
+)
+def test_a_worker_notices_a_signal_that_has_not_woken_the_main_thread(jobs, setup, wait, status):
+    """Another thread receives it here. It may also arrive just before a system call begins."""
+    code = f"""
+        import signal, sys, threading, time
         from streamkeeper.streams import work
 
         def handle(stream, batch):
             if stream == B:
-                threading.Timer(0.5, signal.raise_signal, [signal.SIGTERM]).start()
+                threading.Timer(0.2, signal.raise_signal, [signal.SIGTERM]).start()
+                {wait}
 
-        work(URL, handle)
+        {setup}
+        try:
+            work(URL, handle)
+        finally:
+            print(signal.set_wakeup_fd(-1), signal.getsignal(signal.SIGURG) == signal.SIG_DFL)
     """
     with jobs.program(code) as process:
-        assert end_of(process) == ("", 0)
+        assert end_of(process) == ("-1 True\n", status)
 
 
 def test_a_second_ctrl_c_ends_the_grace(jobs):

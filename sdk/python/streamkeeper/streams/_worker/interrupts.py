@@ -10,51 +10,69 @@ from __future__ import annotations
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
-from functools import partial
 
 from .run import Run
-from .signals import listening, signal_again
+from .signals import POKE, listening, poke, watching
 from .step import Step
+
+_POKE_SECONDS = 0.1
 
 
 class Interrupts:
     def __init__(self, run: Run) -> None:
         self._run = run
-        self._number: signal.Signals | None = None
-        """The first signal."""
+        self._error: BaseException | None = None
+        """The exception of the first signal."""
         self._step: Step | None = None
         """The step whose handler runs in the caller's thread."""
         self._has_interrupted = False
-        self._expects_own_signal = False
+        self._awaits_poke = False
 
     @contextmanager
     def listening(self) -> Iterator[None]:
-        with listening(self._on_signal, signal.SIGINT, signal.SIGTERM):
+        with (
+            listening(self._on_signal, signal.SIGINT, signal.SIGTERM, POKE),
+            watching(self._run.loop, self._wake_main_thread),
+        ):
             yield
 
     def allow(self, step: Step) -> None:
         self._step = step
-        step.on_abort(partial(self._on_abort, step))
+        step.on_abort(self._on_abort)
 
     def forbid(self) -> None:
         self._step = None
 
     def _on_signal(self, number: signal.Signals) -> None:
-        is_own = self._expects_own_signal
-        self._expects_own_signal = False
-        is_impatient = number == signal.SIGINT and self._number is not None and not is_own
-        self._number = self._number or number
+        if number == POKE:
+            self._awaits_poke = False
+            if self._error and not self._has_interrupted:
+                self._interrupt_if_aborted(self._error)
+            return
+        is_impatient = number == signal.SIGINT and self._error is not None
         error = KeyboardInterrupt() if number == signal.SIGINT else SystemExit(0)
-        had_interrupted = self._has_interrupted
-        # The loop must not send its signal for an abort that this call is about to deliver.
-        self._has_interrupted = True
+        self._error = self._error or error
         self._run.stop(error, at_once=is_impatient)
-        if is_impatient or (self._step and self._run.is_aborted(self._step)):
+        if is_impatient:
+            self._has_interrupted = True
             raise error
-        self._has_interrupted = had_interrupted
+        self._interrupt_if_aborted(error)
 
-    def _on_abort(self, step: Step) -> None:
-        """Runs in the background loop, at the end of the grace."""
-        if self._number and self._step is step and not self._has_interrupted:
-            self._expects_own_signal = True
-            signal_again(self._number)
+    def _interrupt_if_aborted(self, error: BaseException) -> None:
+        if self._step and self._run.is_aborted(self._step):
+            self._has_interrupted = True
+            raise error
+
+    def _on_abort(self) -> None:
+        if self._error:
+            self._run.loop.call_soon_threadsafe(self._wake_main_thread)
+
+    def _wake_main_thread(self) -> None:
+        """Runs in the background loop."""
+        self._awaits_poke = True
+        self._keep_poking()
+
+    def _keep_poking(self) -> None:
+        """A poke can miss the system call, as any signal can."""
+        if self._awaits_poke and poke():
+            self._run.loop.call_later(_POKE_SECONDS, self._keep_poking)
