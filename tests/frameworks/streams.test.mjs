@@ -21,8 +21,8 @@ const READERS = {
     "-e",
     `import { follow } from "${ROOT}sdk/js/dist/streams/index.js"
     try {
-      for await (const { messages, text, bytes } of follow(process.argv[1]))
-        console.log(JSON.stringify([...messages, ...text, ...bytes]))
+      for await (const batch of follow(process.argv[1]))
+        console.log(JSON.stringify([...batch[batch.kind]]))
       console.log("closed")
     } catch (error) {
       console.log(error.code)
@@ -35,7 +35,7 @@ const READERS = {
 from streamkeeper.streams import StreamError, follow
 try:
     for batch in follow(sys.argv[1]):
-        print(json.dumps([*batch.messages, *batch.text, *batch.bytes]))
+        print(json.dumps([*getattr(batch, batch.kind)]))
     print("closed")
 except StreamError as error:
     print(error.code)`,

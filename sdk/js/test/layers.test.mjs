@@ -17,7 +17,7 @@ const BELOW = {
   prompt: ["core", "answers", "chats"],
   "binary.ts": [],
 
-  "test-server": ["binary.ts"],
+  "test-server": ["core", "binary.ts"],
   bin: ["binary.ts", "test-server"],
   "index.ts": ["binary.ts", "test-server"],
 }

@@ -1,7 +1,7 @@
 // The address of the server and its key, as all entry points read them from the environment.
 
 import type { Credentials } from "../core/credentials.ts"
-import { host } from "../core/runtime.ts"
+import { host } from "../core/host.ts"
 import { AnswerError } from "./error.ts"
 
 const NOT_SENT =

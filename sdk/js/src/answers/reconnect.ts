@@ -1,6 +1,6 @@
 // Decides when a page replaces its connection to the application. Chats and answers share it.
 
-import { host } from "../core/runtime.ts"
+import { host } from "../core/host.ts"
 
 /** Heartbeats that may be missing before a connection is replaced. */
 export const MISSED_HEARTBEATS = 3

@@ -2,7 +2,8 @@
 // what there is, run the hook, close the stream.
 
 import { Failure, hasCode } from "../core/failure.ts"
-import { uniqueId, type Incarnation } from "../core/incarnation.ts"
+import { type Incarnation } from "../core/incarnation.ts"
+import { uniqueId } from "../core/random.ts"
 import { deferred, sleep, within } from "../core/time.ts"
 import { FAILURE, HEARTBEAT, OPENER, directive, parsed } from "./blocks.ts"
 import { Cutter } from "./cutters.ts"

@@ -1,5 +1,6 @@
 // The answers that this process writes, so that it can wait for them before it exits.
 
+import { bound } from "../core/context.ts"
 import { deferred, sleep, within } from "../core/time.ts"
 
 /** Time for an interrupted answer to store its ending, besides the time of its hook. */
@@ -36,7 +37,7 @@ export function afterDrain(close: () => void) {
  */
 export function track(interrupt?: () => unknown, hookMs = 0) {
   const { promise, resolve } = deferred()
-  const answer = { interrupt, hookMs, ended: promise }
+  const answer = { interrupt: interrupt && bound(interrupt), hookMs, ended: promise }
   running.add(answer)
   return () => {
     running.delete(answer)

@@ -1,5 +1,6 @@
 // Writes an answer into the body of a response. All clients follow the stream in the same way.
 
+import { bound } from "../core/context.ts"
 import { hasStatus } from "../core/failure.ts"
 import { GONE } from "../core/incarnation.ts"
 import { BODY_BEGINS, BODY_ENDS, OPENER } from "./blocks.ts"
@@ -120,7 +121,8 @@ export function presenterFor(
     isIdFirst,
     isAhead: note?.ahead,
     marksUnstored: client.isContinuable,
-    lastEvent,
+    // A writer in this process calls its readers directly.
+    lastEvent: lastEvent && bound(lastEvent),
   })
 }
 

@@ -20,6 +20,7 @@
 //   last while the regeneration replaces its answer. An answer does not name its question, so pages
 //   show the regenerated answer after the new question, and their next request stores it there.
 
+import { uniqueId } from "../core/random.ts"
 import { membersOf } from "../core/text.ts"
 import { fingerprint } from "./fingerprint.ts"
 import { KnownMessages } from "./known.ts"
@@ -141,7 +142,7 @@ class Transport implements AnswerTransport {
     try {
       const common = typeof this.#body === "function" ? await this.#body() : this.#body
       // A browser may send a request twice. With the same key, the model is called once.
-      const key = [Math.random(), Math.random()].map((it) => it.toString(36).slice(2)).join("")
+      const key = uniqueId()
       const own = { id: this.#id, ...members, trigger, messageId, key }
       const reply = await this.#routes.ask({ ...common, ...body, ...own }, headers, request.signal)
       const isCurrent = reply.history === expected

@@ -12,7 +12,13 @@ export type AnswerName = string | readonly string[]
 /** The format of the events. It decides on the last event of an answer that does not finish. */
 export type AnswerFormat = "ai-sdk" | "ai-sdk-tools" | "openai" | "anthropic" | "ag-ui" | "plain"
 
-/** Options of {@link createAnswers}. All times are in seconds. */
+/**
+ * Options of {@link createAnswers}. All times are in seconds.
+ *
+ * Their functions run in the `AsyncLocalStorage` context of the call that they serve, such as `keep`
+ * or `resume`. So do the listeners of an answer's `signal`. For a shared request, `fetch` runs in the
+ * context of one of its answers.
+ */
 export interface AnswersOptions {
   /**
    * Base URL of the streams. Default: `STREAM_URL`, or `http://localhost:4437/v1/stream`.

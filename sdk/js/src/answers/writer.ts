@@ -3,8 +3,9 @@
 
 import { LAZY_MS, type Entry, type Result } from "../core/batcher.ts"
 import { Failure, hasCode, hasProblem, hasStatus } from "../core/failure.ts"
-import { GONE, uniqueId, type Incarnation } from "../core/incarnation.ts"
+import { GONE, type Incarnation } from "../core/incarnation.ts"
 import { Producer } from "../core/producer.ts"
+import { uniqueId } from "../core/random.ts"
 import { Retries } from "../core/retry.ts"
 import { Feed } from "./feed.ts"
 
@@ -278,6 +279,7 @@ export class Writer extends Producer<string> {
     this.#lookedAt = Infinity
     this.batcher.send({
       incarnation,
+      inContext: this.inContext,
       take: () => ({ stream: incarnation.batch?.name, incarnation: incarnation.id, head: true }),
       settle: (outcome) => {
         this.#lookedAt = performance.now()

@@ -6,10 +6,10 @@
 
 // This module needs no framework, and does not import the AI SDK.
 
+import { uniqueId } from "../core/random.ts"
 import type { Message } from "../answers/message.ts"
 import { bodyOf } from "./browser/body.ts"
 import { Session } from "./browser/session.ts"
-import { randomId } from "./browser/tab.ts"
 import { Transport } from "./browser/transport.ts"
 import type {
   ChatClient,
@@ -66,7 +66,7 @@ export function connectChat(
   return {
     ...followerOf(session),
     ask: (question, body) =>
-      send("ask", { message: { id: randomId(), ...question, role: "user" } }, body),
+      send("ask", { message: { id: uniqueId(), ...question, role: "user" } }, body),
     edit: (id, question, body) =>
       send("edit", { message: { ...question, id, role: "user" } }, body),
     regenerate,

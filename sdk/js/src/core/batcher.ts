@@ -1,6 +1,7 @@
 // Sends the appends of all writers that have the same server and the same credentials in shared
 // requests, or in the lines of a live batch while one is open.
 
+import type { InContext } from "./context.ts"
 import { identityOf, nameOf } from "./credentials.ts"
 import { Failure, refused } from "./failure.ts"
 import type { Incarnation } from "./incarnation.ts"
@@ -29,6 +30,8 @@ export type Outcome = Result | Failure
 
 export interface Job {
   incarnation: Incarnation
+  /** Of its writer. The batcher itself runs in that of whichever writer has woken it. */
+  inContext: InContext
   /** Is called when the request leaves, so the entry has all that waits by then. */
   take: (now: number) => Entry | undefined
   settle: (outcome: Outcome) => void
@@ -203,8 +206,8 @@ export class Batcher {
     const isRefused = this.#sentAt < this.#singleUntil
     const live = isRefused ? undefined : this.#live?.use(this.#waiting.length)
     const isSingle = isRefused || (!live && this.#writers < 2)
-    const jobs = []
-    const entries = []
+    const jobs: Job[] = []
+    const entries: object[] = []
     let taken = 0
     let length = 0
     while (taken < this.#waiting.length && length < this.#longest) {
@@ -224,7 +227,8 @@ export class Batcher {
     this.#waiting.splice(0, taken)
     this.#wasShared = jobs.length > 1
     this.#isUrgent = this.#waiting.length > 0
-    if (jobs.length) this.#post(jobs, JSON.stringify({ entries }), live)
+    // The application's `fetch` runs in the context of a writer whose append it sends.
+    jobs[0]?.inContext(() => this.#post(jobs, JSON.stringify({ entries }), live))
     this.#schedule()
   }
 
@@ -242,9 +246,9 @@ export class Batcher {
       results.length === jobs.length &&
       results.every((result) => result?.status >= 200)
     ) {
-      jobs.forEach(({ incarnation, settle }, at) => settle(outcomeOf(incarnation, results[at])))
+      jobs.forEach((job, at) => settleShared(job, outcomeOf(job.incarnation, results[at])))
     } else if (reply instanceof Failure && isOutage(reply)) {
-      for (const job of jobs) job.settle(reply)
+      for (const job of jobs) settleShared(job, reply)
     } else {
       if (reply.status === 413) this.#longest = Math.min(this.#longest, body.length / 2)
       else this.#singleUntil = performance.now() + SINGLE_MS
@@ -256,6 +260,8 @@ export class Batcher {
     this.#schedule()
   }
 }
+
+const settleShared = (job: Job, outcome: Outcome) => job.inContext(() => job.settle(outcome))
 
 /** @param bytes few enough to be the arguments of a call */
 function withBase64(entry: Entry, bytes: Uint8Array) {
@@ -277,7 +283,9 @@ function outcomeOf({ stream }: Incarnation, result: EntryResult): Outcome {
 const isOutage = ({ code, details }: Failure) => code === "unavailable" && !details.foreign
 
 /** Sends an entry as the request that every server of the protocol knows. Never rejects. */
-export async function sendAlone({ incarnation, take, settle, signal }: Job) {
+export const sendAlone = (job: Job) => job.inContext(() => postAlone(job))
+
+async function postAlone({ incarnation, take, settle, signal }: Job) {
   const entry = take(performance.now())
   if (!entry) return
   const init = {

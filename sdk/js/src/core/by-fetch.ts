@@ -1,9 +1,11 @@
 // Carries requests by `fetch`: that of the runtime, or the application's own.
 
 import type { Body, Message, Transfer } from "./carrier.ts"
+import { bound } from "./context.ts"
 import type { Fetch } from "./credentials.ts"
 import { isNext } from "./foreign.ts"
-import { canShare, host } from "./runtime.ts"
+import { host } from "./host.ts"
+import { canShare } from "./runtime.ts"
 
 /** The connections of Deno after a silence. Browsers replace theirs themselves. */
 let denoClient: { close(): void } | undefined
@@ -28,7 +30,7 @@ export function byFetch(url: string, message: Message, own?: Fetch): Transfer {
     client?.close()
     denoClient = host.Deno?.createHttpClient?.({})
   }
-  return { head, abort: () => aborter.abort(), avoidConnections }
+  return { head, abort: bound(() => aborter.abort()), avoidConnections }
 }
 
 /** The `fetch` of React Native has no `body`, and resolves only when all of it has arrived. */

@@ -2,7 +2,7 @@
 
 import { Failure } from "./failure.ts"
 import { ENDLESS, type Policy } from "./retry.ts"
-import { host } from "./runtime.ts"
+import { host } from "./host.ts"
 
 type Renewable<Value> = Value | (() => Value | Promise<Value>)
 

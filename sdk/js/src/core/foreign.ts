@@ -1,7 +1,7 @@
 // All decisions that rest on the texts and marks of other people's programs, which offer nothing
 // better.
 
-import { host } from "./runtime.ts"
+import { host } from "./host.ts"
 import { membersOf } from "./text.ts"
 
 /** Other servers of the protocol send no error code for a missing stream, but a sentence. */

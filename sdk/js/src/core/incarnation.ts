@@ -131,7 +131,3 @@ export async function replace(stream: Stream, settings: Settings) {
     `${stream.url} was created by other requests ${ROUNDS} times in a row`,
   )
 }
-
-/** A random text that distinguishes writers. It is no secret. */
-export const uniqueId = () =>
-  Array.from({ length: 3 }, () => Math.random().toString(36).slice(2, 10)).join("")

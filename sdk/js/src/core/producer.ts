@@ -1,6 +1,7 @@
 // The core of all writers: appends to one incarnation of a stream, in order and exactly once.
 
 import { Batcher, sendAlone, type Entry, type Job, type Outcome, type Result } from "./batcher.ts"
+import { captureContext } from "./context.ts"
 import { Failure, mayBeApplied } from "./failure.ts"
 import type { Incarnation } from "./incarnation.ts"
 import { deferred } from "./time.ts"
@@ -60,6 +61,8 @@ export abstract class Producer<Message> {
   /** Whether one of these attempts may have been stored, or may still be. */
   hasDoubt = false
   batcher
+  /** Of the call that has opened the writer. Each outcome of an append is handled there. */
+  inContext = captureContext()
   #id
   #job: Job
   #entry: Entry | undefined
@@ -73,6 +76,7 @@ export abstract class Producer<Message> {
     this.batcher = Batcher.join(incarnation)
     this.#job = {
       incarnation,
+      inContext: this.inContext,
       signal,
       take: (now) => this.#take(now),
       settle: (outcome) => this.#settle(outcome),

@@ -2,6 +2,7 @@
 
 import { Failure } from "./failure.ts"
 import { isControlFlow } from "./foreign.ts"
+import { randomFraction } from "./random.ts"
 import { sleep } from "./time.ts"
 
 export interface Policy {
@@ -25,7 +26,7 @@ const LONGEST_LIMITED_MS = 1000
 
 /** The pause after a number of failures. It is random, so that clients do not return all at once. */
 export const backoffMs = (failures: number, longestMs = LONGEST_BACKOFF_MS) =>
-  Math.min(100 * 2 ** failures, longestMs) * (0.5 + Math.random() / 2)
+  Math.min(100 * 2 ** failures, longestMs) * (0.5 + randomFraction() / 2)
 
 /** The failures in a row of one request, or of one reader, writer or worker. */
 export class Retries {

@@ -1,25 +1,6 @@
 // What the runtime offers, and what it allows the requests of one process to share.
 
-/** The globals that only some runtimes have. */
-interface Host extends Partial<EventTarget> {
-  document?: EventTarget & {
-    baseURI: string
-    visibilityState: string
-    defaultView: EventTarget | null
-  }
-  location?: { href: string }
-  navigator?: { userAgent?: string }
-  process?: {
-    env?: Record<string, string | undefined>
-    versions?: { node?: string }
-    exitCode?: number | string | null
-    on?(event: "exit", listener: () => void): unknown
-  }
-  setImmediate?: (run: () => void) => unknown
-  Deno?: { createHttpClient?(options: object): { close(): void } }
-}
-
-export const host: Host = globalThis
+import { host } from "./host.ts"
 
 const userAgent = host.navigator?.userAgent ?? ""
 

@@ -6,7 +6,8 @@
 
 import { accessTo, defaultUrl } from "../answers/environment.ts"
 import { guardedOnError, withAnswerErrors } from "../answers/error.ts"
-import { create, find, replace, uniqueId } from "../core/incarnation.ts"
+import { create, find, replace } from "../core/incarnation.ts"
+import { uniqueId } from "../core/random.ts"
 import { follow } from "./follower.ts"
 import { produce } from "./producer.ts"
 

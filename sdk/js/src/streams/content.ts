@@ -5,6 +5,11 @@ import type { Batch } from "./types.ts"
 
 export type Data = Pick<Batch<any>, "messages" | "text" | "bytes"> & { json?: string }
 
+export type Kind = Batch["kind"]
+
+export const KINDS = ["messages", "text", "bytes"]
+const MEMBERS = [...KINDS, "json"]
+
 export const NO_BYTES = new Uint8Array()
 const utf8 = new TextDecoder()
 
@@ -25,6 +30,22 @@ export const dataOf = ({
 
 export const isEmpty = ({ messages, text, bytes }: Data) =>
   !messages.length && !text && !bytes.length
+
+/**
+ * Makes each of these members throw that a batch lacks, because an empty value would hide the data.
+ * They are not enumerable, so the batch can be printed and copied.
+ *
+ * @param cause names the stream's type
+ */
+export function refusing<Whole>(batch: { kind: Kind }, members: string[], cause: string) {
+  for (const member of members) {
+    const get = () => {
+      throw new TypeError(`${cause}, so its data is in \`${batch.kind}\`, not in \`${member}\``)
+    }
+    if (!(member in batch)) Object.defineProperty(batch, member, { get })
+  }
+  return batch as Whole
+}
 
 /** Returns a decoder that keeps a byte order mark, or nothing if the text is delivered as bytes. */
 function textDecoder(charset: string = "utf-8") {
@@ -80,7 +101,8 @@ const parseMessages = (json: string) =>
 /** Decodes the data of one stream, in order. */
 export class Content {
   isJson
-  isUndecodedText
+  kind: Kind
+  #cause
   #decoder: TextDecoder | undefined
   #isRaw
 
@@ -90,7 +112,15 @@ export class Content {
     this.isJson = /^application\/json\s*(;|$)/i.test(type)
     const isText = !isRaw && /^text\//i.test(type)
     if (isText) this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
-    this.isUndecodedText = isText && !this.#decoder
+    this.kind = this.#decoder ? "text" : this.isJson && !isRaw ? "messages" : "bytes"
+    this.#cause = `the stream has the type ${type}`
+  }
+
+  batchOf(data: Data, offset: string, upToDate: boolean) {
+    const { kind } = this
+    const json = kind === "messages" && { json: data.json ?? "[]" }
+    const batch = { kind, [kind]: data[kind], ...json, offset, upToDate }
+    return refusing<Batch<any>>(batch, MEMBERS, this.#cause)
   }
 
   beginsInsideCharacter(bytes: Uint8Array) {

@@ -18,6 +18,7 @@ import { MISSING } from "../core/responses.ts"
  * * `closed`: a writer has appended to a closed stream.
  * * `superseded`: a later writer with the same name has taken over.
  * * `too_large`: a message exceeds the limit of the server or a proxy.
+ * * `other_input`: a writer with `replay` has received other messages than its name has stored.
  */
 export type StreamErrorCode =
   | "not_found"
@@ -31,6 +32,7 @@ export type StreamErrorCode =
   | "closed"
   | "superseded"
   | "too_large"
+  | "other_input"
 
 /** Inside this folder, every error is a failure. Only the application receives a `StreamError`. */
 export type StreamFailure = Failure<StreamErrorCode>

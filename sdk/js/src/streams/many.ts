@@ -5,12 +5,15 @@ import { Failure } from "../core/failure.ts"
 import { join } from "../core/text.ts"
 import {
   Content,
+  KINDS,
   NO_BYTES,
   UTF_8,
   fromBase64,
   markBlanks,
+  refusing,
   wholeLength,
   withoutBlanks,
+  type Kind,
 } from "./content.ts"
 import { Detour, QUERY_ADVICE } from "./error.ts"
 import type { Plan, Setback, Verdict } from "./read.ts"
@@ -25,6 +28,21 @@ type SentUpdate = Pick<Update<any>, "stream" | "offset" | "status"> & {
 
 /** The statuses after which a stream does not continue where it was. */
 const JUMPS = ["trimmed", "replaced", "deleted"]
+
+/** An event does not name the type of a stream, but the form of its data shows this much. */
+const TYPES = {
+  messages: "the type application/json",
+  text: "a type text/*",
+  bytes: "a binary type",
+}
+
+/** The member for the data of an update, if it has any. */
+function kindOf({ messages, base64, charset }: SentUpdate, text: string): Kind | undefined {
+  if (messages) return "messages"
+  if (text) return "text"
+  // The bytes may be only the beginning of a character.
+  return base64 ? (UTF_8.test(charset ?? "") ? "text" : "bytes") : undefined
+}
 
 /** The streams that a query asks for. */
 class Selection {
@@ -150,7 +168,12 @@ export class ManyStreams {
     else if (offset) this.#known.add(stream)
     if (status !== "closed") this.#closed.delete(stream)
     else if (this.#selection.prefix === undefined) this.#closed.add(stream)
-    return { stream, messages, text: this.#textOf(update, bytes), bytes, offset, status }
+    const text = this.#textOf(update, bytes)
+    const kind = kindOf(update, text)
+    const data = { messages, text, bytes }
+    if (!kind) return { stream, kind: "messages", ...data, offset, status }
+    const own = { stream, kind, [kind]: data[kind], ...(base64 && { bytes }), offset, status }
+    return refusing(own, KINDS, `${stream} has ${TYPES[kind]}`)
   }
 
   /** Text that is not whole UTF-8 arrives as bytes with a `charset`. */

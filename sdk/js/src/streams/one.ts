@@ -31,11 +31,6 @@ const UNFILTERED =
   "the response is not filtered by `where`, or lacks the header Stream-Filtered. " +
   `${QUERY_ADVICE}, and returns that header`
 
-/** An empty text would hide the data from a program that expects it there. */
-function refuseText() {
-  throw new TypeError("`text` is only for UTF-8 and single-byte charsets. Decode `bytes` yourself")
-}
-
 export class OneStream {
   isFinished = false
   offset
@@ -211,9 +206,6 @@ export class OneStream {
     this.isFinished = isClosed
     if (isEmpty(data) && (!upToDate || this.#hasToldUpToDate)) return undefined
     this.#hasToldUpToDate = upToDate
-    const batch = { json: "[]", ...data, offset, upToDate }
-    if (this.#content?.isUndecodedText && data.bytes.length)
-      Object.defineProperty(batch, "text", { enumerable: false, get: refuseText })
-    return batch
+    return this.#content?.batchOf(data, offset, upToDate)
   }
 }

@@ -4,6 +4,7 @@
 // `read.ts` sends their requests, one after the other, and repeats those that fail. A reader moves
 // its offset only together with the data before it, so a connection may break at any byte.
 
+import { bound } from "../core/context.ts"
 import { streamAt } from "../core/credentials.ts"
 import { streamErrorOf } from "./error.ts"
 import { ManyStreams } from "./many.ts"
@@ -66,7 +67,10 @@ function batchesOf<Batch>(
   options: ReadOptions,
 ) {
   const report = statusReporter(options.onStatus)
-  return withStreamErrors(read(reader, streamAt(url, options), options, report))
+  const batches = read(reader, streamAt(url, options), options, report)
+  // A generator would run in the context of whoever asks for its next value.
+  batches.next = bound(batches.next.bind(batches))
+  return withStreamErrors(batches)
 }
 
 async function* withStreamErrors<Batch>(batches: AsyncGenerator<Batch, void, undefined>) {

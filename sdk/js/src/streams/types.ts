@@ -8,7 +8,10 @@ import type { StreamError } from "./error.ts"
  */
 export type Renewable<Value> = Value | (() => Value | Promise<Value>)
 
-/** The options of both {@link follow} and {@link followMany}. */
+/**
+ * The options of both {@link follow} and {@link followMany}. Their functions run in the
+ * `AsyncLocalStorage` context of that call.
+ */
 export interface ReadOptions {
   /**
    * Where to begin: the `offset` of a batch, `"-1"` for the beginning, `"now"`, `"now-50"` for the
@@ -70,8 +73,13 @@ export interface FollowManyOptions extends ReadOptions {
 export type Status =
   { connected: true; error?: undefined } | { connected: false; error: StreamError }
 
-/** Data of a stream. The stream's type decides which member contains it; the others are empty. */
+/**
+ * Data of a stream. The stream's type decides which member contains it, and reading another one throws
+ * a `TypeError`. A copy, such as `{ ...batch }`, lacks the other members.
+ */
 export interface Content<Message = unknown> {
+  /** The member that contains the data. */
+  kind: "messages" | "text" | "bytes"
   /**
    * The messages of an `application/json` stream, without erased ones. The exceptions are erased
    * messages of one or four bytes, which cannot be told from the values `0` and `null`.
@@ -82,10 +90,7 @@ export interface Content<Message = unknown> {
    * arrives with the second one. Erased text arrives as spaces.
    */
   text: string
-  /**
-   * The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one. In
-   * a {@link Batch} with such text, reading `text` throws a `TypeError`.
-   */
+  /** The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one. */
   bytes: Uint8Array
 }
 
@@ -93,7 +98,8 @@ export interface Content<Message = unknown> {
 export interface Batch<Message = unknown> extends Content<Message> {
   /**
    * The exact text of the JSON array from which `messages` were parsed, with the blanks of erased
-   * messages. Parse it yourself for integers above 2^53, which `messages` contains rounded.
+   * messages. Parse it yourself for integers above 2^53, which `messages` contains rounded. Like
+   * `messages`, it throws for a stream of another type.
    */
   json: string
   /** The offset after this batch. Pass it to {@link follow} to continue there. */
@@ -131,7 +137,10 @@ export type UpdateStatus =
  * New data of one of many streams, a change of its status, or both.
  *
  * Text that is not whole UTF-8, such as a character that two appends split, may arrive as `bytes`
- * too. `text` is complete without them, unless the charset is neither UTF-8 nor a single-byte one.
+ * too. If `kind` is `"text"`, then `text` is complete without them.
+ *
+ * An update without data does not show the stream's type. All three members are then empty, and `kind`
+ * is `"messages"`.
  */
 export interface Update<Message = unknown> extends Content<Message> {
   /** The name of the stream. */

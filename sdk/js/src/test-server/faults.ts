@@ -1,5 +1,6 @@
 // Faults that tests inject into the answers of a server.
 
+import { randomFraction } from "../core/random.ts"
 import type { InjectedFault } from "./types.ts"
 
 export type Fault = InjectedFault & { count: number }
@@ -20,7 +21,7 @@ export class Faults {
   take(path: string, method: string) {
     const fault = this.#byPath.get(path)
     if (!fault || (fault.method && fault.method.toUpperCase() !== method)) return undefined
-    if (Math.random() > (fault.probability ?? 1)) return undefined
+    if (randomFraction() > (fault.probability ?? 1)) return undefined
     fault.count -= 1
     if (fault.count <= 0) this.#byPath.delete(path)
     return fault
@@ -30,7 +31,7 @@ export class Faults {
 /** Waits as long as a fault says. */
 export async function delay({ delayMs = 0, jitterMs = 0 }: Fault) {
   if (delayMs > 0)
-    await new Promise((resolve) => setTimeout(resolve, delayMs + Math.random() * jitterMs))
+    await new Promise((resolve) => setTimeout(resolve, delayMs + randomFraction() * jitterMs))
 }
 
 /** Damages the body of an answer as a fault says. */

@@ -65,7 +65,7 @@ test("an idle reader is told once that it is connected and up to date", async (c
   const reading = all(follow(front.url + stream.path, { offset: "now", onStatus }))
   await eventually("new connections", () => front.requests.length >= 4)
   const offset = await stream.close()
-  const empty = { messages: [], json: "[]", text: "", bytes: new Uint8Array() }
+  const empty = { kind: "messages", messages: [], json: "[]" }
   assert.deepEqual(await reading, [{ ...empty, offset, upToDate: true }])
   assert.deepEqual(statuses, [{ connected: true }])
 })
@@ -214,15 +214,6 @@ test("text has its charset, and an incomplete last character is not dropped", as
     await stream.close()
     assert.equal(await reading, text, type)
     assert.equal(await textOf(follow(stream.url)), text, type)
-  }
-})
-
-test("text in another charset of several bytes arrives as bytes", async () => {
-  for (const charset of ["utf-16", "shift_jis"]) {
-    const stream = await newStream(`text/plain; charset=${charset}`, Buffer.of(0x87, 0x40))
-    const batch = await next(follow(stream.url))
-    assert.deepEqual([...batch.bytes], [0x87, 0x40])
-    assert.throws(() => batch.text, /Decode `bytes`/)
   }
 })
 

@@ -20,10 +20,10 @@ async function read(name, offset, origin = server.url) {
   const found = { text: "", bytes: [], statuses: [] }
   const options = { streams: [name], offset, onStatus() {} }
   for await (const batch of followMany(`${origin}/v1/stream`, options)) {
-    for (const { text, bytes, status } of batch.updates) {
-      found.text += text
-      found.bytes.push(...bytes)
-      if (status) found.statuses.push(status)
+    for (const update of batch.updates) {
+      if (update.kind === "bytes") found.bytes.push(...update.bytes)
+      else found.text += update.text
+      if (update.status) found.statuses.push(update.status)
     }
     found.offset = batch.offset
     if (batch.upToDate) break

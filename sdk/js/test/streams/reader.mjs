@@ -31,10 +31,11 @@ async function read({ id, base, name, query = "", many, idleMs, tokenUrl, ...job
   try {
     for await (const batch of batches) {
       const parts = batch.updates ?? [batch]
+      const dataIn = (member) => parts.filter(({ kind }) => kind === member).map((it) => it[member])
       report({
-        messages: parts.flatMap(({ messages }) => messages),
-        text: parts.map(({ text }) => text).join(""),
-        base64: Buffer.concat(parts.map(({ bytes }) => bytes)).toString("base64"),
+        messages: dataIn("messages").flat(),
+        text: dataIn("text").join(""),
+        base64: Buffer.concat(dataIn("bytes")).toString("base64"),
         offset: batch.offset,
       })
     }

@@ -6,9 +6,10 @@ import { randomUUID } from "node:crypto"
 import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { after, test } from "node:test"
+import { promisify } from "node:util"
 import { IS_LONG, Program, newFolder, proxy } from "../kit/index.mjs"
 
-const server = await Program.server().start()
+const server = await Program.server("--max-body", "8MiB").start()
 const folder = newFolder()
 after(() => Program.endAll())
 
@@ -148,6 +149,37 @@ test("a program that has mocked `setTimeout` remains for its requests", async ()
     await open(); write(); await writer.close()`
   assert.equal((await run(url, code)).status, 0)
   assert.deepEqual(await (await fetch(url)).json(), [1, 2, 3])
+})
+
+test("`append` does not hang under fake timers, even if they precede the import", async (context) => {
+  const front = await proxy(context, server, ({ body }) => body.length > 0)
+  const fake = `const { mock } = await import("node:test")
+    mock.timers.enable({ apis: ["setTimeout", "setImmediate"] })
+    performance.now = () => 0`
+  const load = `const { openWriter } = await import("${import.meta.resolve("streamkeeper/streams")}")`
+  for (const start of [`${load}; ${fake}`, `${fake}; ${load}`]) {
+    const code = `${start}
+      const stop = new AbortController()
+      const url = "${front.url}/v1/stream/${randomUUID()}"
+      const writer = await openWriter(url, { signal: stop.signal })
+      for (const ms of [30, 150]) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
+        await writer.append(1)
+      }
+      stop.abort()`
+    const words = ["--input-type=module", "-e", code]
+    await promisify(execFile)(process.execPath, words, { timeout: 30_000 })
+  }
+})
+
+test("an `append` that waits for room needs no timer", async () => {
+  const url = `${server.url}/v1/stream/${randomUUID()}`
+  const code = `const { mock } = await import("node:test")
+    mock.timers.enable({ apis: ["setTimeout"] })
+    performance.now = () => 0
+    await open(); await open(); write(); await writer.flush()
+    write(); await writer.append("x".repeat(5 << 20)); await writer.close()`
+  assert.equal((await run(url, code)).status, 0)
 })
 
 test("a close that is not confirmed is logged, but is no loss", async () => {

@@ -377,6 +377,7 @@ test("`append` waits above 4 MiB, and a signal ends that and the opening", async
 test("options that no retry can correct are refused", async () => {
   const wrong = [
     { replay: true },
+    { name: "job", replay: "checked" },
     { name: "" },
     { name: "a\n" },
     { ttl: 0.5 },

@@ -24,7 +24,10 @@ async function perform(message, attempt, { signal, openWriter }) {
   }
 }
 
-async function handle(stream, { messages, text, startOffset, offset, attempt }, context) {
+async function handle(stream, batch, context) {
+  const { kind, startOffset, offset, attempt } = batch
+  const messages = kind === "messages" ? batch.messages : []
+  const text = kind === "messages" ? "" : batch.text
   print({ type: "begin", stream, messages, text, startOffset, offset, attempt })
   for (const message of messages) {
     try {

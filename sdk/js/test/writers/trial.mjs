@@ -87,6 +87,14 @@ export class Trial {
     })
   }
 
+  /** Runs the job again with other lines, which it must refuse. */
+  async refusesOtherLines() {
+    this.#spawn((input) => {
+      for (let n = 0; n < COUNT; n++) input.write(lineOf(n, "other"))
+    })
+    await this.#assertFails(this.#jobs.at(-1), ["other_input"])
+  }
+
   #spawn(feed) {
     const [program, ...words] = this.#command
     const home = newFolder(this.#folder)
@@ -288,7 +296,10 @@ export class Trial {
 
   /** The first job must fail, with one of these codes if its adapter prints them. */
   async fails(...codes) {
-    const job = this.#jobs[0]
+    await this.#assertFails(this.#jobs[0], codes)
+  }
+
+  async #assertFails(job, codes) {
     assert.notEqual(await job.exit, 0, "the job reports success")
     if (this.#row.printsCodes)
       assert.match(job.errors, new RegExp(`^code: (${codes.join("|")})$`, "m"))

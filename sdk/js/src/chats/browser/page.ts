@@ -1,6 +1,7 @@
 // The list of one `Chat` of the AI SDK, and the stored state on which it is based. It outlives a
 // transport, because React makes a new transport whenever an option changes.
 
+import { uniqueId } from "../../core/random.ts"
 import type { Message } from "../../answers/message.ts"
 import { ChatError } from "../error.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
@@ -18,7 +19,6 @@ import {
 } from "./intents.ts"
 import { LateResults } from "./late-results.ts"
 import { withResultsInPlace } from "./repeated-ids.ts"
-import { randomId } from "./tab.ts"
 import type { SdkChat, TransportCall as Call } from "./types.ts"
 import type { View } from "./view.ts"
 
@@ -109,7 +109,7 @@ export class Page {
       return
     }
     // The stored question remains in the list, so its new text needs another id.
-    const copy = { ...message, id: randomId() }
+    const copy = { ...message, id: uniqueId() }
     this.#asked.add(copy.id)
     this.#unsent.push({ message: copy, edit: { kind: "edit", message } })
   }

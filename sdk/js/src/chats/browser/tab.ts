@@ -1,5 +1,7 @@
 // The tab that this code runs in: its id, and its share of the browser's connections.
 
+import { uniqueId } from "../../core/random.ts"
+
 /**
  * Chats of one origin that may hold a connection. Over HTTP/1.1 all tabs of a browser share six.
  */
@@ -10,18 +12,14 @@ const TAB_KEY = "streamkeeper-tab"
 /** Outside of browsers, these members are missing. */
 const { document, navigator, performance } = globalThis
 
-/** `randomUUID` would need HTTPS. An id is no secret. */
-export const randomId = () =>
-  Array.from({ length: 3 }, () => Math.random().toString(36).slice(2, 10)).join("")
-
 /** An id that survives a reload. */
 export function tabId(): string {
   try {
     const { sessionStorage } = document.defaultView as Window
-    return (sessionStorage[TAB_KEY] ??= randomId())
+    return (sessionStorage[TAB_KEY] ??= uniqueId())
   } catch {
     // There is no page, or its storage is blocked.
-    return randomId()
+    return uniqueId()
   }
 }
 

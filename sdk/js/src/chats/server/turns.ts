@@ -3,7 +3,8 @@
 
 import type { Message } from "../../answers/message.ts"
 import { Failure, hasStatus, mayBeApplied } from "../../core/failure.ts"
-import { find, uniqueId, type Incarnation } from "../../core/incarnation.ts"
+import { find, type Incarnation } from "../../core/incarnation.ts"
+import { uniqueId } from "../../core/random.ts"
 import { toJson } from "../../core/text.ts"
 import { withOverlap } from "../deltas.ts"
 import { ChatError } from "../error.ts"

@@ -1,7 +1,9 @@
 // The loop of a worker: one current request at a time, from its start until it holds nothing.
 
+import { bound } from "../../core/context.ts"
 import { Failure } from "../../core/failure.ts"
 import { isControlFlow } from "../../core/foreign.ts"
+import { randomDigits } from "../../core/random.ts"
 import { ENDLESS, Retries } from "../../core/retry.ts"
 import { soon } from "../../core/runtime.ts"
 import { deferred, sleep } from "../../core/time.ts"
@@ -21,8 +23,7 @@ const USABLE_SHARE = 0.9
 const LONGEST_TIMER_MS = 2 ** 31 - 1
 
 function newId(name: string) {
-  const digits = Array.from({ length: 16 }, () => Math.floor(16 * Math.random()).toString(16))
-  const suffix = `.${digits.join("")}`
+  const suffix = `.${randomDigits(16, 16)}`
   return shortened(name, MAX_WORKER_BYTES - suffix.length) + suffix
 }
 
@@ -182,7 +183,7 @@ export class Run {
       this.#stopTimer ??= setTimeout(() => this.#ended.abort(), STOP_MS)
   }
 
-  #stop = () => {
+  #stop = bound(() => {
     const { signal, grace } = this.#settings
     const abort = () => this.#steps.abortAll(signal.reason)
     this.#holds.close()
@@ -191,7 +192,7 @@ export class Run {
     else abort()
     this.#hurry()
     this.#onChange()
-  }
+  })
 
   /** Aborts the handlers, and waits for them. Their holds expire. */
   async #abandon(reason: unknown) {

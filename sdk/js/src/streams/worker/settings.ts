@@ -1,5 +1,6 @@
 // The options of `work`, checked and completed.
 
+import { bound } from "../../core/context.ts"
 import { parseUrl } from "../../core/credentials.ts"
 import { membersOf } from "../../core/text.ts"
 import { statusReporter } from "../status.ts"
@@ -55,7 +56,8 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
     throw new TypeError("`retryPause` must be milliseconds above 0")
   if (create) checkSubscription(create)
   return {
-    handler,
+    // This also undoes an `enterWith` of the handler, which would reach the next one.
+    handler: bound(handler),
     create,
     concurrency,
     name: String(name),
@@ -66,10 +68,14 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
     lease: lease && Math.ceil(lease),
     retryPause: retryPause && Math.min(Math.ceil(retryPause), MAX_RETRY_PAUSE_MS),
     /** The credentials, which only `origin` may receive. */
-    access: { headers, credentials, fetch },
+    access: {
+      headers: typeof headers === "function" ? bound(headers) : headers,
+      credentials,
+      fetch: typeof fetch === "function" ? bound(fetch) : fetch,
+    },
     origin: new URL(parseUrl(url)).origin,
     signal: options.signal ?? new AbortController().signal,
-    report: statusReporter(options.onStatus),
+    report: bound(statusReporter(options.onStatus)),
     onEvent(event: WorkEvent) {
       const tell = async () => onEvent(event)
       tell().catch((thrown) => console.error("`onEvent` has thrown", thrown))

@@ -2,7 +2,6 @@
 
 import { Failure, hasCode } from "../../core/failure.ts"
 import { sleep } from "../../core/time.ts"
-import { isEmpty } from "../content.ts"
 import { earliestOffsetOf, streamErrorOf, type StreamFailure } from "../error.ts"
 import { Outputs } from "./outputs.ts"
 import { isGenerator, type Settings } from "./settings.ts"
@@ -75,8 +74,7 @@ export class Step {
       (await subscription.read(grant, settings.pageSize, this.#aborter.signal))
     if (page instanceof Failure) return this.#withoutPage(page)
     const { batch, offset } = page
-    // Reading `text` throws if the text is delivered as bytes.
-    if (batch && (batch.bytes.length || !isEmpty(batch)))
+    if (batch?.[batch.kind].length)
       await this.#handle(
         Object.assign(batch, { startOffset: grant.offset, attempt: grant.attempt }),
       )

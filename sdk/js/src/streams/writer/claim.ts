@@ -2,6 +2,7 @@
 
 import { headersOf, type Entry } from "../../core/batcher.ts"
 import { ASK_FOR_BATCH, Incarnation, creation } from "../../core/incarnation.ts"
+import { randomDigits, randomFraction } from "../../core/random.ts"
 import type { Reply } from "../../core/reply.ts"
 import type { Link } from "./link.ts"
 
@@ -21,7 +22,7 @@ export interface Fence {
 
 interface Settings {
   name?: string
-  replay?: boolean
+  replay?: boolean | "unchecked"
   contentType: string
   ttl?: number
   fence?: Fence
@@ -35,6 +36,8 @@ export interface Claim {
   /** Of the first append. */
   seq: number
   count: number | null
+  /** Of the counted messages, if the last writer has stored one of our kind. */
+  digest?: number
   /** The end of the stream, which is after the messages of earlier writers. */
   offset: string
   isClosed: boolean
@@ -50,9 +53,7 @@ const NO_CLAIMS = 400
 export const FIRST_NOTE = "0"
 
 /** @param bits at most 32 */
-const randomBits = (bits: number) => Math.floor(Math.random() * 2 ** bits)
-
-const randomHex = () => randomBits(32).toString(16).padStart(8, "0")
+const randomBits = (bits: number) => Math.floor(randomFraction() * 2 ** bits)
 
 /**
  * An epoch above another one, which no rival is likely to choose too. The server would take one's
@@ -67,8 +68,16 @@ export const noteOf = ({ headers }: Reply) => headers.get("producer-note") ?? un
 const isClosed = ({ headers }: Reply) => headers.get("stream-closed") === "true"
 
 /** A note begins with the count. Anything else follows after a colon. */
-export const noteFor = (count: number, fence?: Fence) =>
-  fence ? `${count}:${fence.input}` : `${count}`
+export function noteFor(count: number, fence?: Fence, digest?: number) {
+  if (fence) return `${count}:${fence.input}`
+  if (digest === undefined) return `${count}`
+  return `${count}:crc32-${digest.toString(16).padStart(8, "0")}`
+}
+
+function digestOf(reply: Reply) {
+  const digits = /^\d+:crc32-([0-9a-f]{8})$/.exec(noteOf(reply) ?? "")?.[1]
+  return digits ? Number.parseInt(digits, 16) : undefined
+}
 
 function countOf(reply: Reply, fence?: Fence) {
   const [, digits, rest] = /^(\d{1,15})(?::(.*))?$/.exec(noteOf(reply) ?? "") ?? []
@@ -95,7 +104,7 @@ class Claimant {
   constructor(link: Link, settings: Settings) {
     this.#link = link
     this.#settings = settings
-    this.#id = settings.name ?? `sk-temporary-${randomHex()}${randomHex()}`
+    this.#id = settings.name ?? `sk-temporary-${randomDigits(16, 16)}`
   }
 
   async claim(): Promise<Claim> {
@@ -170,7 +179,8 @@ class Claimant {
     const incarnation = this.#incarnation ?? new Incarnation(this.#link.stream, new Headers())
     const offset = reply?.headers.get("stream-next-offset") ?? incarnation.offset
     const closed = Boolean(reply && isClosed(reply))
-    return { incarnation, id: this.#id, epoch, seq, count, offset, isClosed: closed, kind, fence }
+    const stored = { count, digest: reply && digestOf(reply), offset, isClosed: closed }
+    return { incarnation, id: this.#id, epoch, seq, kind, fence, ...stored }
   }
 }
 

@@ -18,6 +18,8 @@ const isHeaderValue = (value: unknown) => typeof value === "string" && HEADER_VA
 function settingsOf({ name, replay, contentType = "application/json", ttl }: WriterOptions) {
   if (name !== undefined && !isHeaderValue(name))
     throw new TypeError("`name` must be printable ASCII, without spaces at its ends")
+  if (replay && replay !== true && replay !== "unchecked")
+    throw new TypeError('`replay` must be true, false or "unchecked"')
   if (replay && !name) throw new TypeError("`replay` needs a `name`, whose appends are counted")
   if (!isHeaderValue(contentType))
     throw new TypeError('`contentType` must be a type such as "text/plain"')

@@ -9,6 +9,7 @@ import type { StreamFailure } from "../error.ts"
 import { FIRST_NOTE, ask, epochOf, guessAbove, noteFor, noteOf, type Claim } from "./claim.ts"
 import { sizeOf, type Data, type Format } from "./format.ts"
 import { FRESH_MS, type Link } from "./link.ts"
+import { digestWith } from "./replay.ts"
 
 /** Half of the largest body that nginx accepts by default. */
 const BATCH_BYTES = 512 << 10
@@ -61,6 +62,10 @@ export class Sender extends Producer<Data> {
   /** After the stored messages. */
   offset
   isClosed
+  /** Of the stored messages, if the notes have one. */
+  digest: number | undefined
+  /** The same after the current batch. */
+  #nextDigest: number | undefined
   #batchBytes = BATCH_BYTES
   #batch: Batch<Data> = { messages: [], sizes: [], size: 0 }
   #note: string | undefined
@@ -106,12 +111,12 @@ export class Sender extends Producer<Data> {
     this.queue.push(data, size)
     this.added++
     this.unstoredBytes += size
-    if (!this.isBusy) this.#begin()
+    if (!this.isBusy) this.inContext(() => this.#begin())
   }
 
   /** Closes the stream. No message may wait. */
   close() {
-    this.#begin()
+    this.inContext(() => this.#begin())
   }
 
   abandon() {
@@ -166,7 +171,7 @@ export class Sender extends Producer<Data> {
   }
 
   nextAppend(): Entry {
-    this.#batch = this.queue.take(this.#batchBytes)
+    this.#takeBatch(this.#batchBytes)
     const { messages } = this.#batch
     if (!messages.length) return { close: true }
     const { text, bytes } = this.#format.bodyOf(messages)
@@ -175,9 +180,17 @@ export class Sender extends Producer<Data> {
     return { contentType, text, bytes, note: this.#note }
   }
 
+  #takeBatch(bytes: number) {
+    this.#batch = this.queue.take(bytes)
+    if (this.digest === undefined) return
+    const counted = this.#batch.messages.slice(0, this.#counted - this.stored)
+    this.#nextDigest = counted.reduce(digestWith, this.digest)
+  }
+
   #noteFor(length: number) {
     const { kind, fence } = this.#claim
-    if (this.#hasNotes) return noteFor(this.#countAfter(this.stored + length), fence)
+    const count = this.#countAfter(this.stored + length)
+    if (this.#hasNotes) return noteFor(count, fence, this.#nextDigest)
     return this.#split && kind !== "guessed" ? `part-${length}` : undefined
   }
 
@@ -186,6 +199,7 @@ export class Sender extends Producer<Data> {
     this.#split = undefined
     this.#answeredAt = Date.now()
     this.stored += this.#batch.messages.length
+    this.digest = this.#nextDigest
     this.unstoredBytes -= this.#batch.size
     this.offset = offset ?? this.offset
     this.isClosed = Boolean(entry.close)
@@ -210,7 +224,7 @@ export class Sender extends Producer<Data> {
       return false
     }
     this.queue.putBack(this.#batch)
-    this.#batch = this.queue.take(size)
+    this.#takeBatch(size)
     return true
   }
 

@@ -3,8 +3,12 @@
 //
 // A short turn suffices between short steps. During a long step, requests time out and connections
 // are closed, so the turn after it lasts until the writers have caught up.
+//
+// The application's tests may replace timers and clocks, even before this module is loaded. So a turn
+// does not wait for a clock, and in Node.js it uses no timer either.
 
-import { canShare, host, soon } from "../../core/runtime.ts"
+import { host } from "../../core/host.ts"
+import { canShare, isNode, soon } from "../../core/runtime.ts"
 import { onAbort } from "./waiters.ts"
 
 /** Time after a turn in which `append` resolves at once. */
@@ -16,7 +20,6 @@ const LONG_STEP_MS = 100
 const SHARE_OF_STEP = 0.1
 const LONGEST_TURN_MS = 1000
 
-/** The application's tests may replace the global functions. */
 const timers = { set: setTimeout.bind(globalThis), clear: clearTimeout.bind(globalThis) }
 
 /** Each `append` reads the clock, and this one costs least. If it jumps, one turn is needless. */
@@ -43,14 +46,23 @@ export function noteTurn() {
   stepTimer.unref?.()
 }
 
-function nextTask() {
-  return new Promise<unknown>((resolve) => {
-    if (host.setImmediate || !globalThis.MessageChannel) return soon(() => resolve(undefined))
-    // Unlike a timer, a message is not delayed in a hidden page.
+/** Calls a function after a millisecond. In Node.js, that keeps no program alive. */
+function afterPause(run: () => void) {
+  if (!isNode) return void timers.set(run, 1)
+  const { value } = Atomics.waitAsync(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)
+  void Promise.resolve(value).then(run)
+}
+
+function nextTask(hasPause = false) {
+  return new Promise<void>((resolve) => {
+    if (!isNode && (host.setImmediate || !globalThis.MessageChannel))
+      return hasPause ? afterPause(resolve) : void soon(resolve)
+    // Unlike a timer, a message is not delayed in a hidden page. The open port keeps a program alive.
     const { port1, port2 } = new MessageChannel()
     port1.addEventListener("message", () => resolve(port1.close()))
     port1.start()
-    port2.postMessage(0)
+    const post = () => port2.postMessage(0)
+    return hasPause ? afterPause(post) : post()
   })
 }
 
@@ -61,8 +73,8 @@ async function takeTurn() {
   // One task receives the last response, and the next sends the next append.
   await nextTask()
   await nextTask()
-  while (busyWriters.size && performance.now() < deadline)
-    await new Promise((resolve) => timers.set(resolve, 1))
+  for (let ms = 0; ms < limitMs && busyWriters.size && performance.now() < deadline; ms++)
+    await nextTask(true)
   currentTurn = undefined
   noteTurn()
 }

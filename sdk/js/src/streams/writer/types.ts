@@ -2,7 +2,11 @@
 
 import type { ReadOptions } from "../types.ts"
 
-/** The options of {@link openWriter}. */
+/**
+ * The options of {@link openWriter}. Their functions run in the `AsyncLocalStorage` context of that
+ * call. Writers with the same `fetch` share requests, and it then runs in the context of one of them.
+ * So choose a user's credentials in `headers`, not in a shared `fetch`.
+ */
 export interface WriterOptions extends Pick<ReadOptions, "credentials" | "fetch"> {
   /**
    * A stable name of the job, in printable ASCII. A newer writer of that name supersedes this one,
@@ -12,8 +16,16 @@ export interface WriterOptions extends Pick<ReadOptions, "credentials" | "fetch"
   /**
    * Skips the first {@link Writer.count} calls of `append`, for a job that repeats its messages from
    * the beginning. It needs a `name`.
+   *
+   * With `true`, the writer compares the skipped messages with a checksum of the stored ones. If they
+   * differ, the last skipped call ends the writer with the code `other_input`, and nothing is stored.
+   * If there are too few, `close` fails in the same way, but `detach` does not. Only a writer of the
+   * npm or Python package with this option stores that checksum. After any other writer, the next run
+   * compares nothing.
+   *
+   * `"unchecked"` only counts. Use it if messages differ between runs, as times do.
    */
-  replay?: boolean
+  replay?: boolean | "unchecked"
   /** The type of the stream. The default is `application/json`. */
   contentType?: string
   /** Seconds without a read or write after which the stream expires, if this call creates it. */

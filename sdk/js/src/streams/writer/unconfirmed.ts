@@ -1,6 +1,6 @@
 // Keeps the end of a program from hiding messages that were not stored.
 
-import { host } from "../../core/runtime.ts"
+import { host } from "../../core/host.ts"
 
 /** Describes the messages of one writer whose fate the program does not know. */
 type Loss = () => { reason: unknown; count: number }

@@ -6,9 +6,10 @@ import { streamErrorOf } from "../error.ts"
 import type { Claim } from "./claim.ts"
 import { Halves, type Data, type Format } from "./format.ts"
 import type { Link } from "./link.ts"
+import { Replay } from "./replay.ts"
 import { Sender } from "./sender.ts"
 import { busyWriters, isTurnDue, noteTurn, turn } from "./turns.ts"
-import type { WaitOptions, Writer } from "./types.ts"
+import type { WaitOptions, Writer, WriterOptions } from "./types.ts"
 import { isExiting, listenForExit, reportUnlessSeen, unwatch, watch } from "./unconfirmed.ts"
 import { Waiters, onAbort, reasonOf, signalOf } from "./waiters.ts"
 
@@ -18,7 +19,7 @@ const DONE = Promise.resolve()
 
 interface Settings {
   format: Format
-  replay?: boolean
+  replay?: WriterOptions["replay"]
   signal?: AbortSignal
 }
 
@@ -26,7 +27,7 @@ export class OpenWriter implements Writer {
   #link
   #sender
   #encode
-  #toSkip
+  #replay
   #isFenced
   #forgetSignal
   #halves = new Halves()
@@ -48,7 +49,10 @@ export class OpenWriter implements Writer {
       onFailure: (error) => this.#fail(error),
     })
     this.#encode = format.encode
-    this.#toSkip = replay ? Number(claim.count) : 0
+    // Workers of every version must read the note of a handler's writer, so it has no digest.
+    const isChecked = replay === true && !claim.fence
+    this.#replay = new Replay(replay ? Number(claim.count) : 0, isChecked, claim.digest)
+    this.#sender.digest = this.#replay.digest
     this.#isFenced = Boolean(claim.fence)
     this.#forgetSignal = signal && onAbort(signal, () => this.#stop(reasonOf(signal)))
     listenForExit()
@@ -100,18 +104,20 @@ export class OpenWriter implements Writer {
   }
 
   #lineUp(data: Data, signal?: AbortSignal) {
+    this.#sender.batcher.hurry()
     return this.#line.wait(this.#hasRoom, signal, () => this.#add(data))
   }
 
   #waitForRoom() {
     const forget = () => (this.#room = undefined)
+    this.#sender.batcher.hurry()
     return (this.#room ??= this.#overflow.wait(this.#hasRoom, undefined, forget))
   }
 
   #add(message: Data) {
     // A skipped message may end with the first half of a character.
     const data = this.#halves.join(message)
-    if (this.#toSkip) return void this.#toSkip--
+    if (this.#replay.isSkipping) return this.#skip(data)
     if (this.#sender.isClosed) this.#stop(this.#closed("the stream is closed"))
     this.#check()
     const wasBusy = this.#sender.isBusy
@@ -119,11 +125,26 @@ export class OpenWriter implements Writer {
     if (!wasBusy || isExiting) this.#showState()
   }
 
+  #skip(data: Data) {
+    this.#replay.skip(data)
+    if (this.#replay.isSkipping) return
+    this.#sender.digest = this.#replay.digest
+    this.#compare()
+  }
+
+  /** Ends the writer and throws, if the skipped messages are not all that are stored. */
+  #compare() {
+    const { difference } = this.#replay
+    if (difference) this.#stop(this.#link.failure("other_input", difference))
+    this.#check()
+  }
+
   #hasRoom = () => this.#sender.unstoredBytes <= BUFFER_BYTES
 
   async #end(ending: "close" | "detach", signal?: AbortSignal) {
     this.#check()
     if (!this.#ending) {
+      if (ending === "close") this.#compare()
       this.#ending = ending
       this.#proceed()
     }

@@ -44,7 +44,7 @@ trial("a handler that expects text fails on a charset that arrives as bytes", as
   const worker = await site.start()
   const type = { "content-type": "text/plain; charset=utf-16le" }
   await site.send("PUT", "a", Buffer.from("a", "utf16le"), type)
-  assert.match((await worker.until("failed"))[0].error, /Decode `bytes` yourself/)
+  assert.match((await worker.until("failed"))[0].error, /`bytes`/)
   await worker.stop()
 })
 
