@@ -254,12 +254,9 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// The writer has failed, or a [verified replay](WriterBuilder::replay_verified) has received
-    /// fewer items than its name has stored.
+    /// The writer has failed.
     pub async fn detach(&self) -> Result<(), WriterError> {
-        self.shared.expect_whole_replay().await?;
-        self.shared.stop_taking();
-        self.flush().await
+        self.shared.detach().await
     }
 
     /// The number of items that writers of this name have stored in the stream, including this
@@ -282,7 +279,8 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// The writer was detached or has failed.
+    /// The writer was detached or has failed, or a [replay](WriterBuilder::replay) has received
+    /// fewer items than its name has stored.
     pub async fn close(&self) -> Result<Option<StreamOffset>, WriterError> {
         self.shared.close(None).await
     }

@@ -98,6 +98,14 @@ impl WriterBuilder {
     /// Skips the first [`count`](Writer::count) items, which the name has stored before. A job that
     /// repeats its items can so start again after a crash, or after its end, on any machine.
     ///
+    /// The writer compares a checksum of the skipped items with that of the stored ones. If they
+    /// differ, it fails with [`WriterError::OtherInput`] before it stores anything. So does
+    /// [`close`](Writer::close) after too few items. [`detach`](Writer::detach) does not, because a
+    /// job may be interrupted during its replay.
+    ///
+    /// Only a Rust writer with this option and the command `append` keep that checksum. If another
+    /// kind of writer has written last, the items are skipped without the comparison.
+    ///
     /// If the count is unknown, the first item fails with [`WriterError::UnknownCount`].
     ///
     /// ```
@@ -120,18 +128,23 @@ impl WriterBuilder {
     /// # }
     /// ```
     pub fn replay(mut self) -> Self {
-        self.options.replay = Replay::Everything;
+        self.options.replay = Replay::Checked;
         self
     }
 
-    /// Like [`replay`](Self::replay), but compares a checksum of the skipped items with that of the
-    /// stored ones. If the items differ, or the writer is detached or closed before it has
-    /// received all of them, it fails with [`WriterError::OtherInput`].
-    ///
-    /// Only such writers keep the checksum. If another kind has used the name, the first item fails
-    /// with [`WriterError::UnknownCount`].
-    pub fn replay_verified(mut self) -> Self {
-        self.options.replay = Replay::Verified;
+    /// Like [`replay`](Self::replay), but only counts the skipped items. Use it if they differ
+    /// between runs, for example because they contain times. If the input has really changed, its
+    /// first items are lost without an error.
+    pub fn replay_unchecked(mut self) -> Self {
+        self.options.replay = Replay::Unchecked;
+        self
+    }
+
+    /// Like [`replay`](Self::replay), but also refuses a name without a checksum, and too few items
+    /// at [`detach`](Writer::detach). For the command `append`, whose input is often a new job.
+    #[doc(hidden)]
+    pub fn replay_strict(mut self) -> Self {
+        self.options.replay = Replay::Strict;
         self
     }
 

@@ -254,6 +254,14 @@ impl Shared {
         self.wait_until(|core| core.machine.settled() >= target).await
     }
 
+    pub(super) async fn detach(&self) -> Result<(), WriterError> {
+        if self.options.replay == Replay::Strict {
+            self.expect_whole_replay().await?;
+        }
+        self.stop_taking();
+        self.flush().await
+    }
+
     async fn wait_until(&self, done: impl Fn(&Core) -> bool) -> Result<(), WriterError> {
         loop {
             let progress = self.progress.notified();

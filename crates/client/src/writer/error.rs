@@ -44,9 +44,13 @@ pub enum WriterError {
          name has written without a count, or the server keeps none. Choose another name"
     )]
     UnknownCount,
-    /// The items of a [verified replay](crate::WriterBuilder::replay_verified) differ from the
-    /// stored ones. The writer has stored nothing.
-    #[error("this name has stored {stored} items, and the input does not begin with them")]
+    /// The items of a [replay](crate::WriterBuilder::replay) differ from the stored ones. The writer
+    /// has stored nothing.
+    #[error(
+        "this name has stored {stored} items, and the input does not begin with them, so nothing \
+         was written. For other input, choose another name. If the items differ in each run, for \
+         example by a time, use `replay_unchecked`"
+    )]
     #[non_exhaustive]
     OtherInput {
         /// The number of items that the name has stored.

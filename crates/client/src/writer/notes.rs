@@ -7,7 +7,8 @@
 //! | note | written by | meaning |
 //! |---|---|---|
 //! | `200` | a writer in any language | the name has stored 200 items |
-//! | `200:1c291ca3` | [`Replay::Verified`] | the name has stored 200 items with this [digest](Progress::add) |
+//! | `200:1c291ca3` | a checked replay | the name has stored 200 items with this [digest](Progress::add) |
+//! | `200:crc32-5d2f07b1` | a checked replay in JavaScript or Python | the same with their digest, which this crate does not compare |
 //! | `3:OFFSET` | a worker's fenced writer | the attempts at the input message that ends at this offset have stored 3 items |
 //! | `finished` | `append --producer` of 0.2.0 | the count is unknown, as with any other text |
 
@@ -21,9 +22,11 @@ pub(super) const FIRST: &str = "0";
 pub(crate) enum Replay {
     Nothing,
     /// All that its name has stored.
-    Everything,
-    /// The same, and the writer compares them with the stored ones.
-    Verified,
+    Unchecked,
+    /// The same, and the writer compares them with the stored ones if the note has a digest.
+    Checked,
+    /// The same, but the writer never skips without a complete comparison.
+    Strict,
 }
 
 /// A number of items, and their digest if the writer compares them.
@@ -51,7 +54,7 @@ impl Progress {
 impl Replay {
     /// The progress of a writer that has received no item.
     pub(super) fn start(self) -> Progress {
-        Progress { items: 0, digest: (self == Self::Verified).then_some(0) }
+        Progress { items: 0, digest: matches!(self, Self::Checked | Self::Strict).then_some(0) }
     }
 
     /// Reads the note that a claim has returned. `None` if it lacks what this kind of writer needs.
@@ -60,12 +63,12 @@ impl Replay {
         if note == FIRST {
             return Some(self.start());
         }
-        let count = |text: &str| text.parse().ok().filter(|_| !text.starts_with('+'));
-        if self != Self::Verified {
-            return Some(Progress { items: count(note)?, digest: None });
+        let Progress { items, digest } = parse(note)?;
+        match self {
+            Self::Nothing | Self::Unchecked => Some(Progress { items, digest: None }),
+            Self::Checked => Some(Progress { items, digest }),
+            Self::Strict => digest.is_some().then_some(Progress { items, digest }),
         }
-        let (items, digest) = note.split_once(':')?;
-        Some(Progress { items: count(items)?, digest: Some(u32::from_str_radix(digest, 16).ok()?) })
     }
 
     /// The note of a batch. `stored` is the progress of earlier writers, and `received` that of
@@ -77,6 +80,23 @@ impl Replay {
             (_, Some(digest)) => format!("{}:{digest:08x}", received.items),
         }
     }
+}
+
+/// Reads the note of a writer that is not fenced.
+fn parse(note: &str) -> Option<Progress> {
+    let (count, digest) = match note.split_once(':') {
+        None => (note, None),
+        Some((count, digest)) => match digest.strip_prefix("crc32-") {
+            Some(foreign) => parse_digest(foreign).map(|_| (count, None))?,
+            None => (count, Some(parse_digest(digest)?)),
+        },
+    };
+    let items = count.parse().ok().filter(|_| !count.starts_with('+'))?;
+    Some(Progress { items, digest })
+}
+
+fn parse_digest(text: &str) -> Option<u32> {
+    u32::from_str_radix(text, 16).ok().filter(|_| text.len() == 8 && !text.starts_with('+'))
 }
 
 /// Reads the note that a fenced claim has returned. Another input message has stored nothing of
@@ -102,18 +122,26 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_note_is_read_by_its_own_kind_of_writer() {
-        let job = Replay::Verified;
-        for (note, count, verified) in [
-            (Some(FIRST), Some(0), Some(job.start())),
+    fn each_writer_reads_the_count_of_each_note_and_only_a_digest_of_its_own_kind() {
+        let job = Replay::Checked;
+        for (note, count, digest) in [
+            (Some(FIRST), Some(0), job.start().digest),
             (Some("200"), Some(200), None),
-            (Some("2:aa900a53"), None, Some(after(job, &["1", "23"]))),
+            (Some("2:aa900a53"), Some(2), after(job, &["1", "23"]).digest),
+            (Some("2:crc32-aa900a53"), Some(2), None),
+            (Some("2:crc32-"), None, None),
+            (Some("2:+a900a53"), None, None),
+            (Some("2:0000000000000001_0000000000000002"), None, None),
             (Some("finished"), None, None),
             (Some("+2"), None, None),
             (None, None, None),
         ] {
-            assert_eq!(Replay::Everything.stored(note).map(|it| it.items), count, "{note:?}");
-            assert_eq!(job.stored(note), verified, "{note:?}");
+            let counted = count.map(|items| Progress { items, digest: None });
+            let checked = count.map(|items| Progress { items, digest });
+            assert_eq!(Replay::Nothing.stored(note), counted, "{note:?}");
+            assert_eq!(Replay::Unchecked.stored(note), counted, "{note:?}");
+            assert_eq!(Replay::Checked.stored(note), checked, "{note:?}");
+            assert_eq!(Replay::Strict.stored(note), digest.and(checked), "{note:?}");
         }
         assert_ne!(after(job, &["1", "23"]), after(job, &["12", "3"]));
     }
@@ -130,7 +158,7 @@ mod tests {
     #[test]
     fn a_note_counts_each_item_of_the_name_once() {
         for (replay, note) in
-            [(Replay::Nothing, "3"), (Replay::Everything, "2"), (Replay::Verified, "2:aa900a53")]
+            [(Replay::Nothing, "3"), (Replay::Unchecked, "2"), (Replay::Checked, "2:aa900a53")]
         {
             assert_eq!(replay.note(after(replay, &["1"]), after(replay, &["1", "23"])), note);
         }

@@ -55,17 +55,38 @@ async fn a_replay_stores_each_item_once_whatever_its_claim_meets() {
 }
 
 #[tokio::test]
-async fn a_verified_replay_refuses_other_and_fewer_items() {
+async fn a_replay_refuses_other_items_and_closes_only_after_all() {
     let bench = Bench::start().await;
     let stream = bench.stream("a", "text/plain").await;
-    let run =
-        async |items| write(stream.writer("w").replay_verified(), items).await?.detach().await;
-    run(&["a", "b"]).await.unwrap();
-    for other in [&["a", "x", "c"][..], &["a"], &[]] {
-        assert_matches!(run(other).await, Err(WriterError::OtherInput { stored: 2, .. }));
+    let run = async |items| write(stream.writer("w").replay(), items).await;
+    run(&["a", "b"]).await.unwrap().detach().await.unwrap();
+    for other in [&["a", "x", "c"][..], &["x", "a", "b"], &["ab", "c"]] {
+        let error = run(other).await.unwrap_err();
+        assert_matches!(error, WriterError::OtherInput { stored: 2, .. });
+        assert!(error.to_string().contains("`replay_unchecked`"), "{error}");
     }
-    run(&["a", "b", "c"]).await.unwrap();
+    for fewer in [&["a"][..], &[]] {
+        run(fewer).await.unwrap().detach().await.unwrap();
+        let closed = run(fewer).await.unwrap().close().await;
+        assert_matches!(closed, Err(WriterError::OtherInput { stored: 2, .. }));
+    }
+    run(&["a", "b", "c"]).await.unwrap().close().await.unwrap();
     assert_eq!(bench.content("a").await, "abc");
+}
+
+#[tokio::test]
+async fn a_replay_compares_only_if_both_writers_keep_a_checksum() {
+    let bench = Bench::start().await;
+    let stream = bench.stream("a", "text/plain").await;
+    let name = || stream.writer("w");
+    drop(write(name().replay(), &["a"]).await.unwrap());
+    drop(write(name().replay_unchecked(), &["x", "b"]).await.unwrap());
+    let unchecked = write(name().replay(), &["y", "y", "c"]).await.unwrap();
+    assert_eq!(unchecked.stats().skipped, 2);
+    let checked = write(name().replay(), &["z", "z", "c", "-"]).await;
+    assert_matches!(checked, Err(WriterError::OtherInput { stored: 3, .. }));
+    assert_eq!(write(name(), &["d"]).await.unwrap().count().await.unwrap(), Some(4));
+    assert_eq!(bench.content("a").await, "abcd");
 }
 
 #[tokio::test]
@@ -96,7 +117,7 @@ async fn a_writer_works_with_a_server_without_claims() {
     stream.append("c").producer("w", 1 << 50, 0).await.unwrap();
     bench.proxy.script("POST", &[NO_CLAIMS]);
     assert_eq!(write(stream.writer("w"), &["d"]).await.unwrap().epoch(), (1 << 50) + 1);
-    for replaying in [stream.writer("w").replay(), stream.writer("w").replay_verified()] {
+    for replaying in [stream.writer("w").replay(), stream.writer("w").replay_unchecked()] {
         bench.proxy.script("POST", &[NO_CLAIMS]);
         let refused = write(replaying, &["e"]).await;
         assert_matches!(refused, Err(WriterError::UnknownCount));

@@ -20,14 +20,14 @@ impl Shared {
         Ok(claim.stored.unwrap_or_default())
     }
 
-    /// Fails if the input has ended within the stored items, which then cannot be verified.
-    pub(in crate::writer) async fn expect_whole_replay(&self) -> Result<(), WriterError> {
-        if self.options.replay != Replay::Verified {
+    /// Fails if the input has ended within the stored items, which then cannot be compared.
+    pub(super) async fn expect_whole_replay(&self) -> Result<(), WriterError> {
+        if matches!(self.options.replay, Replay::Nothing | Replay::Unchecked) {
             return Ok(());
         }
         let replayed = self.replayed().await?;
         let mut core = self.core.lock();
-        if core.machine.received().items < replayed.items {
+        if replayed.digest.is_some() && core.machine.received().items < replayed.items {
             return Err(core.refuse_input(replayed));
         }
         Ok(())
@@ -39,11 +39,12 @@ impl Core {
     pub(super) fn skip(&mut self, item: &[u8], replayed: Progress) -> Result<(), WriterError> {
         self.machine.skip(item);
         let received = self.machine.received();
-        if received.items == replayed.items && received != replayed {
+        let compares = replayed.digest.is_some();
+        if compares && received.items == replayed.items && received != replayed {
             return Err(self.refuse_input(replayed));
         }
         // With a digest, only the last item shows that the others are stored.
-        if received.digest.is_none() || received == replayed {
+        if !compares || received == replayed {
             self.stats.skipped = received.items;
         }
         Ok(())
