@@ -113,8 +113,8 @@ export const answer = (): Promise<void> =>
   work<string>(
     "http://localhost/v1/stream/__ds/subscriptions/a",
     async (stream, { messages, attempt }, { signal, openWriter }) => {
-      const out = await openWriter<string>(`http://localhost/v1/stream/out/${stream}`, { ttl: 60 })
-      if (attempt < 5 && !signal.aborted) await out.append(messages[0].slice(out.count))
+      const out = await openWriter<string>(`out/${stream}`, { ttl: 60 })
+      if (attempt > 0 && !signal.aborted) await out.append(messages[0].slice(out.count))
       // @ts-expect-error: the hold names the writer
       await openWriter("http://localhost", { name: "a" })
     },

@@ -100,7 +100,7 @@ test("a failed output fails its attempt, even if the handler has caught the erro
   const headers = { "content-type": "application/json", "stream-closed": "true" }
   await fetch(output, { method: "PUT", headers })
   async function handle(stream, _, { openWriter }) {
-    const writer = await openWriter(output)
+    const writer = await openWriter(output, { replay: true })
     await writer.append(1).catch(() => {})
   }
   for (const { code } of await errorsOf("caught", handle, { single: true }))
@@ -169,6 +169,8 @@ test("invalid arguments throw at once", () => {
     [/generator/, url, async function* () {}.bind()],
     [/pageSize/, url, Object, { pageSize: 0.5 }],
     [/exclude/, url, Object, { pageSize: 100, single: true }],
+    [/"request"/, url, Object, { single: "line" }],
+    [/not a URL/, url, Object, { create: { pattern: `${base}/*` } }],
     [/grace/, url, Object, { grace: -1 }],
     [/lease/, url, Object, { lease: 30 }],
     [/pattern/, url, Object, { create: {} }],
@@ -198,27 +200,28 @@ test("the guide's worker prints new messages, and ends at SIGTERM", async (conte
   assert.deepEqual(await once(child, "exit"), [0, null])
 })
 
-test("the guide's agent answers each message once, and gives up on one", async (context) => {
-  const logged = context.mock.method(console, "error", () => {})
+test("the guide's agent outlasts an outage of its model, and marks an unfinished answer", async () => {
   const guide = readFileSync(join(ROOT, "docs/guides/subscriptions.md"), "utf8")
-  const [, [, code]] = guide.matchAll(/```js\n(.*?)```/gs)
-  async function* model(question, { after }) {
-    if (question === "bad") throw new Error("no answer")
-    yield `${question}${after}`
-    if (after < 1) await sleep(20).then(() => Promise.reject(new Error("interrupted")))
+  const [, code] = /```js\n(async function answer\(.*?)```/s.exec(guide)
+  const read = () => fetch(`${base}/agents/%231/output`).then((page) => page.json())
+  let calls = 0
+  async function* model(question) {
+    if (++calls < 7) throw new Error("an outage")
+    yield question
+    if (calls > 7) return
+    await eventually("the token", async () => (await read()).length)
+    throw new Error("interrupted")
   }
   const stop = new AbortController()
   const quickWork = (url, handler, options) =>
     work(url, handler, { ...options, retryPause: 1, onEvent() {} })
   const headers = { "content-type": "application/json" }
-  await fetch(`${base}/agents/1/inbox`, { method: "PUT", headers, body: '["bad","a"]' })
+  await fetch(`${base}/agents/%231/inbox`, { method: "PUT", headers, body: '"a"' })
   const AsyncFunction = (async () => {}).constructor
   const ownCode = code.replace("http://localhost:4437", server.url)
   const running = new AsyncFunction("work", "model", "stop", ownCode)(quickWork, model, stop)
-  const read = () => fetch(`${base}/agents/1/output`).then((page) => page.json())
-  await eventually("the answer", async () => (await read()).length === 2)
+  await eventually("the answer", async () => (await read()).length === 3)
   stop.abort()
   await running
-  assert.deepEqual(await read(), ["a0", "a1"])
-  assert.equal(logged.mock.callCount(), 1)
+  assert.deepEqual(await read(), [{ text: "a" }, { restart: true }, { text: "a" }])
 })

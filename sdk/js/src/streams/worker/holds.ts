@@ -120,7 +120,8 @@ export class Holds {
     this.returnOverdue(Infinity)
     for (const results of [this.#fresh, this.#deferred])
       for (const [fence, result] of results)
-        if (result.offset && this.#withOutput.has(result)) results.set(fence, { fence })
+        if (result.offset && this.#withOutput.has(result))
+          results.set(fence, { fence, begun: true })
   }
 
   /** Notes that the server has no work. The next handlers may be slow. */

@@ -6,8 +6,9 @@
 // * `run.ts` sends one request after another. Each carries results, extends the lease of all holds,
 //   and receives new ones. A request that waits for work is replaced when there is news.
 // * `holds.ts` knows which holds wait, run or have a result, and how many to ask for.
-// * `steps.ts` runs a step in each free slot, and aborts those whose hold or lease is lost.
-// * `step.ts` reads one page and calls the handler. `outputs.ts` has its fenced writers.
+// * `steps.ts` runs a step in each free slot, and aborts those whose hold or lease (`lease.ts`) is lost.
+// * `step.ts` reads one page and calls the handler. `outputs.ts` has its fenced writers, and
+//   `../writer/appends.ts` knows what it has appended with other writers.
 //
 // No handler starts without a valid hold, and a hold is returned only after its handler has ended.
 // Data is acknowledged only after its handler has finished without an abort and its output is
@@ -27,12 +28,22 @@ import type { WorkHandler, WorkOptions } from "./types.ts"
  * handler throws, only that stream pauses. It is then read again from the same `startOffset`, so
  * without `single`, the repeated batch may contain newer data as well.
  *
- * The worker extends its lease while handlers run, so a handler must not block the event loop for a
- * third of the lease.
+ * If a handler appends with an ordinary writer, its batch waits until those messages are stored, and
+ * fails if that writer fails first. The worker recognizes such appends by their `AsyncLocalStorage`
+ * context. So flush the writer yourself if it is called in another context, as by a thread or a shared
+ * queue, or in a browser. Handlers, the listeners of their `signal` and the functions in `options` run
+ * in the context of this call.
+ *
+ * The worker extends its lease while handlers run, so all handlers together must not block the event
+ * loop for a third of the lease.
  *
  * The promise resolves once `signal` has stopped the worker. It rejects with a `StreamError` if the
  * server refuses the worker, for example with `not_found` if the subscription does not exist, or is
  * deleted later. All other failures are retried without a limit.
+ *
+ * A handler that outlives its abort by a lease is logged with `console.warn`. If such handlers fill all
+ * slots, or are all that a stopped worker waits for, the promise rejects with an `Error`. Let that end
+ * the process.
  *
  * @throws TypeError at once, if an argument is invalid.
  */

@@ -1,20 +1,22 @@
 // The fenced writers of one attempt at one message.
 
-import { nameOf, parseUrl } from "../../core/credentials.ts"
+import { nameOf } from "../../core/credentials.ts"
 import { Failure } from "../../core/failure.ts"
 import type { Status } from "../types.ts"
 import type { Fence } from "../writer/claim.ts"
 import { open } from "../writer/open.ts"
+import { Output, type Attempt } from "./output.ts"
 import type { Settings } from "./settings.ts"
-import type { OutputOptions, OutputWriter } from "./types.ts"
+import type { OutputOptions } from "./types.ts"
 
-export class Outputs {
+export class Outputs implements Attempt {
+  hasReturned = false
   #settings
   #producer
   #fence
   #ended = new AbortController()
   /** By URL. A second writer of the same producer would supersede the first. */
-  #writers = new Map<string, Promise<OutputWriter<any>>>()
+  #writers = new Map<string, Promise<Output>>()
 
   constructor(settings: Settings, producer: string, fence: Fence) {
     this.#settings = settings
@@ -22,8 +24,11 @@ export class Outputs {
     this.#fence = fence
   }
 
-  open(given: string | URL, options: OutputOptions) {
-    const url = parseUrl(given)
+  get hasEnded() {
+    return this.#ended.signal.aborted
+  }
+
+  open(url: string, options: OutputOptions) {
     const key = nameOf({ url })
     const known = this.#writers.get(key)
     if (known) return known
@@ -31,12 +36,13 @@ export class Outputs {
     const inherited = new URL(url).origin === origin ? access : {}
     const own = { name: this.#producer, signal: this.#ended.signal }
     const all = { ...inherited, onStatus: this.#report, ...options, ...own }
-    // With a fence, the count is always known.
-    const writer = open(url, all, this.#fence) as Promise<OutputWriter<any>>
-    this.#writers.set(key, writer)
+    const output = open(url, all, this.#fence).then(
+      (writer) => new Output(writer, key, Boolean(options.replay), this),
+    )
+    this.#writers.set(key, output)
     // It has accepted no message, so the handler may try again, or do without it.
-    writer.catch(() => this.#writers.delete(key))
-    return writer
+    output.catch(() => this.#writers.delete(key))
+    return output
   }
 
   #report = ({ error }: Status) => {
@@ -45,7 +51,11 @@ export class Outputs {
 
   /** Waits until all messages are durable. Throws if a writer has failed at any time. */
   async flush() {
-    for (const writer of this.#writers.values()) await (await writer).detach()
+    this.hasReturned = true
+    const detach = async (output: Promise<Output>) => (await output).detach()
+    await Promise.all(Array.from(this.#writers.values(), detach))
+    // A writer that had ended before has not learnt of a wrong use.
+    this.#ended.signal.throwIfAborted()
   }
 
   /** Drops the messages that wait. All later calls of the writers throw the reason. */

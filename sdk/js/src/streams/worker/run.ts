@@ -27,6 +27,14 @@ function newId(name: string) {
   return shortened(name, MAX_WORKER_BYTES - suffix.length) + suffix
 }
 
+function stuckError(streams: string[]) {
+  const others = streams.length > 1 ? ` and ${streams.length - 1} more` : ""
+  return new Error(
+    `The worker cannot continue, because the handler of ${streams[0]}${others} did not end within ` +
+      "a lease after its abort. End the process, and pass a handler's `signal` to each call that it awaits",
+  )
+}
+
 export class Run {
   #subscription
   #settings
@@ -48,6 +56,8 @@ export class Run {
   #stopTimer: ReturnType<typeof setTimeout> | undefined
   /** Ends all requests. */
   #ended = new AbortController()
+  /** Set if the worker has ended although handlers still run. */
+  #stuckError: Error | undefined
 
   constructor(subscription: Subscription, settings: Settings) {
     this.#subscription = subscription
@@ -68,7 +78,7 @@ export class Run {
       while (!this.#isDone) await this.#exchange()
     } catch (thrown) {
       const error = streamErrorOf(thrown)
-      const wasStopped = signal.aborted
+      const wasStopped = signal.aborted || this.#ended.signal.aborted
       await this.#abandon(error)
       if (!wasStopped) throw error
     } finally {
@@ -78,6 +88,7 @@ export class Run {
       this.#steps.clearTimers()
       this.#ended.abort()
     }
+    if (this.#stuckError) throw this.#stuckError
   }
 
   /** A stop is urgent, so the last answered request has asked for nothing. */
@@ -113,7 +124,7 @@ export class Run {
       // The server counts from a later moment.
       const validUntil = sentAt + USABLE_SHARE * this.#leaseMs
       if (now < validUntil) this.#settings.report()
-      this.#steps.update(validUntil)
+      this.#steps.update(this.#leaseMs, validUntil)
       for (const confirm of confirmations) confirm()
     } else {
       this.#unconfirmed.push(...confirmations)
@@ -179,8 +190,18 @@ export class Run {
     if (this.#holds.hasNews) this.#interrupt()
     if (!this.#steps.isIdle) return
     this.#idle.resolve()
-    if (this.#settings.signal.aborted)
-      this.#stopTimer ??= setTimeout(() => this.#ended.abort(), STOP_MS)
+    if (this.#ended.signal.aborted) return
+    const { signal, concurrency } = this.#settings
+    if (this.#steps.stuck.size >= concurrency) this.#giveUp()
+    else if (signal.aborted) this.#stopTimer ??= setTimeout(() => this.#giveUp(), STOP_MS)
+  }
+
+  /** Waits no longer for the server, or for stuck handlers. Only the end of the process ends those. */
+  #giveUp() {
+    const streams = Array.from(this.#steps.stuck, ({ stream }) => stream)
+    if (streams.length) this.#stuckError = stuckError(streams)
+    this.#holds.close()
+    this.#ended.abort()
   }
 
   #stop = bound(() => {

@@ -1,9 +1,10 @@
 // The options of `work`, checked and completed.
 
-import { bound } from "../../core/context.ts"
+import { bound, captureContext } from "../../core/context.ts"
 import { parseUrl } from "../../core/credentials.ts"
 import { membersOf } from "../../core/text.ts"
 import { statusReporter } from "../status.ts"
+import { looksLikeUrl } from "./names.ts"
 import type { Subscription, WorkEvent, WorkHandler, WorkOptions } from "./types.ts"
 import { LEASE_MS, MAX_RETRY_PAUSE_MS } from "./wire.ts"
 
@@ -34,6 +35,10 @@ function checkSubscription(create: Subscription) {
   const { pattern, streams, from } = create
   if (membersOf(create).wakeStream !== undefined) throw new TypeError(WAKE_STREAM_REMOVED)
   if (!pattern && !streams?.length) throw new TypeError("`create` needs a `pattern` or `streams`")
+  if (pattern && looksLikeUrl(pattern))
+    throw new TypeError(
+      '`pattern` matches the names of streams, as "jobs/*" does, and is not a URL',
+    )
   if (from !== undefined && from !== "-1" && from !== "now")
     throw new TypeError('`from` must be "-1" or "now"')
 }
@@ -48,6 +53,8 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
   if (!isCount(concurrency)) throw new TypeError("`concurrency` must be a whole number above 0")
   if (pageSize !== undefined && !isCount(pageSize))
     throw new TypeError("`pageSize` must be a whole number of bytes above 0")
+  if (single && single !== true && single !== "request")
+    throw new TypeError('`single` must be true, false or "request"')
   if (single && pageSize) throw new TypeError("`single` and `pageSize` exclude each other")
   if (!(grace >= 0)) throw new TypeError("`grace` must be milliseconds, at least 0")
   if (lease !== undefined && !(lease >= LEASE_MS.least && lease <= LEASE_MS.most))
@@ -56,12 +63,13 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
     throw new TypeError("`retryPause` must be milliseconds above 0")
   if (create) checkSubscription(create)
   return {
-    // This also undoes an `enterWith` of the handler, which would reach the next one.
-    handler: bound(handler),
+    handler,
+    /** Of the call of `work`. It also undoes an `enterWith`, which would reach the next handler. */
+    inContext: captureContext(),
     create,
     concurrency,
     name: String(name),
-    single: Boolean(single),
+    single,
     exclusive: Boolean(options.exclusive),
     pageSize: single ? 1 : (pageSize ?? PAGE_BYTES),
     grace,

@@ -3,11 +3,18 @@
 import { Failure, hasCode } from "../../core/failure.ts"
 import { sleep } from "../../core/time.ts"
 import { earliestOffsetOf, streamErrorOf, type StreamFailure } from "../error.ts"
+import { Appends } from "../writer/appends.ts"
+import { textOf } from "./causes.ts"
+import { outputUrl } from "./names.ts"
 import { Outputs } from "./outputs.ts"
 import { isGenerator, type Settings } from "./settings.ts"
 import type { Subscription } from "./subscription.ts"
 import type { OutputOptions, WorkBatch, WorkContext } from "./types.ts"
 import { MAX_ERROR_BYTES, pauseAfter, shortened, type Grant, type Result } from "./wire.ts"
+
+const NOT_JSON =
+  "`single` needs a JSON stream, because writers join appends of text or bytes into one message. " +
+  'To receive the data of one whole request in each batch, pass `single: "request"`'
 
 /** What a step needs of its worker. */
 export interface Worker {
@@ -34,10 +41,15 @@ export class Step {
   #isAborted = false
   #hasEnded = false
   #outputs: Outputs | undefined
+  #appends = new Appends()
 
   constructor(grant: Grant, worker: Worker) {
     this.#grant = grant
     this.#worker = worker
+  }
+
+  get stream() {
+    return this.#grant.stream
   }
 
   get hasOutput() {
@@ -56,10 +68,11 @@ export class Step {
     const { fence } = this.#grant
     const outcome = await this.#advance().catch((error: unknown) => ({ error }))
     this.#hasEnded = true
+    this.#appends.end()
     this.#outputs?.end(endOfAttempt())
     // After an abort, a return proves nothing: handlers leave their loops, and the SDKs of models end
     // their streams without an exception.
-    if (this.#isAborted) return { fence }
+    if (this.#isAborted) return this.hasBegun ? { fence, begun: true } : { fence }
     if (typeof outcome === "string") return { fence, offset: outcome }
     return { fence, error: this.#fail(streamErrorOf(outcome.error)) }
   }
@@ -98,30 +111,35 @@ export class Step {
   async #handle(batch: WorkBatch) {
     for (let turn; (turn = this.#worker.turn());) await turn
     if (this.#isAborted) return
-    const { handler } = this.#worker.settings
+    const { handler, single, inContext } = this.#worker.settings
+    if (single === true && batch.kind !== "messages") throw new TypeError(NOT_JSON)
     const aborter = this.#aborter
     const context: WorkContext = {
       get signal() {
         return aborter.signal
       },
-      openWriter: (url, options) => this.#openWriter(batch, url, options),
+      openWriter: (name, options) => this.#openWriter(batch, name, options),
     }
     this.hasBegun = true
     const began = performance.now()
-    if (isGenerator(await handler(this.#grant.stream, batch, context)))
+    const call = () => handler(this.stream, batch, context)
+    if (isGenerator(await inContext(() => this.#appends.collect(call))))
       throw new TypeError("`handler` has returned a generator, whose code has not run")
     this.#hasEnded = true
-    if (this.#outputs) await this.#outputs.flush()
+    const untilStored = this.#appends.end()
+    if (this.#outputs || untilStored)
+      await Promise.all([this.#outputs?.flush(), untilStored?.(aborter.signal)])
     this.handlerMs = performance.now() - began
   }
 
-  async #openWriter(batch: WorkBatch, url: string | URL, options: OutputOptions = {}) {
-    const { settings } = this.#worker
+  async #openWriter(batch: WorkBatch, name: string | URL, options: OutputOptions = {}) {
+    const { settings, subscription } = this.#worker
     const { signal } = this.#aborter
     if (!settings.single)
       throw new TypeError("`openWriter` needs `single`: a larger batch can change between attempts")
     signal.throwIfAborted()
     if (this.#hasEnded) throw endOfAttempt()
+    const url = outputUrl(name, subscription.base, this.stream)
     const confirm = () => this.#worker.untilAnswered(signal).then(() => signal.throwIfAborted())
     this.#outputs ??= new Outputs(settings, this.#grant.producer, { input: batch.offset, confirm })
     return this.#outputs.open(url, options)
@@ -145,12 +163,3 @@ export class Step {
 }
 
 const endOfAttempt = () => new DOMException("the handler's attempt has ended", "AbortError")
-
-/** A handler can throw any value. */
-function textOf(error: unknown) {
-  try {
-    return String(error)
-  } catch {
-    return "an exception without a text"
-  }
-}

@@ -4,6 +4,7 @@ import { Failure } from "../../core/failure.ts"
 import { soon } from "../../core/runtime.ts"
 import { StreamError } from "../error.ts"
 import type { Holds } from "./holds.ts"
+import { Lease } from "./lease.ts"
 import { Step, type Worker } from "./step.ts"
 import type { Grant } from "./wire.ts"
 
@@ -17,32 +18,36 @@ export class Steps {
   #worker: Worker
   #onChange
   #running = new Map<number, Step>()
-  #validUntil = 0
-  #leaseTimer: Timer
+  #lease = new Lease(() => this.#expire())
+  /** For each aborted handler, until it ends. */
+  #abortTimers = new Map<Step, Timer>()
+  /** The steps whose handler has outlived its abort by a lease. */
+  stuck = new Set<Step>()
   #dueTimer: Timer
   /** The last time at which the event loop was known to run. */
   #turnedAt = 0
   #nextTurn: Promise<void> | undefined
 
-  /** @param onChange called when a step has ended, or a hold may have a new result */
+  /** @param onChange called when a step has ended or is stuck, or a hold may have a new result */
   constructor(holds: Holds, worker: Omit<Worker, "turn">, onChange: () => void) {
     this.#holds = holds
     this.#worker = { ...worker, turn: () => this.#turn() }
     this.#onChange = onChange
   }
 
+  /** Whether no step is worth waiting for. */
   get isIdle() {
-    return !this.#running.size
+    return this.#running.size === this.stuck.size
   }
 
   /** Follows a response, which has confirmed the remaining holds until this time. */
-  update(validUntil: number) {
+  update(leaseMs: number, validUntil: number) {
     this.#turnedAt = performance.now()
-    this.#validUntil = validUntil
-    clearTimeout(this.#leaseTimer)
-    this.#leaseTimer = setTimeout(() => this.#expire(), Math.max(validUntil - this.#turnedAt, 0))
-    for (const [fence, step] of this.#running)
-      if (!this.#holds.has(fence)) step.abort(new StreamError(lossOf("the server has ended it")))
+    this.#lease.extend(leaseMs, validUntil)
+    for (const [fence, step] of this.#running) {
+      if (this.#holds.has(fence)) continue
+      this.#abort(step, new StreamError(lossOf("the server has ended it")))
+    }
     this.#fillSlots()
   }
 
@@ -52,11 +57,29 @@ export class Steps {
   }
 
   abortAll(reason: unknown) {
-    for (const step of this.#running.values()) step.abort(reason)
+    for (const step of this.#running.values()) this.#abort(step, reason)
+  }
+
+  #abort(step: Step, reason: unknown) {
+    step.abort(reason)
+    if (!step.hasBegun || this.#abortTimers.has(step)) return
+    this.#abortTimers.set(
+      step,
+      setTimeout(() => this.#onStuck(step), this.#lease.ms),
+    )
+  }
+
+  #onStuck(step: Step) {
+    this.stuck.add(step)
+    console.warn(
+      `The handler of ${step.stream} still runs ${this.#lease.ms} ms after its abort, and occupies ` +
+        "a slot. Pass its `signal` to each call that it awaits",
+    )
+    this.#onChange()
   }
 
   clearTimers() {
-    clearTimeout(this.#leaseTimer)
+    this.#lease.clearTimer()
     clearTimeout(this.#dueTimer)
   }
 
@@ -80,6 +103,9 @@ export class Steps {
     this.#running.set(grant.fence, step)
     const result = await step.run()
     this.#running.delete(grant.fence)
+    clearTimeout(this.#abortTimers.get(step))
+    this.#abortTimers.delete(step)
+    this.stuck.delete(step)
     this.#holds.finish(result, step.hasOutput, step.handlerMs)
     this.#fillSlots()
     this.#onChange()
@@ -89,7 +115,7 @@ export class Steps {
     const now = performance.now()
     if (now - this.#turnedAt > TURN_MS) return (this.#nextTurn ??= this.#letEventsRun())
     // The timer is late if the process was paused.
-    if (now >= this.#validUntil) this.#expire()
+    if (now >= this.#lease.validUntil) this.#expire()
     return undefined
   }
 
@@ -101,7 +127,7 @@ export class Steps {
 
   #expire() {
     if (this.#holds.isEmpty) return
-    const failure = lossOf("the lease was not extended in time")
+    const failure = lossOf(this.#lease.reason)
     this.#worker.settings.report(failure)
     this.#holds.expire()
     this.abortAll(new StreamError(failure))

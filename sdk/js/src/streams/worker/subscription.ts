@@ -11,6 +11,7 @@ import { Detour, explained, type StreamFailure } from "../error.ts"
 import { OneStream } from "../one.ts"
 import type { Report } from "../status.ts"
 import type { Batch } from "../types.ts"
+import { urlOf } from "./names.ts"
 import type { Subscription as Configuration, WorkOptions } from "./types.ts"
 import type { Grant, Page, WorkRequest, WorkResponse } from "./wire.ts"
 
@@ -30,8 +31,9 @@ const NO_HOLDS = "the server is too old for this worker. Upgrade it"
 const utf8 = new TextEncoder()
 
 export class Subscription {
+  /** The URL of the server's streams. */
+  base
   #url
-  #base
   /** The subscription, whose credentials apply to all requests. */
   #access: Stream
 
@@ -40,7 +42,7 @@ export class Subscription {
     if (!whole || /[?#]/.test(whole))
       throw new TypeError("`url` must end with /__ds/subscriptions/ID, and have no query")
     this.#url = whole
-    this.#base = base
+    this.base = base
     this.#access = { ...streamAt(whole, options), isBackground: true }
   }
 
@@ -78,7 +80,7 @@ export class Subscription {
 
   /** Reads the page at the offset of a grant. */
   async read(grant: Grant, pageSize: number, signal: AbortSignal) {
-    const url = this.#urlOf(grant.stream)
+    const url = urlOf(this.base, grant.stream)
     const reader = new OneStream({ offset: grant.offset })
     // Text that begins inside a character takes further requests.
     for (;;) {
@@ -104,10 +106,6 @@ export class Subscription {
     }
   }
 
-  #urlOf(name: string) {
-    return `${this.#base}/${name.split("/").map(encodeURIComponent).join("/")}`
-  }
-
   async #send(url: string, init: Init): Promise<Reply | StreamFailure> {
     const outcome = await attempt({ ...this.#access, url }, init)
     if (!(outcome instanceof Failure)) return outcome
@@ -121,10 +119,10 @@ export class Subscription {
   }
 }
 
-/** Such a server knows neither the route `work`, nor the member `from`. */
+/** Such a server lacks the route `work`, or the member `from` or `begun`. */
 const lacksHolds = (error: StreamFailure) =>
   hasProblem(error, "reserved_name") ||
-  (hasProblem(error, "invalid_request") && error.message.includes('no member "from"'))
+  (hasProblem(error, "invalid_request") && /no member "from"|\bbegun\b/.test(error.message))
 
 const isWorkResponse = (body: Partial<WorkResponse> | undefined): body is WorkResponse =>
   typeof body?.lease_ms === "number" && Array.isArray(body.held) && Array.isArray(body.granted)

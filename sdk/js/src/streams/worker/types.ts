@@ -18,11 +18,25 @@ export interface WorkBatch<Message = unknown> extends Batch<Message> {
  * The options of a handler's `openWriter`. `headers`, `credentials` and `fetch` default to those of the
  * worker, if the output has the origin of the subscription.
  */
-export type OutputOptions = Omit<WriterOptions, "name" | "signal">
+export interface OutputOptions extends Omit<WriterOptions, "name" | "signal" | "replay"> {
+  /**
+   * Skips as many calls of `append` as earlier attempts have stored, for a handler whose attempts all
+   * produce the same messages. It does not compare them. Do not also read `count`.
+   */
+  replay?: boolean
+}
 
-/** The writer of a handler's output. */
+/**
+ * The writer of a handler's output. Before the first `append`, either read `count`, or pass `replay`.
+ * With neither or both, `append` throws a `TypeError`, and the attempt fails.
+ *
+ * After the attempt has ended, its calls reject, but one that nobody awaits does not end the process.
+ */
 export interface OutputWriter<Message = unknown> extends Writer<Message> {
-  /** The number of `append` calls that all attempts at this input message have stored. */
+  /**
+   * The number of `append` calls that all attempts at this input message have stored. Text that ends
+   * inside a character is stored and counted only together with the rest of that character.
+   */
   readonly count: number
 }
 
@@ -36,16 +50,20 @@ export interface WorkContext {
   /**
    * Opens a writer whose messages are stored once for this input message. It needs `single`.
    *
+   * `name` is the name of a stream on the subscription's server, without any encoding. It is a URL if
+   * it is a `URL` object, or begins with `http://` or `https://`. If the name of the input stream itself
+   * contains such text, a URL must be an object, so that no name can lead to another server.
+   *
    * Its `count` begins at the number of messages that earlier attempts have stored, so continue
-   * after them. Once another worker has opened the output for this stream, this writer can store
-   * nothing more.
+   * after them, or pass `replay`. Once another worker has opened the output for this stream, this
+   * writer can store nothing more.
    *
    * The worker flushes the writer before it acknowledges the batch, and leaves the output open. If
    * the attempt fails or is aborted, the writer drops the messages that wait. A second call for the
    * same output returns the same writer, and ignores its options.
    */
   openWriter: <Message = unknown>(
-    url: string | URL,
+    name: string | URL,
     options?: OutputOptions,
   ) => Promise<OutputWriter<Message>>
 }
@@ -109,8 +127,12 @@ export interface WorkOptions extends Pick<
   create?: Subscription
   /** The number of streams whose handlers run at once in this worker. The default is 1. */
   concurrency?: number
-  /** Passes one message in each batch. In a stream that is not JSON, that is one append. */
-  single?: boolean
+  /**
+   * With `true`, passes one message in each batch, and fails each stream that is not JSON: writers join
+   * their appends of text or bytes. `"request"` also accepts such streams, and passes the data of one
+   * request in each batch.
+   */
+  single?: boolean | "request"
   /** The most bytes in a batch, unless its only message is larger. The default is 65,536. */
   pageSize?: number
   /**

@@ -5,6 +5,8 @@ export interface Result {
   fence: number
   offset?: string
   error?: string
+  /** Whether the handler of a returned hold had begun. Its stream then joins the end of the queue. */
+  begun?: true
 }
 
 /** The response to a read, which a grant may carry. */

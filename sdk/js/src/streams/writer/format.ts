@@ -111,24 +111,40 @@ const utf8Length: (text: string) => number = globalThis.Buffer?.byteLength ?? by
 export const sizeOf = (data: Data) =>
   1 + (typeof data === "string" ? utf8Length(data) : data.length)
 
+function endsWithHalf(text: string) {
+  const last = text.charCodeAt(text.length - 1)
+  return last >= 0xd800 && last <= 0xdbff
+}
+
 /** Keeps the first half of a surrogate pair for the next message. UTF-8 cannot encode it alone. */
 export class Halves {
-  #half = ""
+  /** Text that ends with such a half. */
+  #kept = ""
+  /** The number of whole messages in it. */
+  heldCalls = 0
+
+  /** Keeps a whole message if it leaves a character incomplete. Returns whether it has done so. */
+  hold(data: Data) {
+    if (typeof data !== "string" || !endsWithHalf(data || this.#kept)) return false
+    this.#kept += data
+    this.heldCalls++
+    return true
+  }
 
   join(data: Data): Data {
     if (typeof data !== "string")
-      return this.#half ? join([encoder.encode(this.take()), data]) : data
+      return this.#kept ? join([encoder.encode(this.take()), data]) : data
     const text = this.take() + data
-    const last = text.charCodeAt(text.length - 1)
-    if (!(last >= 0xd800 && last <= 0xdbff)) return text
-    this.#half = text.slice(-1)
+    if (!endsWithHalf(text)) return text
+    this.#kept = text.slice(-1)
     return text.slice(0, -1)
   }
 
-  /** Removes the half that waits, if there is one. */
+  /** Removes the text that waits, if there is any. */
   take() {
-    const half = this.#half
-    this.#half = ""
-    return half
+    const kept = this.#kept
+    this.#kept = ""
+    this.heldCalls = 0
+    return kept
   }
 }

@@ -59,6 +59,8 @@ export class Sender extends Producer<Data> {
   #unsent = 0
   /** The number of queued messages that count. */
   #counted = 0
+  /** The position of each queued message that joins several calls, once for each further call. */
+  #joined: number[] = []
   /** After the stored messages. */
   offset
   isClosed
@@ -98,10 +100,12 @@ export class Sender extends Producer<Data> {
     return this.#owner.isWaiting() || this.queue.size >= this.#batchBytes
   }
 
-  add(data: Data) {
+  /** @param calls the number of messages that it joins, which count only together */
+  add(data: Data, calls: number) {
     // An append needs data or a note.
     if (!data.length && !this.#hasNotes) return void this.#unsent++
     this.#counted++
+    for (let call = 1; call < calls; call++) this.#joined.push(this.#counted)
     this.addUncounted(data)
   }
 
@@ -125,7 +129,8 @@ export class Sender extends Producer<Data> {
   }
 
   #countAfter(stored: number) {
-    return Number(this.#claim.count) + this.#unsent + Math.min(stored, this.#counted)
+    const joined = this.#joined.findLastIndex((position) => position <= stored) + 1
+    return Number(this.#claim.count) + this.#unsent + Math.min(stored, this.#counted) + joined
   }
 
   #begin() {

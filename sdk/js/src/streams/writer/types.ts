@@ -89,6 +89,9 @@ export interface Writer<Message = unknown> {
    * If a string ends with the first half of a surrogate pair, that half is stored with the next
    * message. Of the writers that continue after a crash, only one with `replay` knows it.
    *
+   * If a handler of {@link work} calls it, that handler's batch is acknowledged only after the message
+   * is stored, and fails if the writer fails first.
+   *
    * @throws TypeError if the message does not fit the stream's type, has more than 126 levels, or is
    *   itself an `Error`, `Map`, `Set` or promise without `toJSON`. Such a call does not count, and the
    *   writer continues. Otherwise the rules of `JSON.stringify` apply, so `NaN` becomes `null`.

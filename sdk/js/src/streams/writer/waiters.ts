@@ -2,6 +2,9 @@
 
 import type { WaitOptions } from "./types.ts"
 
+/** The result of a call that need not wait. */
+export const DONE = Promise.resolve()
+
 /** The signals of React Native have no reason. */
 export const reasonOf = (signal: AbortSignal | undefined) =>
   signal?.reason ?? Object.assign(new Error("The writer was aborted."), { name: "AbortError" })

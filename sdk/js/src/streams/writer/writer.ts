@@ -3,6 +3,7 @@
 
 import { membersOf } from "../../core/text.ts"
 import { streamErrorOf } from "../error.ts"
+import { currentAppends } from "./appends.ts"
 import type { Claim } from "./claim.ts"
 import { Halves, type Data, type Format } from "./format.ts"
 import type { Link } from "./link.ts"
@@ -11,11 +12,9 @@ import { Sender } from "./sender.ts"
 import { busyWriters, isTurnDue, noteTurn, turn } from "./turns.ts"
 import type { WaitOptions, Writer, WriterOptions } from "./types.ts"
 import { isExiting, listenForExit, reportUnlessSeen, unwatch, watch } from "./unconfirmed.ts"
-import { Waiters, onAbort, reasonOf, signalOf } from "./waiters.ts"
+import { DONE, Waiters, onAbort, reasonOf, signalOf } from "./waiters.ts"
 
 const BUFFER_BYTES = 4 << 20
-
-const DONE = Promise.resolve()
 
 interface Settings {
   format: Format
@@ -29,6 +28,8 @@ export class OpenWriter implements Writer {
   #encode
   #replay
   #isFenced
+  /** Whether a successor continues at the count, and so could not complete a character. */
+  #countsWholeCharacters
   #forgetSignal
   #halves = new Halves()
   /** Calls with a signal that have found the buffer full, and all later ones, to keep the order. */
@@ -54,6 +55,7 @@ export class OpenWriter implements Writer {
     this.#replay = new Replay(replay ? Number(claim.count) : 0, isChecked, claim.digest)
     this.#sender.digest = this.#replay.digest
     this.#isFenced = Boolean(claim.fence)
+    this.#countsWholeCharacters = this.#isFenced && !replay
     this.#forgetSignal = signal && onAbort(signal, () => this.#stop(reasonOf(signal)))
     listenForExit()
     noteTurn()
@@ -69,6 +71,8 @@ export class OpenWriter implements Writer {
       return this.#append(message, options && signalOf(options))
     } catch (error) {
       return Promise.reject(error)
+    } finally {
+      if (!this.#isFenced) currentAppends()?.note(this.#untilStored, this.#accepted)
     }
   }
 
@@ -103,6 +107,23 @@ export class OpenWriter implements Writer {
     return isTurnDue() ? turn(signal) : DONE
   }
 
+  /** The messages up to the latest call. A writer that has failed will never store that one. */
+  get #accepted() {
+    return this.#failure ? Infinity : this.#sender.added + this.#line.size
+  }
+
+  /** Unlike `flush`, it ignores later messages, and a failure that only they meet. */
+  #untilStored = async (messages: number, signal: AbortSignal) => {
+    const sender = this.#sender
+    const isStored = () => sender.stored >= messages
+    try {
+      // A call may have left the line without adding its message.
+      if (!isStored()) await this.#until(() => isStored() || !sender.isBusy, signal)
+    } catch (error) {
+      if (!isStored()) throw error
+    }
+  }
+
   #lineUp(data: Data, signal?: AbortSignal) {
     this.#sender.batcher.hurry()
     return this.#line.wait(this.#hasRoom, signal, () => this.#add(data))
@@ -115,13 +136,15 @@ export class OpenWriter implements Writer {
   }
 
   #add(message: Data) {
+    if (this.#countsWholeCharacters && this.#halves.hold(message)) return
+    const calls = this.#halves.heldCalls + 1
     // A skipped message may end with the first half of a character.
     const data = this.#halves.join(message)
     if (this.#replay.isSkipping) return this.#skip(data)
     if (this.#sender.isClosed) this.#stop(this.#closed("the stream is closed"))
     this.#check()
     const wasBusy = this.#sender.isBusy
-    this.#sender.add(data)
+    this.#sender.add(data, calls)
     if (!wasBusy || isExiting) this.#showState()
   }
 
@@ -164,8 +187,10 @@ export class OpenWriter implements Writer {
     this.#overflow.advance()
     this.#line.advance()
     if (this.#ending && !sender.isBusy) {
+      const { heldCalls } = this.#halves
       const half = this.#halves.take()
-      if (half && sender.hasMessages) sender.addUncounted(half)
+      if (heldCalls) sender.add(half, heldCalls)
+      else if (half && sender.hasMessages) sender.addUncounted(half)
       else if (this.#ending === "close" && !sender.isClosed) sender.close()
       else this.#release()
     }

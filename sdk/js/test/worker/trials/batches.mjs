@@ -48,6 +48,26 @@ trial("a handler that expects text fails on a charset that arrives as bytes", as
   await worker.stop()
 })
 
+trial("`single` fails a stream that is not JSON, unless it takes requests", async (site) => {
+  const type = { "content-type": "text/plain" }
+  const strict = await site.start({ single: true, retryPause: 100 })
+  await site.send("PUT", "text", "a\nb\n", type)
+  await site.send("POST", "text", "c\n", type)
+  await site.send("PUT", "json", [{ n: 1 }])
+  await strict.until("end")
+  const failure = async () => (await site.control("GET", "/backlog")).streams[0]?.error
+  await patiently("the failure", failure)
+  assert.match(await failure(), /single.{1,4}request/)
+  await strict.stop()
+  assert.equal(strict.all("begin").length, 1)
+  const willing = await site.start({ single: "request" })
+  await site.finish(willing)
+  assert.deepEqual(
+    willing.all("begin").map(({ text }) => text),
+    ["a\nb\n", "c\n"],
+  )
+})
+
 for (const [pageSize, sizes] of [
   [undefined, [3, 3, 1]],
   [45_000, [2, 2, 2, 1]],

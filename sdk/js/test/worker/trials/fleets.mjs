@@ -154,11 +154,12 @@ for (const [name, grace, quiet] of [
     await worker.stop()
     const counts = ["begin", "aborted", "failed"].map((type) => worker.all(type).length)
     assert.deepEqual(counts, [2, 1, 0])
-    const next = await site.start({ concurrency: 3 })
+    // The stream whose handler had begun may have caused the stop, so it now comes last.
+    const next = await site.start()
     const begun = (await next.until("begin", 2)).map(({ stream, attempt }) => [stream, attempt])
-    assert.deepEqual(begun.sort(), [
-      [site.name("b"), 1],
+    assert.deepEqual(begun, [
       [site.name("c"), 1],
+      [site.name("b"), 1],
     ])
   })
 }
