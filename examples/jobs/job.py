@@ -13,9 +13,12 @@ WEEK = 7 * 24 * 3600
 
 def run(job: str, steps: int) -> None:
     job = quote(job, safe="")
-    # With `replay`, a second run skips the messages that the first one has stored.
+    # With `replay`, a second run skips the messages that the first one has stored. It also compares
+    # them, which is impossible for the progress, because that contains times.
     with (
-        open_writer(f"{BASE}/jobs/progress/{job}", name="job", replay=True, ttl=WEEK) as progress,
+        open_writer(
+            f"{BASE}/jobs/progress/{job}", name="job", replay="unchecked", ttl=WEEK
+        ) as progress,
         open_writer(f"{BASE}/jobs/log/{job}", name="job", replay=True, ttl=WEEK) as log,
     ):
         for n in range(1, steps + 1):

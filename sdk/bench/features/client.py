@@ -9,7 +9,7 @@ import statistics
 import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AsyncExitStack, contextmanager
 from typing import Any
 
 import httpx
@@ -130,10 +130,9 @@ def stored(name: str) -> int:
 
 def write() -> None:
     writer = streams.open_writer(f"{URL}/{NEW}")
-    with timed():
+    with timed(), writer:
         for n in range(N):
             writer.append(message(n))
-        writer.close()
     assert stored(NEW) == N
 
 
@@ -185,10 +184,13 @@ async def run_jobs(write: Callable[[int, int], Awaitable[object]]) -> None:
 
 async def jobs() -> None:
     writers = await asyncio.gather(*(streams.open_writer(f"{URL}/{NEW}/{n}") for n in range(N)))
-    with timed():
-        await run_jobs(lambda job, n: writers[job].append(message(n)))
-        await asyncio.gather(*(writer.flush() for writer in writers))
-    await asyncio.gather(*(writer.close() for writer in writers))
+    async with AsyncExitStack() as blocks:
+        for writer in writers:
+            await blocks.enter_async_context(writer)
+        with timed():
+            await run_jobs(lambda job, n: writers[job].append(message(n)))
+            await asyncio.gather(*(writer.flush() for writer in writers))
+        await asyncio.gather(*(writer.close() for writer in writers))
     assert stored(f"{NEW}/{N - 1}") == JOB_MESSAGES
 
 

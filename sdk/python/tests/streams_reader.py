@@ -50,11 +50,14 @@ class Job:
         return follow(url, wait_for_stream=job["waitForStream"], **options)
 
     def take(self, batch):
-        parts = getattr(batch, "updates", [batch])
+        def data_of(kind):
+            parts = getattr(batch, "updates", [batch])
+            return [getattr(part, kind) for part in parts if part.kind == kind]
+
         self.report(
-            messages=[message for part in parts for message in part.messages],
-            text="".join(part.text for part in parts),
-            base64=base64.b64encode(b"".join(part.bytes for part in parts)).decode(),
+            messages=[message for messages in data_of("messages") for message in messages],
+            text="".join(data_of("text")),
+            base64=base64.b64encode(b"".join(data_of("bytes"))).decode(),
             offset=batch.offset,
         )
 

@@ -32,7 +32,7 @@ class Job:
         self.count = 0
 
     def append(self):
-        self.writer.append(self.count)
+        self.writer.append(self.count, timeout=0)
         self.count += 1
 
     def store(self):
@@ -125,7 +125,7 @@ def test_a_broken_chunk_ends_the_live_batch(gateway, name, monkeypatch, caplog):
 def test_a_silent_line_delays_no_other_and_is_repeated(gateway, name):
     slow, quick = (Job(gateway, f"{name}{n}", request_timeout=2).go_live() for n in range(2))
     gateway.fault = once("silent")
-    slow.writer.append("silent")
+    slow.writer.append("silent", timeout=0)
     until(lambda: b"silent" in gateway.requests[-1].body, "line")
     assert quick.store()
     # The answers to other lines do not extend its time.
@@ -215,8 +215,7 @@ def test_a_line_that_the_server_does_not_run_becomes_a_request(name):
     ):
         job = Job(gateway, name).go_live()
         gateway.requests.clear()
-        job.writer.append("x" * 2000)
-        assert code_of(job.writer.flush) == "too_large"
+        assert code_of(job.writer.append, "x" * 2000) == "too_large"
     ways = [(each.is_batch, each.is_line) for each in gateway.requests]
     assert ways == [(True, True), (True, False), (False, False)]
 
@@ -282,7 +281,6 @@ writer = open_writer(sys.argv[1])
 def go_live():
     while not any(each.is_open for each in live_route._connections.copy().values()):
         writer.append(None)
-        writer.flush()
 
 go_live()
 """
@@ -292,7 +290,6 @@ if child := os.fork():
     os.waitpid(child, 0)
 go_live()
 writer.append("parent" if child else "child")
-writer.flush()
 writer.append("last")
 """
 

@@ -110,10 +110,9 @@ def test_an_exception_and_detach_leave_the_stream_open(url):
 def test_the_newer_writer_of_a_name_wins(url):
     old = open_writer(url, name="job")
     old.append(1)
-    old.flush()
     new = open_writer(url, name="job")
     assert new.count == 1
-    old.append(2)
+    assert code_of(old.append, 2) == "superseded"
     assert {code_of(call) for call in (old.flush, old.close, old.detach)} == {"superseded"}
     assert code_of(old.append, 3) == "superseded"
     new.close()
@@ -124,9 +123,7 @@ def test_the_newer_writer_of_a_name_wins(url):
 def test_threads_share_a_writer_and_writers_share_a_stream(url):
     def write(id, writer):
         for number in range(2000):
-            writer.append([id, number])
-            if number % 500 == 0:
-                writer.flush()
+            writer.append([id, number], timeout=0 if number % 100 else None)
 
     writers = [open_writer(url), open_writer(url)]
     threads = [threading.Thread(target=write, args=(id, writers[id % 2])) for id in range(4)]
@@ -143,9 +140,9 @@ def test_threads_share_a_writer_and_writers_share_a_stream(url):
 
 def test_messages_travel_while_the_event_loop_is_blocked(url):
     async def main():
-        writer = await open_writer(url, headers=dict)
-        await writer.append(1)
-        until(lambda: stored(url) == ([1], False), "message")
+        async with open_writer(url, headers=dict) as writer:
+            await writer.append(1)
+            until(lambda: stored(url) == ([1], False), "message")
 
     asyncio.run(main())
 
@@ -176,7 +173,7 @@ def test_writers_with_equal_headers_share_requests(server, name):
             for url, token in zip(urls, tokens, strict=True)
         ]
         for writer, token in zip(writers, tokens, strict=True):
-            writer.append(token)
+            writer.append(token, timeout=0)
         for writer in writers:
             writer.detach()
     appends = list(filter(is_append, gateway.requests))
@@ -217,15 +214,21 @@ def test_a_413_after_an_attempt_in_doubt_stores_each_message_once(server, name, 
             is_queued.wait()
         return result
 
-    with Gateway(server.url, fault) as gateway:
-        writer = open_writer(f"{gateway.url}/{name}", name=job)
+    options = {"name": job, "replay": bool(job)}
+    with (
+        Gateway(server.url, fault) as gateway,
+        open_writer(f"{gateway.url}/{name}", **options) as writer,
+    ):
         writer.append(0)
         until(lambda: faults == doubts, "append")
         for number in range(1, 5):
             writer.append(number)
         is_queued.set()
-        writer.close()
     assert (writer.count, stored(url)) == (5, ([0, 1, 2, 3, 4], True))
+    if job:
+        with open_writer(url, **options) as again:
+            for number in range(5):
+                again.append(number)
 
 
 def test_after_a_long_pause_a_writer_checks_its_epoch_before_it_appends(
@@ -245,76 +248,46 @@ def test_after_a_long_pause_a_writer_checks_its_epoch_before_it_appends(
     assert stored(url) == ([1, 2, 3], False)
 
 
-def test_a_cancelled_block_does_not_wait_for_the_server(server, name, url):
-    is_down = False
-
-    async def write():
-        nonlocal is_down
-        async with open_writer(f"{gateway.url}/{name}") as writer:
-            is_down = True
-            await writer.append(1)
-            asyncio.get_running_loop().call_later(0.1, asyncio.current_task().cancel)
-            await writer.flush()
-
-    with Gateway(server.url, lambda _: 502 if is_down else None) as gateway:
-        with pytest.raises(asyncio.CancelledError):
-            asyncio.run(write())
-        is_down = False
-        until(lambda: stored(url) == ([1], False), "message")
-
-
-def test_an_error_that_no_call_receives_is_logged(url):
-    code = """
-import httpx, gc, logging
-is_logged = threading.Event()
-logging.getLogger("streamkeeper").addFilter(lambda _: is_logged.set() or True)
-httpx.delete(url)
-first.append(1)
-del first
-is_logged.wait()
-gc.collect()
-"""
-    result = run(PROGRAM + code, url)
-    assert result.returncode == 1
-    assert "Messages that are not confirmed: 1" in result.stderr
+def test_an_error_that_no_call_receives_is_logged(url, caplog):
+    writer = open_writer(url)
+    httpx.delete(url)
+    writer.append(1, timeout=0)
+    del writer
+    until(lambda: re.search(f"{url}: .* Messages that are not confirmed: 1", caplog.text), "log")
 
 
 @pytest.mark.parametrize(
     "options",
-    [{"replay": True}, {"name": "a\n"}, {"ttl": 0.5}, {"content_type": ""}, {"request_timeout": 0}],
+    [
+        {"replay": True},
+        {"replay": "yes", "name": "a"},
+        {"name": "a\n"},
+        {"ttl": 0.5},
+        {"content_type": ""},
+        {"request_timeout": 0},
+    ],
 )
 def test_options_that_no_retry_can_correct_are_refused(url, options):
     with pytest.raises(ValueError, match=next(iter(options))):
         open_writer(url, **options)
 
 
-ENDINGS = {
-    "script": "write()",
-    "asyncio": "async def main(): await (await open_writer(url)).append(1)\nasyncio.run(main())",
-    "thread": "threading.Thread(target=lambda: (threading.main_thread().join(), write())).start()",
-    "child": "child = multiprocessing.get_context('fork').Process(target=write)\nchild.start()",
-    "gevent": "write()",
-}
 PROGRAM = """
-import asyncio, multiprocessing, os, sys, threading
+import asyncio, os, sys, threading
 from streamkeeper.streams import StreamError, open_writer
 url = sys.argv[1].replace("127.0.0.1", "localhost")
 first = open_writer(url)
-def write():
-    open_writer(url, headers=dict).append(1)
 """
 
 
-@pytest.mark.parametrize("ending", ENDINGS)
-def test_a_program_that_ends_without_close_stays_until_its_messages_are_stored(
-    server, name, url, ending
-):
+def test_under_gevent_a_program_stays_until_its_queue_is_stored(server, name, url):
     def delay(request):
         time.sleep(0.5 if is_append(request) else 0)
 
-    patch = "import gevent.monkey; gevent.monkey.patch_all()" if ending == "gevent" else ""
+    patch = "import gevent.monkey; gevent.monkey.patch_all()"
+    ending = "open_writer(url, headers=dict).append(1, timeout=0)"
     with Gateway(server.url, delay) as gateway:
-        result = run(patch + PROGRAM + ENDINGS[ending], f"{gateway.url}/{name}")
+        result = run(patch + PROGRAM + ending, f"{gateway.url}/{name}")
         assert (result.returncode, result.stderr, stored(url)) == (0, "", ([1], False))
 
 
@@ -338,7 +311,7 @@ async def main(calls_before_end, calls_at_end):
     is_open.set()
     await asyncio.sleep(1.1)
     count = len(calls) + calls_before_end
-    await writer.append(1)
+    await writer.append(1, timeout=0)
     await until_calls(count)
     generator = lingering(count + calls_at_end)
     await generator.asend(None)
@@ -361,7 +334,7 @@ def test_messages_are_stored_if_the_event_loop_ends_during_a_renewal(url, ending
 
 
 def test_a_program_that_ends_reports_what_is_not_stored(url):
-    result = run(PROGRAM + "import httpx; httpx.delete(url); first.append(1)", url)
+    result = run(PROGRAM + "import httpx; httpx.delete(url); first.append(1, timeout=0)", url)
     assert re.fullmatch(r"Cannot write .* Messages that are not confirmed: 1\n", result.stderr)
 
 

@@ -1,8 +1,12 @@
 """`streamkeeper.streams`: the shared trials, and what only this package has."""
 
 import asyncio
+import copy
+import dataclasses
 import os
 import pickle
+import pprint
+import re
 import shutil
 import socket
 import subprocess
@@ -17,7 +21,7 @@ import pytest
 import streamkeeper
 from gateway import Gateway, forwarding
 from kit import HERE, install
-from streamkeeper.streams import StreamError, follow, follow_many, open_writer
+from streamkeeper.streams import StreamError, Subscription, follow, follow_many, open_writer, work
 
 PAGE = (
     b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 0\r\n"
@@ -214,22 +218,55 @@ def test_a_trimmed_reader_can_continue_at_the_offset_of_the_error(url):
 )
 def test_text_has_its_charset(server, url, name, type, data, text):
     send("PUT", url, data, type, stream_closed="true")
-    assert [(batch.text, batch.bytes) for batch in follow(url)] == [(text, b"")]
+    assert [batch.text for batch in follow(url)] == [text]
     batches = follow_many(server.url, streams=[name])
     assert "".join(update.text for batch in batches for update in batch.updates) == text
 
 
-@pytest.mark.parametrize("charset", ["utf-16", "shift_jis", "zlib"])
-def test_text_in_another_charset_is_only_bytes(server, url, name, charset):
-    send("PUT", url, b"\x87\x40", f"text/plain; charset={charset}", stream_closed="true")
+@pytest.mark.parametrize(
+    ("type", "body", "kind", "data"),
+    [
+        ("application/json", b"[1]", "messages", [1]),
+        ("text/csv", b"1", "text", "1"),
+        ("application/x-ndjson", b"1", "bytes", b"1"),
+        *[
+            (f"text/plain; charset={charset}", b"\x87\x40", "bytes", b"\x87\x40")
+            for charset in ["utf-16", "shift_jis", "zlib"]
+        ],
+    ],
+)
+def test_only_the_member_that_fits_the_type_can_be_read(server, url, name, type, body, kind, data):
+    send("PUT", url, body, type, stream_closed="true")
     [batch] = follow(url)
-    assert batch.bytes == b"\x87\x40"
-    assert batch == pickle.loads(pickle.dumps(batch))
-    assert "bytes=" in repr(batch)
-    with pytest.raises(TypeError, match="Decode `bytes`"):
-        print(batch.text)
     update = next(iter(follow_many(server.url, streams=[name]))).updates[0]
-    assert (update.text, update.bytes) == ("", b"\x87\x40")
+    stop = threading.Event()
+    worked = []
+    work(
+        f"{server.url}/__ds/subscriptions/{name}",
+        lambda _, batch: (worked.append(batch), stop.set()),
+        create=Subscription(streams=[name], start="-1"),
+        stop=stop,
+    )
+    for value in (batch, update, *worked):
+        copies = [
+            pickle.loads(pickle.dumps(value)),
+            copy.deepcopy(value),
+            dataclasses.replace(value),
+            value.__class__(**dataclasses.asdict(value)),
+        ]
+        for each in (value, *copies):
+            assert (each, each.kind, getattr(each, kind)) == (value, kind, data)
+            assert f"{kind}={data!r}" in repr(each) == pprint.pformat(each, width=1000)
+            for wrong in {"messages", "text", "bytes"} - {kind}:
+                named = "" if value is update else re.escape(type)
+                with pytest.raises(TypeError, match=f"{named}.* is in `{kind}`, not in `{wrong}`"):
+                    getattr(each, wrong)
+
+
+def test_an_update_without_data_has_no_kind(server, name):
+    [update] = next(iter(follow_many(server.url, streams=[name]))).updates
+    assert (update.status, update.kind) == ("missing", None)
+    assert (update.messages, update.text, update.bytes) == ([], "", b"")
 
 
 def test_a_character_is_whole_although_a_new_loop_begins_at_each_byte(server, url, name):
@@ -240,6 +277,7 @@ def test_a_character_is_whole_although_a_new_loop_begins_at_each_byte(server, ur
         send("POST", url, bytes([byte]), "text/plain")
         batch = next(iter(follow_many(server.url, streams=[name], offset=offset)))
         texts.append(batch.updates[0].text)
+        assert batch.updates[0].bytes == bytes([byte])
         offset = batch.offset
     assert texts == ["", "", "", "😀", "", "é"]
 

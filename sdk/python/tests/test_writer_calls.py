@@ -8,6 +8,7 @@ import threading
 import time
 from types import SimpleNamespace
 
+import anyio
 import httpx
 import pytest
 
@@ -74,13 +75,113 @@ def test_an_async_time_limit_ends_the_wait_but_not_the_writer(outage, url, small
     assert stored(url) == ([small_queue, *range(100)], False)
 
 
-def test_a_block_does_not_wait_again_after_a_time_limit(outage, url):
-    with pytest.raises(TimeoutError), open_writer(outage.url) as writer:
-        writer.append(1)
-        writer.flush(timeout=0)
+def test_outside_a_block_append_waits_for_storage_until_its_time_limit(outage, url):
+    writer = open_writer(outage.url)
+    writer.append(1, timeout=0.01)
+    assert writer.count == 0
     outage.is_over.set()
-    writer.detach()
-    assert stored(url) == ([1], False)
+    for count, limit in [(2, None), (3, 60)]:
+        writer.append(count, timeout=limit)
+        assert writer.count == count
+
+    async def main():
+        opened = await writer
+        outage.is_over.clear()
+        await opened.append(4, timeout=0.01)
+        assert opened.count == 3
+        outage.is_over.set()
+        for count, limit in [(5, None), (6, 60)]:
+            await opened.append(count, timeout=limit)
+            assert opened.count == count
+
+    asyncio.run(main())
+
+
+def test_appends_that_wait_at_once_share_requests(server, name, url):
+    async def main():
+        writer = await open_writer(f"{gateway.url}/{name}")
+        appends = asyncio.gather(*map(writer.append, range(300)))
+        await asyncio.sleep(0)
+        have_begun.set()
+        await appends
+
+    def fault(request):
+        if is_append(request):
+            have_begun.wait(60)
+
+    have_begun = threading.Event()
+    with Gateway(server.url, fault) as gateway:
+        asyncio.run(main())
+    assert stored(url) == (list(range(300)), False)
+    assert len(list(filter(is_append, gateway.requests))) <= 2
+
+
+def test_an_append_that_is_stored_succeeds_although_a_later_one_fails(server, name):
+    def fault(request):
+        if b"first" in request.body:
+            writer.append("later", timeout=0)
+        return {"status": 403, "code": "forbidden"} if b"later" in request.body else None
+
+    with Gateway(server.url, fault) as gateway:
+        writer = open_writer(f"{gateway.url}/{name}")
+        writer.append("first")
+        assert code_of(writer.flush) == "forbidden"
+
+
+async def leave_block(url, way, before_end):
+    async with open_writer(url, on_status=bool) as writer:
+        await writer.append(1)
+        before_end()
+        if way == "time limit":
+            await writer.flush(timeout=0)
+        asyncio.current_task().cancel()
+        if way == "cancellation":
+            await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize("way", ["time limit", "cancellation", "cancellation of the end"])
+def test_an_interrupted_block_waits_for_a_limited_time(outage, url, way, monkeypatch, caplog):
+    error = TimeoutError if way == "time limit" else asyncio.CancelledError
+    with monkeypatch.context() as patch, pytest.raises(error):
+        patch.setattr("streamkeeper.streams._writer.block.EXIT_SECONDS", 0.01)
+        asyncio.run(leave_block(f"{outage.url}lost", way, lambda: None))
+    assert caplog.text.count("Messages that are not confirmed: 1") == 1
+    with pytest.raises(error):
+        asyncio.run(leave_block(outage.url, way, threading.Timer(0.1, outage.is_over.set).start))
+    assert stored(url)[0] == [1]
+
+
+def test_a_block_whose_every_wait_is_cancelled_still_stores_its_queue(outage, url):
+    async def main():
+        with anyio.CancelScope() as scope:
+            async with open_writer(outage.url) as writer:
+                await writer.append(1)
+                scope.cancel()
+                await asyncio.Event().wait()
+
+    asyncio.run(main())
+    outage.is_over.set()
+    until(lambda: stored(url) == ([1], False), "message")
+
+
+def test_abort_discards_the_queue_and_ends_all_calls(outage, url, caplog):
+    async def main():
+        async with open_writer(outage.url, on_status=bool) as writer:
+            await writer.append(1)
+            flush = asyncio.ensure_future(writer.flush())
+            await asyncio.sleep(0)
+            writer.abort()
+            calls = [flush, writer.append(2), writer.close()]
+            errors = await asyncio.gather(*calls, return_exceptions=True)
+            assert [error.code for error in errors] == ["closed"] * 3
+        unopened = open_writer(f"{url}/unopened")
+        unopened.abort()
+        with pytest.raises(StreamError, match="aborted"):
+            await unopened
+
+    asyncio.run(main())
+    assert stored(url) == ([], False)
+    assert "not confirmed" not in caplog.text
 
 
 def test_a_reader_can_continue_at_the_offset_of_flush(url):
@@ -161,7 +262,7 @@ def test_the_background_loop_calls_no_code_of_the_application(outage, caplog):
             open_writer(outage.url, on_status=lambda _: note("status")),
         ]
         for writer in writers:
-            writer.append(1)
+            writer.append(1, timeout=0)
         kinds = {"streamkeeper", "headers", "async headers", "status", "async status"}
         until(lambda: kinds <= set(loops), "calls")
         outage.is_over.set()
@@ -201,8 +302,8 @@ def test_blocked_functions_delay_only_their_own_writers(url, kind):
             thread.join()
 
 
-@pytest.mark.parametrize("flushes", [False, True])
-def test_an_exception_at_any_point_of_a_call_leaves_the_writer_exact(url, flushes):
+@pytest.mark.parametrize("in_block", [False, True])
+def test_an_exception_at_any_point_of_a_call_leaves_the_writer_exact(url, in_block):
     class Interrupt(Exception):
         pass
 
@@ -216,17 +317,17 @@ def test_an_exception_at_any_point_of_a_call_leaves_the_writer_exact(url, flushe
         return profile
 
     writer = open_writer(url)
+    if in_block:
+        writer.__enter__()
     for step in range(200):
         # Signal handlers run where a function begins or returns.
         try:
             sys.setprofile(interrupt_at(step))
             writer.append(step)
-            if flushes:
-                writer.flush()
             sys.setprofile(None)
         except Interrupt:
             pass
-        writer.flush(timeout=None if flushes else 60)
+        writer.flush(timeout=60 if in_block else None)
     writer.close(timeout=60)
     messages, _ = stored(url)
     assert messages == sorted(set(messages))
@@ -237,7 +338,7 @@ def test_an_exception_at_any_point_of_a_call_leaves_the_writer_exact(url, flushe
 def test_a_flush_that_is_given_up_leaves_nothing_behind(outage, url):
     async def main():
         writer = await open_writer(outage.url)
-        await writer.append(1)
+        await writer.append(1, timeout=0)
         for _ in range(3):
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(writer.flush(), 0.01)
@@ -315,10 +416,3 @@ def example_with(text, server):
 def test_the_logging_handler_of_the_guide_stores_its_records(server):
     assert run(example_with("logging.Handler", server)).returncode == 0
     assert "the disk is almost full\n" in httpx.get(f"{server.url}/writing/app").text
-
-
-def test_the_signal_handler_of_the_guide_stores_the_queue(server):
-    ending = "writer.append(1); signal.raise_signal(signal.SIGTERM); print('continues')"
-    result = run(example_with("signal.signal", server) + ending)
-    assert (result.returncode, result.stdout) == (0, "")
-    assert stored(f"{server.url}/writing/service") == ([1], False)

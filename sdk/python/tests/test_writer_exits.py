@@ -1,5 +1,6 @@
-"""The ways in which a program with a writer can end. It stores its queue, or its status differs."""
+"""The ways in which a program with a writer can end. It stores its messages, or reports a loss."""
 
+import gzip
 import signal
 import time
 
@@ -10,57 +11,120 @@ from kit import LONG
 from writer_kit import is_append, run_python, stored
 
 PROGRAM = """
-import atexit, logging, logging.handlers, multiprocessing, os, signal, sys, threading, time
+import atexit, logging, logging.handlers, multiprocessing, os, signal, sys, threading
 from streamkeeper.streams import StreamError, open_writer
-from streamkeeper.streams._writer import unconfirmed
+from streamkeeper.streams._writer import block, unconfirmed
 
-url, patience, count = sys.argv[1:]
-if patience != "default":
-    unconfirmed.EXIT_SECONDS = unconfirmed.SIGTERM_SECONDS = 0.3
+url, patience = sys.argv[1:]
+fork = multiprocessing.get_context("fork")
+signal.signal(signal.SIGINT, signal.default_int_handler)
+if patience == "short":
+    unconfirmed.EXIT_SECONDS = block.EXIT_SECONDS = 0.2
     unconfirmed._RESERVE_SECONDS = 0.1
-
-def write(*_):
-    for number in range(int(count)):
-        writer.append(number)
 
 def begin():
     global writer
     writer = open_writer(url, headers=lambda: {})
+    return writer
 
-def begin_and_write():
-    begin()
-    write()
+def write(**limit):
+    for number in range(3):
+        writer.append(number, **limit)
+
+def fail():
+    raise KeyError
+
+def when_waiting(action):
+    def watch():
+        while not writer._opened._waiters:
+            threading.Event().wait(0.01)
+        action()
+    threading.Thread(target=watch, daemon=True).start()
+
+class ToStream(logging.Handler):
+    def emit(self, record):
+        try:
+            writer.append(record.args[0], timeout=0)
+        except StreamError:
+            print("refused", record.getMessage(), file=sys.stderr)
+
+async def terminate():
+    signal.raise_signal(signal.SIGTERM)
+
+async def app(scope, receive, send):
+    await receive()
+    writer = await begin()
+    await send({"type": "lifespan.startup.complete"})
+    await receive()
+    for number in range(3):
+        await writer.append(number)
+    await send({"type": "lifespan.shutdown.complete"})
 """
 
-MAIN = """
-if __name__ == "__main__":
-"""
+IN_A_POOL = """
+with multiprocessing.get_context({!r}).Pool(1, begin) as pool: pool.apply(write)"""
 
-KILLED = -signal.SIGTERM
-
-START_METHODS = ["fork", "spawn", "forkserver"] if LONG else ["fork", "spawn"]
-
-# The program, and its status with a healthy server and with any other.
+# The program, and its status.
 ENDINGS = {
-    "return": ("begin(); write()", 0, 1),
-    "exception": ("begin(); write(); raise KeyError", 1, 1),
-    "exit call": ("with open_writer(url) as writer: write(); sys.exit(0)", 0, 1),
-    "exit handler": ("atexit.register(write); begin()", 0, 1),
-    "pool": (
-        "with multiprocessing.get_context('fork').Pool(1, begin) as pool: pool.apply(write)",
-        0,
+    "os._exit": ("begin(); write(); os._exit(0)", 0),
+    "signal": ("begin(); write(); signal.raise_signal(signal.SIGTERM)", -signal.SIGTERM),
+    "uvicorn": (
+        """
+import uvicorn
+config = uvicorn.Config(app, uds="socket", log_level="error", callback_notify=terminate)
+uvicorn.Server(config).run()""",
+        -signal.SIGTERM,
+    ),
+    **{
+        f"pool with {method}": (IN_A_POOL.format(method), 0)
+        for method in (["fork", "spawn", "forkserver"] if LONG else ["fork"])
+    },
+    "fork in a block": (
+        """
+with begin():
+    if not os.fork(): write(); os._exit(0)
+    os.wait()""",
         0,
     ),
-    "fork": (
-        """begin()
-    if os.fork(): sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
-    write()""",
+    "child that leaves its parent's block": (
+        """
+with begin():
+    if not os.fork(): sys.exit()
+    os.wait()
+    if os.fork(): os.wait(); write()""",
         0,
-        1,
     ),
-    "signal": (
-        """signal.signal(signal.SIGTERM, lambda *_: sys.exit()); begin(); write()
-    signal.raise_signal(signal.SIGTERM)""",
+    "exception in a block": ("with begin(): write(); fail()", 1),
+    "writer of an exit handler": (
+        "open_writer(url); atexit.register(lambda: (begin(), write()))",
+        0,
+    ),
+    "late thread": (
+        """
+begin(); unconfirmed.EXIT_SECONDS = 0
+threading.Thread(target=lambda: (threading.main_thread().join(), write())).start()""",
+        0,
+    ),
+}
+
+# The program, its status with a healthy server and during an outage, and the logged loss.
+LIMITED_ENDINGS = {
+    "exit call": ("with begin(): write(); sys.exit()", 0, 1, 3),
+    "exit with a status": ("with begin(): write(); sys.exit(3)", 3, 3, 3),
+    "Ctrl-C": (
+        "with begin(): write(); signal.raise_signal(signal.SIGINT)",
+        -signal.SIGINT,
+        -signal.SIGINT,
+        3,
+    ),
+    "queue without a block": ("begin(); write(timeout=0)", 0, 0, 3),
+    "earlier exit handler": ("atexit.register(write); begin()", 0, 0, 1),
+    "buffered log": (
+        """
+begin(); log = logging.getLogger("own")
+log.addHandler(logging.handlers.MemoryHandler(10, target=ToStream()))
+for number in range(3): log.warning("%d", number)""",
+        0,
         0,
         1,
     ),
@@ -68,7 +132,7 @@ ENDINGS = {
 
 
 def healthy(request):
-    time.sleep(0.1 if is_append(request) else 0)
+    time.sleep(0.05 if is_append(request) else 0)
 
 
 def absent(request):
@@ -83,264 +147,116 @@ def refusing(request):
 def end(server, name, tmp_path):
     """Runs a main program. Returns its result, and the stored messages."""
 
-    def run_to_end(main, fault, definitions=""):
+    def run_to_end(main, fault):
         program = tmp_path / "program.py"
-        program.write_text(f"{PROGRAM}{definitions}{MAIN}    {main}\n")
+        indented = main.replace("\n", "\n    ")
+        program.write_text(f'{PROGRAM}\nif __name__ == "__main__":\n    {indented}\n')
         patience = "short" if fault is absent and not LONG else "default"
-        # A second append could raise the refusal of the first.
-        count = 1 if fault is refusing else 3
         with Gateway(server.url, fault) as gateway:
             url = f"{gateway.url}/{name}"
-            result = run_python("-Wignore", program, url, patience, count, cwd=tmp_path)
+            result = run_python("-Wignore", program, url, patience, cwd=tmp_path)
         return result, stored(f"{server.url}/{name}")[0]
 
     return run_to_end
 
 
-@pytest.mark.parametrize("fault", [healthy, absent, refusing])
 @pytest.mark.parametrize("ending", ENDINGS)
-def test_a_program_stores_its_queue_or_reports_the_loss(end, ending, fault):
-    main, status, status_after_loss = ENDINGS[ending]
+def test_nothing_is_left_to_store_when_a_program_ends(end, ending):
+    main, status = ENDINGS[ending]
+    result, messages = end(main, healthy)
+    assert (result.returncode, messages) == (status, [0, 1, 2]), result.stderr
+    assert result.stderr == "" or result.stderr.endswith("KeyError\n")
+
+
+@pytest.mark.parametrize("fault", [healthy, absent])
+@pytest.mark.parametrize("ending", LIMITED_ENDINGS)
+def test_a_limited_wait_stores_the_queue_or_logs_the_loss_once(end, ending, fault):
+    main, status, status_after_loss, lost = LIMITED_ENDINGS[ending]
     result, messages = end(main, fault)
-    is_reported = "Messages that are not confirmed: " in result.stderr
-    expected = (status, [0, 1, 2], False) if fault is healthy else (status_after_loss, [], True)
-    assert (result.returncode, messages, is_reported) == expected, result.stderr
+    reports = [line[-1] for line in result.stderr.splitlines() if "not confirmed: " in line]
+    expected = (status, [0, 1, 2], []) if fault is healthy else (status_after_loss, [], [f"{lost}"])
+    assert (result.returncode, messages, reports) == expected, result.stderr
 
 
-def test_a_signal_without_a_handler_kills_the_main_process_at_once(end):
-    result, messages = end("begin(); write(); signal.raise_signal(signal.SIGTERM)", absent)
-    assert (result.returncode, messages) == (KILLED, [])
-    assert "not confirmed" not in result.stderr
+def test_an_exit_with_0_does_not_hide_a_refusal(end):
+    result, _ = end("with begin(): writer.append(1); sys.exit(0)", refusing)
+    assert result.returncode == 1
+    assert "StreamError: Cannot write" in result.stderr
 
 
-def test_ctrl_c_ends_a_program_by_its_signal_despite_a_loss(end):
-    main = """signal.signal(signal.SIGINT, signal.default_int_handler)
-    begin(); write(); signal.raise_signal(signal.SIGINT)"""
+def test_an_exit_call_of_a_signal_handler_limits_the_wait_of_a_block(end):
+    main = """
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+with begin(): write(); when_waiting(lambda: signal.raise_signal(signal.SIGTERM))"""
     result, _ = end(main, absent)
-    assert result.returncode == -signal.SIGINT
+    assert result.returncode == 1
+    assert "not confirmed: 3" in result.stderr
+
+
+@pytest.mark.parametrize("main", ["with begin(): {}; raise KeyboardInterrupt", "begin(); {}"])
+def test_a_further_ctrl_c_ends_a_limited_wait(end, main):
+    patient = "unconfirmed.EXIT_SECONDS = block.EXIT_SECONDS = 600\n"
+    steps = "write(timeout=0); when_waiting(lambda: signal.raise_signal(signal.SIGINT))"
+    result, _ = end(patient + main.format(steps), absent)
     assert "not confirmed: 3" in result.stderr
 
 
 def test_all_waits_of_exit_handlers_share_one_limit(end):
-    main = """begin(); write(); atexit.register(writer.close); atexit.register(fail_in_block)
-    for _ in range(500): atexit.register(writer.flush)"""
-    definitions = """
-def fail_in_block():
-    with writer: raise KeyError
-"""
-    result, _ = end(main, absent, definitions)
-    assert result.returncode == 1
-    assert "not confirmed: 3" in result.stderr
-
-
-def test_the_limit_of_the_exit_spares_a_thread_that_outlives_the_main_thread(end):
-    definitions = """
-def work():
-    threading.main_thread().join(); write(); writer.flush(); print("stored")
-"""
-    main = "unconfirmed.EXIT_SECONDS = 0; begin(); threading.Thread(target=work).start()"
-    assert end(main, healthy, definitions)[0].stdout == "stored\n"
+    main = """
+unconfirmed.EXIT_SECONDS = 0.5
+atexit.register(lambda: print(unconfirmed._waited >= 0.5))
+for _ in range(3): atexit.register(open_writer(url).append, 1)"""
+    result, _ = end(main, absent)
+    assert (result.stdout, result.stderr.count("not confirmed: 1")) == ("True\n", 3)
 
 
 def test_a_close_that_is_not_confirmed_is_logged(end):
-    main = """begin()
-    try: writer.close(timeout=0)
-    except TimeoutError: pass"""
+    main = """
+try: begin().close(timeout=0)
+except TimeoutError: pass"""
     result, _ = end(main, absent)
     assert (result.returncode, result.stderr.count("The stream may still be open")) == (0, 1)
 
 
-def test_a_loss_skips_no_exit_handler_and_no_open_file(end, tmp_path):
-    main = """atexit.register(print, "earlier"); begin(); atexit.register(print, "later")
-    file = open("file", "w"); file.write("text"); write()"""
+def test_an_aborted_writer_neither_delays_the_end_nor_reports(end):
+    main = """
+unconfirmed.EXIT_SECONDS = block.EXIT_SECONDS = 600
+with begin(): write(); writer.abort(); sys.exit()"""
     result, _ = end(main, absent)
-    assert (result.returncode, result.stdout) == (1, "later\nearlier\n")
-    assert (tmp_path / "file").read_text() == "text"
+    assert result.returncode == 0
+    assert "not confirmed" not in result.stderr
 
 
-def test_an_error_that_the_program_handles_after_its_report_changes_no_status(end):
-    main = """begin(); writer.append(1); is_logged = threading.Event()
-    logging.getLogger("streamkeeper").addFilter(lambda _: is_logged.set()); is_logged.wait()
-    try: writer.flush()
-    except StreamError as error: print(error.code)"""
-    result, _ = end(main, refusing)
-    assert (result.returncode, result.stdout) == (0, "forbidden\n")
-
-
-def test_an_exit_handler_may_last_long_while_its_calls_succeed(end):
-    definitions = """
-def write_slowly():
-    unconfirmed.EXIT_SECONDS = 3
-    for number in range(30):
-        writer.append(number)
-        writer.flush()
-"""
-    result, messages = end("begin(); atexit.register(write_slowly)", healthy, definitions)
-    assert (result.returncode, messages) == (0, list(range(30))), result.stderr
-
-
-def test_an_exit_handler_that_the_limit_has_cut_off_is_a_failure(end):
-    definitions = """
-def write_late():
-    unconfirmed.EXIT_SECONDS, unconfirmed._RESERVE_SECONDS = 20.01, 20
-    write()
-    writer.flush()
-"""
-    result, messages = end("begin(); atexit.register(write_late)", healthy, definitions)
-    assert (result.returncode, messages) == (1, [0, 1, 2]), result.stderr
-
-
-def test_an_error_that_ends_an_exit_handler_is_not_handled(end):
-    result, _ = end("begin(); atexit.register(writer.close); writer.append(1)", refusing)
-    assert result.returncode == 1
-
-
-@pytest.mark.parametrize("fault", [healthy, refusing])
-def test_a_buffered_log_is_stored_at_exit_and_its_own_report_hides_no_loss(end, fault):
-    definitions = """
-class ToStream(logging.Handler):
-    def emit(self, record):
-        try:
-            writer.append(record.getMessage())
-        except StreamError:
-            pass
-"""
-    main = """begin(); buffer = logging.handlers.MemoryHandler(10, target=ToStream())
-    logging.basicConfig(handlers=[buffer]); logging.warning("last")"""
-    result, messages = end(main, fault, definitions)
-    assert (result.returncode, messages) == ((0, ["last"]) if fault is healthy else (1, []))
-
-
-def test_a_writer_that_an_exit_handler_opens_stores_its_queue(end):
-    result, messages = end("atexit.register(begin_and_write)", healthy)
-    assert (result.returncode, messages) == (0, [0, 1, 2]), result.stderr
-
-
-@pytest.mark.parametrize("call, status", [("detach()", 0), ("close()", 0), ("append(3)", 1)])
-def test_a_call_in_del_does_not_hang_the_exit(end, call, status):
-    definitions = f"""
+def test_a_call_in_del_does_not_hang_the_exit(end):
+    main = """
 class Owner:
     def __del__(self):
-        print("destroyed")
-        self.writer.{call}
-"""
-    main = "owner = Owner(); writer = owner.writer = open_writer(url); write()"
-    result, messages = end(main, healthy, definitions)
-    assert (result.returncode, result.stdout, messages) == (status, "destroyed\n", [0, 1, 2])
-    assert "WouldBlock" not in result.stderr
+        self.writer.detach(); print("detached")
+owner = Owner(); owner.writer = writer = open_writer(url); write(timeout=0)"""
+    result, messages = end(main, healthy)
+    assert (result.returncode, result.stdout, messages) == (0, "detached\n", [0, 1, 2])
 
 
-@pytest.mark.parametrize("method", START_METHODS)
-@pytest.mark.parametrize("fault", [healthy, refusing] if LONG else [refusing])
-def test_the_status_of_a_child_process_reports_what_its_last_thread_loses(end, method, fault):
-    definitions = """
-def child():
-    begin()
-    threading.Thread(target=lambda: (threading.main_thread().join(), writer.append(1))).start()
-"""
-    main = f"""process = multiprocessing.get_context({method!r}).Process(target=child)
-    process.start(); process.join(); print(process.exitcode)"""
-    result, messages = end(main, fault, definitions)
-    assert (result.stdout, messages) == (("0\n", [1]) if fault is healthy else ("1\n", []))
-
-
-@pytest.mark.parametrize("method", START_METHODS)
-def test_a_pool_stores_what_it_appends_to_the_writer_of_a_module(end, method):
-    main = f"with multiprocessing.get_context({method!r}).Pool(1) as pool: pool.apply(write)"
-    result, messages = end(main, healthy, "begin()")
-    assert (result.returncode, messages) == (0, [0, 1, 2]), result.stderr
-
-
-TERMINATED = """context = multiprocessing.get_context("fork"); is_busy = context.Event()
-    process = context.Process(target=child); process.start(); is_busy.wait(); time.sleep(0.3)
-    process.terminate(); process.join(25); print(process.exitcode); process.kill()"""
-
-
-def test_a_child_keeps_its_own_handler_of_sigterm(end):
-    definitions = """
-def child():
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
-    begin(); is_busy.set(); time.sleep(100)
-"""
-    assert end(TERMINATED, healthy, definitions)[0].stdout == "7\n"
-
-
-# With `PyDLL`, the call keeps the global interpreter lock.
-NATIVE = """
-import ctypes
-def block_in(library):
-    lock = ctypes.create_string_buffer(256)
-    native = library(None)
-    native.pthread_mutex_init(lock, None); native.pthread_mutex_lock(lock); is_busy.set()
-    native.pthread_mutex_lock(lock)
-"""
-
-
-@pytest.mark.parametrize("library", ["CDLL", "PyDLL"] if LONG else ["CDLL"])
-def test_a_child_in_native_code_dies_at_sigterm(end, library):
-    definitions = f"""{NATIVE}
-def child():
-    begin(); write(); block_in(ctypes.{library})
-"""
-    expected = KILLED if library == "CDLL" else -signal.SIGALRM
-    assert end(TERMINATED, absent, definitions)[0].stdout == f"{expected}\n"
-
-
-def test_a_child_with_nothing_to_store_has_the_default_action_of_sigterm(end):
-    definitions = f"""{NATIVE}
-def child():
-    signal.signal(signal.SIGALRM, print)
-    begin(); write(); writer.flush(); block_in(ctypes.PyDLL)
-"""
-    assert end(TERMINATED, healthy, definitions)[0].stdout == f"{KILLED}\n"
-
-
-def test_a_child_keeps_a_handler_that_it_installs_while_messages_wait(end):
-    definitions = """
-def child():
-    begin(); write(); signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
-    writer.flush(); is_busy.set(); time.sleep(100)
-"""
-    assert end(TERMINATED, healthy, definitions)[0].stdout == "7\n"
-
-
-def test_a_pool_stores_its_queue_after_a_temporary_handler_of_sigterm(end):
-    definitions = """
+def test_a_child_leaves_the_open_files_of_its_parent_alone(end, tmp_path):
+    main = """
+import gzip
 def task():
-    begin(); writer.append(0); writer.flush()
-    signal.signal(signal.SIGTERM, signal.signal(signal.SIGTERM, print))
-    writer.append(1); time.sleep(0.03); writer.append(2)
-"""
-    main = "with multiprocessing.get_context('fork').Pool(1) as pool: pool.apply(task)"
-    assert end(main, healthy, definitions)[1] == [0, 1, 2]
+    with begin(): write()
+with open("plain", "w") as plain, gzip.open("packed", "wt") as packed:
+    for file in (plain, packed): file.write("once")
+    child = fork.Process(target=task); child.start(); child.join()"""
+    result, messages = end(main, healthy)
+    assert (result.returncode, messages) == (0, [0, 1, 2]), result.stderr
+    assert (tmp_path / "plain").read_text() == "once"
+    assert gzip.decompress((tmp_path / "packed").read_bytes()) == b"once"
 
 
-@pytest.mark.parametrize("call", ["writer.append(2)", "writer.close()", "begin(); write()"])
-def test_a_terminated_child_stores_only_what_it_had_queued(end, server, name, call):
-    def slow(request):
-        time.sleep(1 if b"slowly" in request.body else 0)
-
-    definitions = f"""
-def child():
-    begin(); writer.append(1); writer.flush(); open_writer(url + "-other").append("slowly")
-    signal.raise_signal(signal.SIGTERM); time.sleep(0.3)
-    {call}; print("returned", flush=True)
-"""
-    main = """process = multiprocessing.get_context("fork").Process(target=child)
-    process.start(); process.join(); print(process.exitcode)"""
-    assert end(main, slow, definitions)[0].stdout == f"{KILLED}\n"
-    assert stored(f"{server.url}/{name}") == ([1], False)
-
-
-def test_the_end_of_a_grandchild_does_not_end_the_child(end):
-    definitions = """
-def child():
-    begin(); write()
-    grandchild = multiprocessing.get_context("fork").Process(target=time.sleep, args=(100,))
-    grandchild.start(); grandchild.terminate(); grandchild.join(); print(grandchild.exitcode)
-    writer.flush()
-"""
-    main = """process = multiprocessing.get_context("fork").Process(target=child)
-    process.start(); process.join(); print(process.exitcode)"""
-    result, messages = end(main, healthy, definitions)
-    assert (result.stdout, messages) == (f"{KILLED}\n0\n", [0, 1, 2])
+def test_append_does_not_hang_while_a_test_has_frozen_the_clocks(end):
+    main = """
+import time
+time.monotonic = time.time = lambda: 1e9
+begin(); write()
+for _ in range(40): writer.append(3)
+with writer: write()"""
+    result, messages = end(main, lambda _: None)
+    assert (result.returncode, len(messages)) == (0, 46), result.stderr

@@ -92,8 +92,10 @@ async def perform(form, batch, message):
 
 async def handle_async(stream, batch, form=Async):
     offsets = {"startOffset": batch.start_offset, "offset": batch.offset, "attempt": batch.attempt}
-    show("begin", stream=stream, messages=batch.messages, text=batch.text, **offsets)
-    for message in batch.messages:
+    messages = batch.messages if batch.kind == "messages" else []
+    text = batch.text if batch.kind == "text" else ""
+    show("begin", stream=stream, messages=messages, text=text, **offsets)
+    for message in messages:
         try:
             await perform(form, batch, message)
         except ABORTS as abort:
@@ -103,7 +105,7 @@ async def handle_async(stream, batch, form=Async):
             if isinstance(abort, Aborted):
                 raise RuntimeError("aborted") from None
             raise
-    show("end", stream=stream, messages=batch.messages)
+    show("end", stream=stream, messages=messages)
 
 
 def handle(stream, batch):

@@ -10,7 +10,7 @@
     live.py            one lasting request for frequent batches; `live_route` decides when
     loop.py            the event loop of synchronous calls
     threads.py         threads for the application's functions, and through `logs` for its handlers
-    exit.py            the orderly end of the program; `sigterm` is that of a child in a pool
+    exit.py            the orderly end of the program
 
 A `Failure` never reaches the application. Each layer turns it into its own public error, and adds
 the advice that fits its functions.

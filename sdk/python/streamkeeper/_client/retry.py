@@ -15,6 +15,9 @@ T = TypeVar("T")
 
 _FIRST_PAUSE_SECONDS = 0.1
 
+_system_random = random.SystemRandom()
+"""The global generator belongs to the program, which may have seeded it."""
+
 
 class Policy(NamedTuple):
     seconds: float
@@ -62,10 +65,15 @@ class Retries:
         return min(failure.retry_after + self.back_off(), left) if left > 0 else None
 
     def back_off(self) -> float:
-        """Returns the next pause. It is random, so that clients do not return all at once."""
-        pause = self._pause * random.uniform(0.5, 1)
+        """Returns the next pause."""
+        pause = jittered(self._pause)
         self._pause = min(2 * self._pause, self._policy.longest_pause)
         return pause
+
+
+def jittered(seconds: float) -> float:
+    """Shortens a pause at random, so that clients do not return all at once."""
+    return seconds * _system_random.uniform(0.5, 1)
 
 
 async def retry(

@@ -19,7 +19,8 @@ from ._functions import follow, follow_many
 from ._types import Batch, Status, Update, Updates
 from ._worker.function import work
 from ._worker.values import Failed, Skipped, Subscription, WorkBatch
-from ._writer.writer import AsyncWriter, Writer, open_writer
+from ._writer.function import open_writer
+from ._writer.writer import AsyncWriter, Writer
 
 __all__ = [
     "AsyncWriter",

@@ -1,11 +1,12 @@
-"""Calls the application's functions that learn of a status or an event."""
+"""Calls the application's functions."""
 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeVar
 
 from .._client.failure import Failure
 from .._client.tasks import logger, spawn
@@ -18,6 +19,30 @@ Value = TypeVar("Value")
 def warn_of_status(status: Status) -> None:
     if status.error:
         logger.warning("Trying again. %s", status.error)
+
+
+def bound(function: Any) -> Any:
+    """Makes a function run with the present context variables, whoever calls it. Returns any other
+    value unchanged.
+    """
+    context = contextvars.copy_context()
+
+    def call(*arguments: object) -> object:
+        own = context.copy()
+        result = own.run(function, *arguments)
+        return _await_in(own, result) if inspect.isawaitable(result) else result
+
+    async def call_async(*arguments: object) -> object:
+        return await _await_in(context.copy(), function(*arguments))
+
+    if not callable(function):
+        return function
+    return call_async if inspect.iscoroutinefunction(function) else call
+
+
+async def _await_in(context: contextvars.Context, work: Awaitable[object]) -> object:
+    coroutine = work if inspect.iscoroutine(work) else asyncio.wait_for(work, None)
+    return await asyncio.create_task(coroutine, context=context)
 
 
 def guarded(name: str, callback: Callable[[Value], object]) -> Callable[[Value], None]:

@@ -8,7 +8,9 @@ import re
 from contextlib import suppress
 from decimal import Decimal
 from encodings import utf_8
-from typing import Any, NamedTuple
+from typing import Any
+
+from ._types import Members
 
 _CHARSET = re.compile(r'charset="?([^";\s]+)')
 
@@ -19,12 +21,6 @@ _SINGLE_BYTE = re.compile(r"iso[-_]?8859|latin|windows-125|cp125|koi8")
 """Charsets with one byte for each character. In all others, an offset may lie inside a character
 without showing it, and decoders disagree.
 """
-
-
-class Data(NamedTuple):
-    messages: list[Any]
-    text: str = ""
-    binary: bytes = b""
 
 
 def _text_decoder(charset: str) -> codecs.IncrementalDecoder:
@@ -84,7 +80,6 @@ class Content:
             charset = _CHARSET.search(parameters)
             with suppress(LookupError, ValueError):
                 self._decoder = _text_decoder(charset[1] if charset else "utf-8")
-        self.is_undecoded_text = essence.startswith("text/") and not self._decoder
 
     @property
     def incomplete_character(self) -> bytes:
@@ -94,10 +89,10 @@ class Content:
     def begins_inside_character(self, data: bytes) -> bool:
         return isinstance(self._decoder, utf_8.IncrementalDecoder) and data[0] >> 6 == 0b10
 
-    def decode(self, data: bytes, is_last: bool) -> Data:
+    def decode(self, data: bytes, is_last: bool) -> Members:
         """An incomplete character waits for the next call, unless this is the last one."""
         if self._decoder:
-            return Data([], text=self._decoder.decode(data, is_last))
-        if not self.is_json:
-            return Data([], binary=data)
-        return Data(parse_messages(data) if data else [])
+            return {"text": self._decoder.decode(data, is_last)}
+        if self.is_json:
+            return {"messages": parse_messages(data) if data else []}
+        return {"bytes": data} if data or self.type else {}

@@ -21,6 +21,7 @@ StreamErrorCode = Literal[
     "closed",
     "superseded",
     "too_large",
+    "other_input",
 ]
 """The reason for a `StreamError`. Later versions may add codes.
 
@@ -32,9 +33,10 @@ StreamErrorCode = Literal[
 * `forbidden`: the credential does not allow this request.
 * `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
 * `unavailable`: any other failure. It is only reported to `on_status`, and never raised.
-* `closed`: a writer has appended to a closed stream.
+* `closed`: a writer has appended to a closed stream, or has ended.
 * `superseded`: a later writer with the same name has taken over.
 * `too_large`: a message exceeds the limit of the server or a proxy.
+* `other_input`: a writer with `replay` has received other messages than its name has stored.
 """
 
 QUERY_ADVICE = "Check that each proxy forwards the query unchanged"

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from .._client.credentials import Credentials
+from ._callbacks import bound
 from ._follower import Follower, Settings
 from ._many import ManyStreams
 from ._one import OneStream
@@ -44,7 +45,8 @@ def follow(
     Args:
         url: The stream's URL. It may contain `where` and `fold`, and may be signed. A function is
             called before each request; if it raises an exception, the reader reports that and
-            tries again. With `async for`, all functions may be `async`.
+            tries again. With `async for`, all functions may be `async`. They see the context
+            variables of this call.
         offset: Where to begin: the `offset` of a batch, `"-1"` for the beginning, `"now"`,
             `"now-50"` for the last 50 messages, or a time such as `"@2026-11-27T12:00:00Z"`. The
             default is the URL's `offset`, or else `"-1"`.
@@ -119,7 +121,7 @@ def _settings(
     trust_env: bool,
 ) -> Settings:
     """Refuses the mistakes that no retry can correct."""
-    credentials = Credentials(url, headers, tls, trust_env)
+    credentials = Credentials(bound(url), bound(headers), tls, trust_env)
     if not idle_timeout > 0:
         raise ValueError("`idle_timeout` must be seconds above 0")
-    return Settings(credentials, on_status, min(idle_timeout, _LONGEST_IDLE_SECONDS))
+    return Settings(credentials, bound(on_status), min(idle_timeout, _LONGEST_IDLE_SECONDS))

@@ -15,7 +15,7 @@ from .._client.failure import Failure
 from ._content import Content, parse_json, parse_marked, without_blanks
 from ._errors import QUERY_ADVICE, Detour
 from ._reader import Plan, Verdict
-from ._types import Update, Updates
+from ._types import Members, Update, Updates
 
 _JUMPS = ("trimmed", "replaced", "deleted")
 """The statuses after which a stream does not continue where it was."""
@@ -125,7 +125,6 @@ class ManyStreams:
     def _take(self, sent: dict[str, Any], messages: list[Any]) -> Update:
         stream = sent["stream"]
         status = sent.get("status")
-        data = b64decode(sent.get("base64", ""))
         if status == "deleted":
             self._known.pop(stream, None)
         elif "offset" in sent:
@@ -134,11 +133,25 @@ class ManyStreams:
             self._closed.discard(stream)
         elif self._selection.prefix is None:
             self._closed.add(stream)
-        return Update(stream, sent.get("offset"), status, messages, self._text_of(sent, data), data)
+        members = self._members_of(sent, messages)
+        content_type = _content_type_of(sent, members)
+        return Update(
+            stream, sent.get("offset"), status, _members=members, _content_type=content_type
+        )
 
-    def _text_of(self, sent: dict[str, Any], data: bytes) -> str:
+    def _members_of(self, sent: dict[str, Any], messages: list[Any]) -> Members:
+        data = b64decode(sent.get("base64", ""))
+        text = self._text_of(sent, data)
+        members: Members = {"messages": messages} if "messages" in sent else {}
+        if text is not None:
+            members["text"] = text
+        if "base64" in sent:
+            members["bytes"] = data
+        return members
+
+    def _text_of(self, sent: dict[str, Any], data: bytes) -> str | None:
         """Text that is not whole UTF-8 arrives as bytes with a `charset`."""
-        text: str = sent.get("text", "")
+        text: str | None = sent.get("text")
         begun = self._begun.pop(sent["stream"], "")
         if begun and sent.get("status") not in _JUMPS:
             data = bytes(map(int, begun.split("."))) + data
@@ -148,7 +161,16 @@ class ManyStreams:
         decoded = content.decode(data, is_last=bool(text) or sent.get("status") == "closed")
         if rest := content.incomplete_character:
             self._begun[sent["stream"]] = ".".join(map(str, rest))
-        return decoded.text + text
+        return decoded["text"] + (text or "") if "text" in decoded else text
+
+
+def _content_type_of(sent: dict[str, Any], members: Members) -> str:
+    """An update does not name the type, so this is all that its form reveals."""
+    if "messages" in members:
+        return "application/json"
+    if "charset" in sent:
+        return f"text/*; charset={sent['charset']}"
+    return "text/*" if "text" in members else "neither application/json nor text/*"
 
 
 def _messages_of(updates: list[Any], text: bytes) -> list[list[Any]]:

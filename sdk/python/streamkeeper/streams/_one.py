@@ -14,10 +14,10 @@ import httpx
 
 from .._client.events import Event
 from .._client.failure import Failure
-from ._content import Content, Data, parse_messages
+from ._content import Content, parse_messages
 from ._errors import QUERY_ADVICE, Detour
 from ._reader import Plan, Verdict
-from ._types import Batch, UndecodedBatch
+from ._types import Batch, Members
 
 _FIRST_EVENT_SECONDS = 3.0
 """The server sends a first event at once. Without it in this time, a proxy holds events back."""
@@ -122,7 +122,7 @@ class OneStream:
             headers.get("stream-closed") == "true",
         )
         data = self._decode(body, position)
-        has_data = bool(data.messages if self._content.is_json else body)
+        has_data = bool(data["messages"] if self._content.is_json else body)
         # The server names the start of a page only if it has read from the beginning.
         is_from_earlier = "stream-earliest-offset" in headers and self.offset != "-1"
         if has_data and (position.offset == self.offset or is_from_earlier):
@@ -147,8 +147,9 @@ class OneStream:
         )
         pending = self._pending
         self._pending = []
+        data: Members
         if self._content.is_json:
-            data = Data([message for text in pending for message in parse_messages(text)])
+            data = {"messages": [message for text in pending for message in parse_messages(text)]}
         else:
             data = self._decode(b"".join(map(b64decode, pending)), position)
         return self._advance(data, position)
@@ -189,7 +190,7 @@ class OneStream:
             self.offset = "-1"
         return Verdict(error, may_retry=self._waits_for_stream)
 
-    def _decode(self, data: bytes, position: _Position) -> Data:
+    def _decode(self, data: bytes, position: _Position) -> Members:
         if self._look_back == "possible" and data:
             if self._content.begins_inside_character(data) and not _is_relative(self.offset):
                 self._look_back = "due"
@@ -197,7 +198,7 @@ class OneStream:
             self._look_back = "past"
         return self._content.decode(data, position.is_closed)
 
-    def _advance(self, data: Data, position: _Position) -> Batch | None:
+    def _advance(self, data: Members, position: _Position) -> Batch | None:
         """Moves to the position after some data. Returns a batch if there is news."""
         # Other servers do not refuse the offsets of an earlier stream, but report an earlier end.
         if position.offset < self._received:
@@ -208,8 +209,7 @@ class OneStream:
         self.offset = self._received = position.offset
         self._cursor = position.cursor or self._cursor
         self.is_finished = position.is_closed
-        if not any(data) and (not is_up_to_date or self._has_told_up_to_date):
+        if not any(data.values()) and (not is_up_to_date or self._has_told_up_to_date):
             return None
         self._has_told_up_to_date = is_up_to_date
-        kind = UndecodedBatch if self._content.is_undecoded_text and data.binary else Batch
-        return kind(self.offset, is_up_to_date, *data)
+        return Batch(self.offset, is_up_to_date, _members=data, _content_type=self._content.type)

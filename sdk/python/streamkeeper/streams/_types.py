@@ -3,16 +3,96 @@
 from __future__ import annotations
 
 import builtins
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass, field, fields
+from typing import Any, Literal
 
 from ._errors import StreamError
 
+Kind = Literal["messages", "text", "bytes"]
 
-@dataclass(frozen=True)
-class Batch:
-    """The next data of one stream. The stream's type decides which member contains it; the others
-    are empty. All are empty if the batch only reports that the reader is up to date.
+Members = dict[Kind, Any]
+"""The members that can be read, with their data. The first one is the `kind`."""
+
+
+@dataclass(frozen=True, init=False, repr=False)
+class Data:
+    """The data of a stream, in the member that fits its type. Any other one raises a `TypeError`,
+    because an empty one would hide the data. They are no fields, so a copy reads none of them.
+    """
+
+    _members: Members
+    _content_type: str
+
+    def __init__(
+        self,
+        messages: list[Any] | None = None,
+        text: str | None = None,
+        bytes: builtins.bytes | None = None,
+        *,
+        _members: Members | None = None,
+        _content_type: str = "",
+    ) -> None:
+        if not (messages is None and text is None and bytes is None):
+            given: Members = {"messages": messages, "text": text, "bytes": bytes}
+            _members = {kind: data for kind, data in given.items() if data is not None}
+        vars(self).update(_members=_members or {}, _content_type=_content_type)
+
+    @property
+    def kind(self) -> Kind | None:
+        """The member that has the data: `"messages"`, `"text"` or `"bytes"`. Reading another one
+        raises a `TypeError`. It is `None` if there is no data and the server has not named the
+        stream's type, as in an update that has only a status. All members are then empty.
+        """
+        return next(iter(self._members), None)
+
+    @property
+    def messages(self) -> list[Any]:
+        """The messages of an `application/json` stream, without erased ones. The exceptions are
+        erased messages of one or four bytes, which cannot be told from the values `0` and `None`.
+        An integer with more digits than Python converts (4,300) is a `Decimal`.
+        """
+        messages: list[Any] = self._member("messages", [])
+        return messages
+
+    @property
+    def text(self) -> str:
+        """The text of a `text/*` stream, with its line endings. A character that two appends split
+        arrives with the second one. Erased text arrives as spaces.
+        """
+        text: str = self._member("text", "")
+        return text
+
+    @property
+    def bytes(self) -> builtins.bytes:
+        """The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte
+        one.
+        """
+        data: builtins.bytes = self._member("bytes", b"")
+        return data
+
+    def _member(self, wanted: Kind, empty: object) -> Any:
+        if not self._members or wanted in self._members:
+            return self._members.get(wanted, empty)
+        message = (
+            f"the stream's type is {self._content_type or 'another one'}, so its data is in "
+            f"`{self.kind}`, not in `{wanted}`"
+        )
+        if self.kind == "bytes" and self._content_type.lower().startswith("text/"):
+            message += ". Only UTF-8 and single-byte charsets are decoded"
+        raise TypeError(message)
+
+    def __repr__(self) -> str:
+        public = {it.name: getattr(self, it.name) for it in fields(self) if it.name[0] != "_"}
+        shown = (f"{name}={value!r}" for name, value in [*public.items(), *self._members.items()])
+        return f"{type(self).__name__}({', '.join(shown)})"
+
+
+@dataclass(frozen=True, init=False, repr=False)
+class Batch(Data):
+    """The next data of one stream. The stream's type decides which member contains it, and `kind`
+    names that member. It is empty if the batch only reports that the reader is up to date.
+
+    To make one for a test, pass that member: `Batch("0", True, messages=[1])`.
     """
 
     offset: str
@@ -21,58 +101,27 @@ class Batch:
     up_to_date: bool
     """Whether the reader has received everything that was stored so far."""
 
-    messages: list[Any] = field(default_factory=list)
-    """The messages of an `application/json` stream, without erased ones. The exceptions are erased
-    messages of one or four bytes, which cannot be told from the values `0` and `None`. An integer
-    with more digits than Python converts (4,300) is a `Decimal`.
-    """
-
-    text: str = ""
-    """The text of a `text/*` stream, with its line endings. A character that two appends split
-    arrives with the second one. Erased text arrives as spaces.
-    """
-
-    bytes: builtins.bytes = b""
-    """The data of any other stream, and text whose charset is neither UTF-8 nor a single-byte one.
-    With such text, reading `text` raises a `TypeError`.
-    """
+    def __init__(self, offset: str, up_to_date: bool, *data: Any, **named_data: Any) -> None:
+        super().__init__(*data, **named_data)
+        vars(self).update(offset=offset, up_to_date=up_to_date)
 
 
-class UndecodedBatch(Batch):
-    """An empty text would hide the data from a program that expects it there."""
-
-    @property
-    def text(self) -> str:
-        raise TypeError(
-            "`text` is only for UTF-8 and single-byte charsets. Decode `bytes` yourself"
-        )
-
-    @text.setter
-    def text(self, _: str) -> None:
-        """Only `__init__` calls this."""
-
-    def __repr__(self) -> str:
-        return f"Batch({self.offset!r}, up_to_date={self.up_to_date}, bytes={self.bytes!r})"
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Batch) and vars(self) == vars(other)
-
-
-@dataclass(frozen=True)
-class Update:
-    """New data of one of many streams, a change of its status, or both.
+@dataclass(frozen=True, init=False, repr=False)
+class Update(Data):
+    """New data of one of many streams, a change of its status, or both. The data is in `messages`,
+    `text` or `bytes`, as in a `Batch`.
 
     Text that is not whole UTF-8, such as a character that two appends split, may arrive as `bytes`
-    too. `text` is complete without them, unless the charset is neither UTF-8 nor a single-byte one.
+    too. `text` is complete without them.
     """
 
     stream: str
     """The name of the stream."""
 
-    offset: str | None = None
+    offset: str | None
     """The stream's own offset after the data, for `follow`."""
 
-    status: str | None = None
+    status: str | None
     """The change of the status, if there is one. Later servers may send other values.
 
     * `closed`: the stream is closed, and all its data was delivered.
@@ -87,14 +136,16 @@ class Update:
     * `too_many_streams`: it is new, and exceeds the server's limit for one connection.
     """
 
-    messages: list[Any] = field(default_factory=list)
-    """As in a `Batch`."""
-
-    text: str = ""
-    """As in a `Batch`."""
-
-    bytes: builtins.bytes = b""
-    """As in a `Batch`."""
+    def __init__(
+        self,
+        stream: str,
+        offset: str | None = None,
+        status: str | None = None,
+        *data: Any,
+        **named_data: Any,
+    ) -> None:
+        super().__init__(*data, **named_data)
+        vars(self).update(stream=stream, offset=offset, status=status)
 
 
 @dataclass(frozen=True)

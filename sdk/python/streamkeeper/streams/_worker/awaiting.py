@@ -33,6 +33,7 @@ class _Tasks:
         self._steps = Steps(self._run, client, settings, guarded("on_event", settings.on_event))
         self._handler = handler
         self._concurrency = settings.concurrency
+        self._context = settings.context
         self._tasks: set[asyncio.Task[bool]] = set()
         self._is_terminated = False
 
@@ -57,7 +58,7 @@ class _Tasks:
         queue = self._run.holds.queue
         while queue and len(self._tasks) < self._concurrency:
             step = queue.popleft()
-            task = asyncio.create_task(self._perform(step))
+            task = asyncio.create_task(self._perform(step), context=self._context.copy())
             self._tasks.add(task)
             task.add_done_callback(partial(self._end, step))
             step.on_abort(task.cancel)

@@ -9,7 +9,6 @@ without a lock until that is empty, and a thread wakes one other thread while st
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import inspect
 import os
 import threading
@@ -32,7 +31,7 @@ _Call = Callable[[Step, WorkBatch], object]
 
 
 def run_blocking(handler: Handler, settings: Settings) -> None:
-    functions = Functions(LIMIT_SECONDS, contextvars.copy_context())
+    functions = Functions(LIMIT_SECONDS, settings.context)
 
     async def create() -> _Threads:
         return _Threads(handler, settings, functions)
@@ -147,7 +146,7 @@ class _Threads:
             error = None
             has_finished = False
             try:
-                has_finished = self._perform(step, call_handler)
+                has_finished = self._settings.context.copy().run(self._perform, step, call_handler)
             except Exception as raised:
                 error = raised
             except BaseException as raised:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
 import ssl
 import threading
@@ -12,7 +13,7 @@ from typing import Any, overload
 from ..._client.credentials import Credentials, parse_url
 from ..._client.loop import running_loop
 from ..._client.tasks import logger
-from .._callbacks import warn_of_status
+from .._callbacks import bound, warn_of_status
 from .._types import Status
 from .awaiting import run_awaiting
 from .blocking import run_blocking
@@ -101,7 +102,8 @@ def work(
     With a plain handler, this call blocks. The handler and `on_event` run in the caller's thread,
     and with a higher `concurrency` also in further ones. `headers` and `on_status` run in other
     threads. With an `async def` handler, await this call. That handler must not block the event
-    loop for a third of the lease.
+    loop for a third of the lease. Each call of a function receives a copy of this call's context
+    variables.
 
     A handler is *aborted* when the worker loses its hold on the stream, or `grace` after a stop.
     That cancels an `async def` handler, and sets `batch.lost`. The batch is then not acknowledged,
@@ -141,6 +143,7 @@ def work(
         ValueError: At once, if an argument is invalid. A wrong type causes a `TypeError`, and so
             does a handler that is a generator, or returns one or a coroutine.
     """
+    headers = bound(headers)
     credentials = Credentials(parse_url(url), headers, tls, trust_env)
     base_of(credentials.initial.url)
     _check_handler(handler)
@@ -171,8 +174,9 @@ def work(
         grace=grace,
         retry_pause=min(retry_pause, _LONGEST_RETRY_PAUSE_SECONDS),
         is_stopped=stop.is_set if stop else lambda: False,
-        on_event=on_event or _warn_of_event,
-        on_status=on_status or warn_of_status,
+        on_event=bound(on_event or _warn_of_event),
+        on_status=bound(on_status or warn_of_status),
+        context=contextvars.copy_context(),
     )
     if inspect.iscoroutinefunction(handler):
         return run_awaiting(handler, settings)

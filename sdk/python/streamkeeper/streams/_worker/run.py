@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import random
 import time
 from collections import deque
 from collections.abc import Callable
@@ -13,7 +12,7 @@ from typing import Any, NamedTuple
 
 from ..._client.failure import Failure
 from ..._client.responses import LIMIT_SECONDS
-from ..._client.retry import ENDLESS, Retries
+from ..._client.retry import ENDLESS, Retries, jittered
 from ..._client.tasks import Change, spawn
 from .._callbacks import StatusReporter
 from .._errors import stream_error
@@ -260,7 +259,7 @@ class Run:
         if pause is None:
             return self._give_up(stream_error(failure))
         if not holds.is_empty and not failure.is_rate_limit:
-            pause = min(pause, min(holds.lease / 20, 1) * random.uniform(0.5, 1))
+            pause = min(pause, jittered(min(holds.lease / 20, 1)))
         self._resume_at = now + pause
         holds.hurry()
         self.report(failure)

@@ -72,7 +72,7 @@ class Steps:
             step.result["offset"] = found.end
             return None
         batch = found.batch
-        if not (batch and (batch.messages or batch.bytes or batch.text)):
+        if not (batch and any(batch._members.values())):
             step.result["offset"] = found.offset
             return None
         step.offset = found.offset

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import ssl
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -9,14 +10,14 @@ from dataclasses import dataclass
 from typing import Any, Literal, Protocol, Self, TypedDict, Unpack
 
 from ..._client.credentials import Credentials
-from .._types import Batch, Status, UndecodedBatch
+from .._types import Batch, Status
 from .._writer.writer import Writer
 
 Headers = Mapping[str, str] | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]] | None
 
 
 class OutputOptions(TypedDict, total=False):
-    replay: bool
+    replay: bool | Literal["unchecked"]
     content_type: str
     ttl: int | None
     headers: Headers
@@ -35,20 +36,26 @@ class Attempt(Protocol):
     def open(self, url: str, options: OutputOptions) -> Writer: ...
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False, repr=False)
 class WorkBatch(Batch):
     """New data of one stream. It is never empty."""
 
     # A slot is no member of `vars`, so a batch remains a value that programs can copy and pickle.
     __slots__ = ("_attempt",)
 
-    start_offset: str = ""
+    start_offset: str
     """The offset before this batch."""
 
-    attempt: int = 1
+    attempt: int
     """1, plus the failures at `start_offset` in all workers. A worker that has died or lost its
     lease counts as a failure, and one that was stopped does not.
     """
+
+    def __init__(
+        self, *values: Any, start_offset: str = "", attempt: int = 1, **named_values: Any
+    ) -> None:
+        super().__init__(*values, **named_values)
+        vars(self).update(start_offset=start_offset, attempt=attempt)
 
     @property
     def lost(self) -> threading.Event:
@@ -86,13 +93,9 @@ class WorkBatch(Batch):
         return vars(self)
 
 
-class _UndecodedWorkBatch(UndecodedBatch, WorkBatch):
-    pass
-
-
 def work_batch(page: Batch, start_offset: str, number: int, attempt: Attempt) -> WorkBatch:
-    kind = _UndecodedWorkBatch if isinstance(page, UndecodedBatch) else WorkBatch
-    batch = kind(**vars(page), start_offset=start_offset, attempt=number)
+    batch = WorkBatch.__new__(WorkBatch)
+    vars(batch).update(vars(page), start_offset=start_offset, attempt=number)
     object.__setattr__(batch, "_attempt", attempt)
     return batch
 
@@ -195,3 +198,4 @@ class Settings:
     is_stopped: Callable[[], bool]
     on_event: Callable[[Skipped | Failed], object]
     on_status: Callable[[Status], object]
+    context: contextvars.Context

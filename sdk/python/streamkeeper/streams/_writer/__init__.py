@@ -7,6 +7,8 @@ stored.
 
 All of this runs in the background loop, also for `async with`, so messages travel while the
 caller's code blocks. Only `Sender.add` runs in the caller's thread. The loop never calls the
-application: `functions` finds another place for that. `unconfirmed` handles the end of the
-process, and a fork.
+application: `functions` finds another place for that.
+
+A queue needs an owner that waits for it: a `with` block, whose end is in `block`, or a worker. Any
+other `append` waits itself. `unconfirmed` handles the messages of calls that have stopped waiting.
 """

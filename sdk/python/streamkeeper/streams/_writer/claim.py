@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import secrets
 from collections.abc import Awaitable, Callable, Collection
 from typing import Literal, NamedTuple
@@ -11,12 +10,10 @@ from ..._client.failure import Failure
 from ..._client.incarnation import creation_headers
 from ..._client.responses import Reply
 from .link import Link, failure_of
+from .notes import Progress, format_note, parse_note
 
 _NO_CLAIMS = 400
 """The status with which a server without claims refuses the empty append."""
-
-_COUNT = re.compile(r"([0-9]{1,15})(?::(.*)|$)")
-"""A note begins with the count. Anything else follows after a colon."""
 
 Kind = Literal["claimed", "temporary", "guessed"]
 """The origin of an epoch. It is guessed on a server without claims."""
@@ -32,20 +29,23 @@ class Fence(NamedTuple):
 
 class Settings(NamedTuple):
     name: str | None
-    replay: bool
+    replay: bool | Literal["unchecked"]
     content_type: str
     ttl: int | None
     close: bool
     fence: Fence | None = None
 
-    def note(self, count: int) -> str:
-        return f"{count}:{self.fence.input}" if self.fence else str(count)
+    @property
+    def is_checked(self) -> bool:
+        """Whether the writer keeps a digest. The note of a fenced writer has no room for one."""
+        return self.replay is True and not self.fence
 
-    def count_of(self, reply: Reply) -> int | None:
-        found = _COUNT.match(reply.headers.get("producer-note", ""))
-        if self.fence:
-            return int(found[1]) if found and found[2] == self.fence.input else 0
-        return int(found[1]) if found else None
+    def note(self, progress: Progress) -> str:
+        return format_note(progress, self.fence.input if self.fence else None)
+
+    def progress_in(self, reply: Reply) -> Progress | None:
+        note = reply.headers.get("producer-note", "")
+        return parse_note(note, self.fence.input if self.fence else None)
 
 
 class Claim(NamedTuple):
@@ -54,8 +54,8 @@ class Claim(NamedTuple):
     epoch: int
     sequence: int
     """The number of the first append."""
-    stored: int | None
-    """The producer's count."""
+    stored: Progress | None
+    """The progress of the producer's earlier writers."""
     is_closed: bool
     incarnation_id: str | None
     batch_name: str | None
@@ -132,7 +132,7 @@ class Claimant:
             if not self._settings.name:
                 return self._result("temporary", epoch, 0, offer)
             # A writer that will be refused must not supersede another one.
-            self._check_replay(self._settings.count_of(offer))
+            self._check_replay(self._settings.progress_in(offer))
             if _is_closed(offer):
                 return self._result("claimed", epoch, 0, offer)
             if self._settings.fence:
@@ -179,8 +179,8 @@ class Claimant:
             self._incarnation_id = reply.headers.get("stream-incarnation")
             self._batch_name = reply.headers.get("stream-batch-name")
 
-    def _check_replay(self, count: int | None) -> None:
-        if count is None and self._settings.replay:
+    def _check_replay(self, stored: Progress | None) -> None:
+        if stored is None and self._settings.replay:
             raise Failure(
                 "refused",
                 "`replay` needs the count of this `name`, which is unknown: the server does not "
@@ -188,16 +188,16 @@ class Claimant:
             )
 
     def _result(self, kind: Kind, epoch: int, sequence: int, reply: Reply | None) -> Claim:
-        named = self._settings.count_of(reply) if reply else None
-        count = named if self._settings.name else 0
-        self._check_replay(count)
+        named = self._settings.progress_in(reply) if reply else None
+        stored = named if self._settings.name else Progress(0)
+        self._check_replay(stored)
         is_closed = bool(reply and _is_closed(reply))
         return Claim(
             self._id,
             kind,
             epoch,
             sequence,
-            count,
+            stored,
             is_closed,
             self._incarnation_id,
             self._batch_name,

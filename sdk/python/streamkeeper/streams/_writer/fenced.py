@@ -12,13 +12,12 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 from urllib.parse import unquote
 
-from ..._client.failure import Failure
-from ..._client.loop import WouldBlock, background, run_in, running_loop
-from ..._client.tasks import spawn
-from .claim import Claim, Fence, Settings
+from ..._client.loop import WouldBlock, run_in, running_loop
+from .claim import Fence, Settings
+from .function import prepare
 from .link import Link
 from .sender import Sender
-from .writer import AsyncWriter, Writer, prepare
+from .writer import AsyncWriter, Writer
 
 _ENDED = "the attempt of this writer has ended"
 
@@ -74,19 +73,14 @@ class _FencedWriter(Writer):
         super().__init__(link, settings)
         self._worker_loop = loop
         self._async_form: AsyncWriter | None = None
-        self._is_abandoned = False
-        self._claiming: asyncio.Task[Claim] | None = None
 
-    async def __aenter__(self) -> AsyncWriter:
-        opened = await super().__aenter__()
+    async def _open_async(self) -> AsyncWriter:
+        opened = await super()._open_async()
         self._async_form = self._async_form or opened
         return self._async_form
 
     def abandon(self) -> None:
-        self._is_abandoned = True
-        if self._opened:
-            self._opened.end(closes=False)
-        background().call_soon_threadsafe(self._stop)
+        self._abort(_ENDED)
 
     async def detach_if_open(self) -> None:
         if self._opened:
@@ -96,20 +90,3 @@ class _FencedWriter(Writer):
         if not self._opened and running_loop() is self._worker_loop:
             raise WouldBlock("in an `async def` handler, await the result of `open_writer`")
         return super()._sender(deadline)
-
-    def _stop(self) -> None:
-        if self._claiming:
-            self._claiming.cancel()
-        if self._opened:
-            self._opened.abandon(Failure("closed", _ENDED))
-
-    async def _claim(self) -> Claim:
-        if not self._is_abandoned:
-            claiming = self._claiming = spawn(super()._claim(), None)
-            try:
-                await asyncio.wait([claiming])
-            finally:
-                claiming.cancel()
-        if self._is_abandoned:
-            raise Failure("closed", _ENDED)
-        return claiming.result()

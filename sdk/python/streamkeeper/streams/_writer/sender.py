@@ -8,12 +8,9 @@ import sys
 import time
 from _thread import RLock
 from collections.abc import Callable
-from weakref import WeakSet
 
-from ..._client import sigterm
 from ..._client.batcher import Result, batcher
 from ..._client.credentials import Target
-from ..._client.exit import fail_exit
 from ..._client.failure import Failure
 from ..._client.incarnation import route_of
 from ..._client.logs import is_delivering
@@ -25,6 +22,7 @@ from .claim import Claim, Settings, ask, epoch_of, guess_above
 from .flushes import Flushes, Wake
 from .format import format_of
 from .link import CLOSE_ADVICE, FRESH_SECONDS, Link, failure_of
+from .notes import Progress, difference, digest_after
 
 _BUFFER_BYTES = 4 << 20
 
@@ -51,9 +49,6 @@ _INHERITED = (
     "a writer with another name in the child"
 )
 
-raised_losses: WeakSet[StreamError] = WeakSet()
-"""The errors by which calls have reported messages that are not stored."""
-
 
 class Sender(Producer):
     """Its coroutines and private methods run in the background loop, the rest in any thread.
@@ -68,8 +63,11 @@ class Sender(Producer):
         self._format = format_of(settings.content_type)
         self.encode = self._format.encode
         self.is_fenced = settings.fence is not None
+        self.has_queue = self.is_fenced
+        """Whether `append` only queues, because something else will wait for the messages."""
         self._is_ended = False
-        self.is_detached = False
+        self._is_detached = False
+        self.is_aborted = False
         self._is_closed = claim.is_closed
         # gevent does not replace this lock, so it works between all threads.
         self._lock = RLock()
@@ -83,8 +81,13 @@ class Sender(Producer):
         self._sequence = claim.sequence
         self._claim = claim
         self._has_notes = claim.kind == "claimed" and claim.stored is not None
-        self._to_skip = (claim.stored or 0) if self._settings.replay else 0
+        self._to_skip = claim.stored if claim.stored and self._settings.replay else Progress(0)
+        self._skipped = Progress(0, 0 if self._settings.is_checked else None)
+        self._digest = self._batch_digest = self._skipped.digest
+        """Of all messages before the batch, and up to its end."""
         self.stored = 0
+        self._confirmed = 0
+        """The position in the queue up to which the messages are stored."""
         self.offset = claim.offset
         self._answered_at = time.time()
         """By the wall clock, because the monotonic one may stop while a machine sleeps."""
@@ -104,76 +107,67 @@ class Sender(Producer):
         self._error: StreamError | None = None
         self._is_excused = self.is_fenced
         """Whether the application needs no report of a loss."""
-        self._logged = 0
-        """The loss of messages up to this number is logged."""
-
-    def __del__(self) -> None:
-        if self._error and self.has_unknown_loss:
-            fail_exit()
+        self._has_given_up = False
+        self._is_logged = False
 
     @property
     def count(self) -> int | None:
         inherited = self._claim.stored
-        return None if inherited is None else inherited + self._unsent + self.stored
+        return None if inherited is None else inherited.messages + self._unsent + self.stored
 
     @property
-    def added(self) -> int:
-        """The number of messages that were ever queued. It is exact only in the background loop."""
-        return self.stored + len(self._batch) + len(self._queue.messages) + self._dropped
+    def position(self) -> int:
+        """The position in the queue after the last message."""
+        return self._queue.pushed
 
-    @property
-    def has_unknown_loss(self) -> bool:
-        """Whether an end now would lose messages, of which no call has told the application."""
-        return not self._is_excused and self.added > self.stored
-
-    @property
-    def may_store(self) -> bool:
-        return not self._error
+    def has_stored(self, position: float) -> bool:
+        return self._confirmed >= position
 
     @property
     def is_full(self) -> bool:
-        return self._queue.size + len(self._append.body) > _BUFFER_BYTES or sigterm.has_arrived
+        return self._queue.size + len(self._append.body) > _BUFFER_BYTES
 
     @property
     def is_settled(self) -> bool:
         """Whether nothing remains to wait for."""
-        return bool(self._error) or (self.added == self.stored and not self._is_closing)
+        return bool(self._error) or (self.has_stored(self.position) and not self._is_closing)
 
     @property
     def _is_closing(self) -> bool:
         return self._wants_close and not self._is_closed
 
-    def add(self, data: bytes) -> bool:
-        """Queues an encoded message. Returns whether the caller must wait for `ready`.
-
-        After SIGTERM, the message is dropped, and that wait lasts until the process dies.
-        """
-        if sigterm.has_arrived:
-            return True
+    def add(self, data: bytes) -> int:
+        """Queues an encoded message, and returns the position after it."""
         with self._lock:
             if self._error or self._is_ended or sys.is_finalizing():
                 self.check_open()
-            if self._to_skip:
-                self._to_skip -= 1
-                return False
+            if self._skipped.messages < self._to_skip.messages:
+                self._skip(data)
+                return 0
             if self._is_closed:
                 self._error = self._own_error("closed", f"the stream is closed. {CLOSE_ADVICE}")
-                self.check_open()
+                self.check()
             # An append needs data or a note.
             if not data and not self._has_notes:
                 self._unsent += 1
-                return False
+                return 0
             self._queue.push(data)
-        if len(self._queue.messages) <= 1:
-            self._delay_sigterm()
+            position = self._queue.pushed
         if self._is_idle:
             self._wake()
-        return self.is_full
+        return position
 
-    def _delay_sigterm(self) -> None:
-        """Runs in any thread."""
-        if not self.is_fenced:
-            sigterm.delay(self)
+    def _skip(self, data: bytes) -> None:
+        skipped = Progress(self._skipped.messages + 1, digest_after(self._skipped.digest, [data]))
+        if skipped.messages == self._to_skip.messages:
+            self._compare(skipped)
+            self.check()
+            self._digest = self._batch_digest = skipped.digest
+        self._skipped = skipped
+
+    def _compare(self, skipped: Progress) -> None:
+        if reason := difference(skipped, self._to_skip):
+            self._error = self._own_error("other_input", reason)
 
     def _wake(self) -> None:
         """Runs in any thread."""
@@ -187,9 +181,9 @@ class Sender(Producer):
             self._is_idle = True
             raise
 
-    def after_flush(self, wake: Wake) -> None:
-        """Calls a function when `flush` would return. `flushes.end` gives up the wait."""
-        self.flushes.add(self._queue.pushed, wake)
+    def call_at(self, position: int, wake: Wake) -> None:
+        """Calls a function when `reach` would return. `flushes.end` gives up the wait."""
+        self.flushes.add(position, wake)
         # `add` may have been interrupted before it woke the loop.
         if self.flushes and (self._is_idle or not self._was_awaited):
             self._loop.call_soon_threadsafe(self._hurry)
@@ -201,20 +195,31 @@ class Sender(Producer):
         with self._lock:
             is_first = not self._is_ended
             if is_first:
-                self.is_detached = not closes
+                self._is_detached = not closes
             self._is_ended = True
-        if closes and not (self.is_detached or self._error or sigterm.has_arrived):
-            self._wants_close = True
+        if closes and not (self._is_detached or self._error):
+            self._compare(self._skipped)
+            self._wants_close = not self._error
             self._wake()
         return is_first
+
+    def abort(self, reason: str) -> None:
+        """Ends the writer at once, and discards its queue without a report."""
+        self.is_aborted = self._is_excused = True
+        self.is_inherited = False
+        self._error = self._error or self._own_error("closed", reason)
+        self._loop.call_soon_threadsafe(self._discard)
+
+    def give_up_after(self, seconds: float, reason: str) -> None:
+        self._loop.call_soon_threadsafe(self._loop.call_later, seconds, self.give_up, reason)
 
     def disown(self) -> None:
         """Ends the copy in the child of a fork. Its messages are those of the parent."""
         self._lock = RLock()
         self._is_excused = True
+        self.has_queue = False
         self._queue = Queue()
-        self._batch = []
-        self._dropped = 0
+        self._confirmed = 0
         if self._error:
             return
         if self._settings.name:
@@ -236,65 +241,55 @@ class Sender(Producer):
         """Raises the error that has ended the writer, if there is one."""
         if not self._error:
             return
+        if self._has_given_up:
+            self.report_loss()
         # A logging handler that writes the report of this error has not handled the error.
         self._is_excused |= not is_delivering()
-        if self.added > self.stored:
-            self._note_loss(self._error)
         raise self._error.with_traceback(None)
+
+    def check_stored(self, position: float) -> None:
+        """Raises the writer's error, unless it concerns only messages after a position."""
+        if not self.has_stored(position):
+            self.check()
 
     def check_open(self) -> None:
         """Raises an error if the writer takes no messages."""
-        try:
-            self.check()
-            if self._is_ended:
-                raise self._own_error("closed", "this writer has ended")
-            if sys.is_finalizing():
-                raise self._own_error("closed", "the program has ended")
-        except StreamError as error:
-            self._note_loss(error)
-            raise
-
-    def _note_loss(self, error: StreamError) -> None:
-        """Runs in any thread."""
-        if not self.is_fenced:
-            raised_losses.add(error)
+        self.check()
+        if self._is_ended:
+            raise self._own_error("closed", "this writer has ended")
+        if sys.is_finalizing():
+            raise self._own_error("closed", "the program has ended")
 
     def check_closable(self) -> None:
         self.check()
-        if self.is_detached:
+        if self._is_detached:
             raise self._own_error("closed", "this writer has ended")
 
-    def report_loss(self, added: int) -> None:
-        """Logs it once if some of the first messages are not confirmed."""
-        if not self._is_excused and added > max(self.stored, self._logged):
-            self._logged = added
-            error = self._error or self._own_error("closed", "the program ends")
-            logger.error("%s. Messages that are not confirmed: %d", error, added - self.stored)
-
-    def report_open_stream(self) -> None:
-        if self._is_closing and not self._error and self.added == self.stored:
-            error = self._own_error("closed", "the program ends")
-            logger.error("%s. The stream may still be open", error)
+    def report_loss(self) -> None:
+        """Logs once what the writer's error has left undone, unless a call has raised it."""
+        if not self._error or self._is_excused or self._is_logged:
+            return
+        self._is_logged = True
+        if lost := len(self._batch) + len(self._queue.messages) + self._dropped:
+            logger.error("%s. Messages that are not confirmed: %d", self._error, lost)
+        elif self._is_closing:
+            logger.error("%s. The stream may still be open", self._error)
 
     async def ready(self) -> None:
         """Waits until the buffer has room, or the writer has failed."""
         await self._until(lambda: not self.is_full)
 
-    async def flush(self) -> None:
-        """Waits until the messages that were added so far are stored, or the writer has failed."""
-        added = self.added
-        await self._until(lambda: self.stored >= added)
+    async def reach(self, position: float) -> None:
+        """Waits until the messages up to a position are stored, or the writer has failed."""
+        await self._until(lambda: self.has_stored(position))
+
+    async def drain(self, position: int) -> None:
+        """As `reach`, but also waits for a close that has begun."""
+        await self._until(lambda: self.has_stored(position) and not self._is_closing)
 
     async def finish(self) -> None:
-        """As `flush`, but also waits for a close. After SIGTERM, which prevents a close, it never
-        returns.
-        """
-        await self.drain(self.added)
-        await self._until(lambda: not sigterm.has_arrived)
-
-    async def drain(self, added: int) -> None:
-        """Waits for the first messages, and for a close that has begun."""
-        await self._until(lambda: self.stored >= added and not self._is_closing)
+        """As `drain`, for all messages of a writer that has ended."""
+        await self.drain(self.position)
 
     def _own_error(self, code: StreamErrorCode, message: str) -> StreamError:
         return self._link.error(Failure(code, message))
@@ -324,13 +319,9 @@ class Sender(Producer):
     def _resume(self) -> None:
         if self._is_sending or self._error:
             return
-        if not self._queue.messages:
-            sigterm.release(self)
-        # In this order, either `add` sees these changes, or the test sees the message.
+        # In this order, either `add` sees this change, or the test sees the message.
         self._is_idle = True
-        if self._queue.messages:
-            self._delay_sigterm()
-        elif not self._is_closing:
+        if not (self._queue.messages or self._is_closing):
             return
         self._is_idle = False
         self._is_sending = True
@@ -374,11 +365,17 @@ class Sender(Producer):
         return self._take_again()
 
     def _take_again(self) -> Append:
-        batch = self._batch = self._queue.take(self._batch_bytes)
+        batch = self._take_batch(self._batch_bytes)
         if not batch:
             return Append(closes=True)
-        note = self._settings.note((self.count or 0) + len(batch)) if self._has_notes else None
+        progress = Progress((self.count or 0) + len(batch), self._batch_digest)
+        note = self._settings.note(progress) if self._has_notes else None
         return Append(self._format.join(batch), note=note)
+
+    def _take_batch(self, limit: int) -> list[bytes]:
+        self._batch = self._queue.take(limit)
+        self._batch_digest = digest_after(self._digest, self._batch)
+        return self._batch
 
     def settle(self, result: Result) -> None:
         if self._error:
@@ -408,7 +405,7 @@ class Sender(Producer):
                     break
                 if stored_size:
                     self._queue.put_back(self._batch)
-                    self._batch = self._queue.take(stored_size)
+                    self._take_batch(stored_size)
                     break
                 versions[self._append.note] = size_of(self._batch)
                 stored_size = await self._stored_version(versions)
@@ -461,32 +458,35 @@ class Sender(Producer):
         self._answered_at = time.time()
         self.stored += len(self._batch)
         self._batch = []
+        self._digest = self._batch_digest
+        self._confirmed = self._queue.taken
         self._is_closed = self._append.closes
         self._was_awaited = self._is_awaited
         self._advance()
         self._resume()
-        # Only now, because `_resume` has restored the action of SIGTERM.
-        self.flushes.reach(self._queue.taken)
+        self.flushes.reach(self._confirmed)
 
-    def abandon(self, reason: Failure) -> None:
-        """Drops the queue, and sends nothing more. It runs in the background loop."""
-        if self._single:
-            self._single.cancel()
-        if not self._error:
-            self.fail(reason)
+    def give_up(self, reason: str) -> None:
+        """Ends the writer if it still has work. It runs in the background loop."""
+        if not self.is_settled:
+            self._has_given_up = True
+            self.fail(Failure("closed", reason))
 
     def fail(self, error: Exception) -> None:
         if isinstance(error, Failure):
-            self._error = self._link.error(error)
+            own = self._link.error(error)
         else:
-            self._error = self._own_error("refused", f"the append has failed: {error!r}")
-            self._error.__cause__ = error
+            own = self._own_error("refused", f"the append has failed: {error!r}")
+            own.__cause__ = error
+        self._discard(own)
+        # The application may never call the writer again.
+        self._loop.call_later(_PATIENCE_SECONDS, self.report_loss)
+
+    def _discard(self, error: StreamError | None = None) -> None:
+        if self._single:
+            self._single.cancel()
+        # In this order, a thread that sees the error can count the loss.
         self._dropped += len(self._queue.take(sys.maxsize))
+        self._error = self._error or error
         self._progress.notify()
         self.flushes.reach(math.inf)
-        # The application may never call the writer again.
-        self._loop.call_later(_PATIENCE_SECONDS, self._report_failure)
-
-    def _report_failure(self) -> None:
-        self.report_loss(self.added)
-        sigterm.release(self)

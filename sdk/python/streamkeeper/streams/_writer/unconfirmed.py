@@ -1,129 +1,99 @@
-"""Makes the orderly end of a program store the queued messages, or else exit with 1."""
+"""What becomes of queued messages when the program ends or forks.
+
+Few messages are concerned: outside a block, only those whose `append` has stopped waiting.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import atexit
 import os
 import time
 from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from weakref import ref
 
-from ..._client.exit import (
-    EXIT_SECONDS,
-    after_exit_handlers,
-    at_exit,
-    fail_exit,
-    is_multiprocessing_child,
-)
+from ..._client.exit import EXIT_SECONDS, is_exit_handler
 from ..._client.loop import call
-from ..._client.sigterm import SIGTERM_SECONDS, before_sigterm
-from ..._client.threads import finish_serial_calls
-from .._errors import StreamError
-from .sender import Sender, raised_losses
+from .sender import Sender
 
-CUT_OFF = "the writer's server has not answered before the program ends"
-"""The message of the `TimeoutError` that ends a wait of an exit handler."""
+CUT_OFF = "the server has not answered before the program ends"
 
 _RESERVE_SECONDS = 1.0
-"""All failed waits of the exit share `EXIT_SECONDS`: the one after the main thread, those of exit
-handlers, and the last one. Each kind leaves this much for each later one, which may wait for a
-healthy server.
-"""
+"""The part of `EXIT_SECONDS` that is left for later handlers, whose server may be healthy."""
 
 _senders: set[ref[Sender]] = set()
 """The background loop refers to those that have work, or an error to report."""
+
+_is_registered = False
+
+_has_drained = False
+"""Whether our handler has run, so that nothing will wait for a queue."""
 
 _waited = 0.0
 """The part of `EXIT_SECONDS` that is used up."""
 
 
 def watch(sender: Sender) -> None:
+    global _is_registered
     _senders.add(ref(sender, _senders.discard))
-    if sender.is_fenced:
-        return
-    at_exit(_after_main_thread)
-    after_exit_handlers(_after_program, _reports_loss)
-    # Nobody sees the status of a child that its pool ends. Any other process has crashed.
-    if is_multiprocessing_child():
-        before_sigterm(_before_termination)
+    if not (_is_registered or sender.is_fenced):
+        _is_registered = True
+        atexit.register(_store_queues)
 
 
-def _reports_loss(error: object) -> bool:
-    if type(error) is TimeoutError:
-        return error.args == (CUT_OFF,)
-    return isinstance(error, StreamError) and error in raised_losses
+def is_exiting() -> bool:
+    """Whether the caller must wait for its messages itself, within `exit_limit`."""
+    return _has_drained or is_exit_handler()
+
+
+@asynccontextmanager
+async def exit_limit(reserve: float = 0) -> AsyncIterator[None]:
+    """Limits a wait of the exit. All that fail share `EXIT_SECONDS`, and they may overlap."""
+    global _waited
+    origin = time.monotonic() - _waited
+    try:
+        async with asyncio.timeout(EXIT_SECONDS - reserve - _waited):
+            yield
+    except BaseException:
+        _waited = max(_waited, time.monotonic() - origin)
+        raise
 
 
 def _living() -> list[Sender]:
     return [sender for each in _senders.copy() if (sender := each())]
 
 
-@asynccontextmanager
-async def exit_limit(reserves: int = 1) -> AsyncIterator[None]:
-    """Limits a wait of the exit, by default that of an exit handler. Such waits may overlap."""
-    global _waited
-    origin = time.monotonic() - _waited
-    end = EXIT_SECONDS - reserves * _RESERVE_SECONDS
+def _store_queues() -> None:
+    global _has_drained, _waited
+    _has_drained = True
+    senders = [sender for sender in _living() if not sender.is_fenced]
+    # Daemon threads may add messages until the process ends.
+    goals = {sender: sender.position for sender in senders if not sender.is_settled}
+    if goals:
+        try:
+            call(_drain(goals))
+        except KeyboardInterrupt:
+            _waited = EXIT_SECONDS - _RESERVE_SECONDS
+            call(_drain(goals))
+    for sender in senders:
+        sender.report_loss()
+
+
+async def _drain(goals: dict[Sender, int]) -> None:
     try:
-        async with asyncio.timeout(end - _waited):
-            yield
-    except BaseException:
-        _waited = max(_waited, min(time.monotonic() - origin, end))
-        raise
-
-
-def _after_main_thread() -> None:
-    """Exit handlers may remove what the writers need, such as the source of their credentials."""
-    global _waited
-    try:
-        call(_store(exit_limit(reserves=2)))
-    except KeyboardInterrupt:
-        # The user wants no second wait. An exception would skip the wait for the program's threads.
-        _waited = EXIT_SECONDS - 2 * _RESERVE_SECONDS
-    finish_serial_calls()
-
-
-def _after_program() -> None:
-    # A logging handler may still append the records of the background loop.
-    is_stored = False
-    try:
-        finish_serial_calls()
-        is_stored = call(_store(exit_limit(reserves=0), is_last=True))
-    finally:
-        if not is_stored and any(sender.has_unknown_loss for sender in _living()):
-            fail_exit()
-    finish_serial_calls()
-
-
-def _before_termination() -> None:
-    async def store() -> None:
-        await _store(asyncio.timeout(SIGTERM_SECONDS), is_last=True)
-
-    call(store())
-    finish_serial_calls()
-
-
-async def _store(limit: AbstractAsyncContextManager[object], *, is_last: bool = False) -> bool:
-    """Waits for the messages that are queued now, and logs those that remain. Returns whether the
-    application knows the fate of all. Daemon threads may add more until the process ends.
-    """
-    goals = {sender: sender.added for sender in _living() if not sender.is_fenced}
-    try:
-        with suppress(TimeoutError):
-            async with limit:
-                for sender, added in goals.items():
-                    await sender.drain(added)
-    finally:
-        for sender, added in goals.items():
-            sender.report_loss(added)
-            if is_last:
-                sender.report_open_stream()
-    return not any(each.has_unknown_loss and each.stored < added for each, added in goals.items())
+        async with exit_limit(_RESERVE_SECONDS):
+            for sender, position in goals.items():
+                await sender.drain(position)
+    except TimeoutError:
+        for sender in goals:
+            sender.give_up(CUT_OFF)
 
 
 def _disown() -> None:
-    global _waited
+    """`multiprocessing` clears the exit handlers of its child."""
+    global _is_registered, _has_drained, _waited
+    _is_registered = _has_drained = False
     _waited = 0.0
     for sender in _living():
         sender.disown()

@@ -1,159 +1,48 @@
-"""The public function and its two kinds of writer."""
+"""The two kinds of writer."""
 
 from __future__ import annotations
 
 import asyncio
-import math
-import re
-import ssl
-import time
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
-from contextlib import nullcontext, suppress
-from typing import Any, TypeVar
+from collections.abc import Callable, Coroutine, Generator
+from contextlib import suppress
+from functools import partial
+from typing import Any
 
-from ..._client.exit import is_exit_handler
 from ..._client.failure import Failure
 from ..._client.loop import background, call, can_wait, run_in, running_loop, waiting, wakeable
-from .._types import Status
+from ..._client.tasks import spawn
+from .block import BlockEnd
 from .claim import Claim, Claimant, Settings
+from .limits import deadline_of, within
 from .link import Link
 from .pace import is_loop_overdue
 from .sender import Sender
-from .unconfirmed import CUT_OFF, exit_limit, watch
-
-T = TypeVar("T")
+from .unconfirmed import is_exiting, watch
 
 _Wait = Callable[[], Coroutine[Any, Any, None]]
 
-_HEADER_VALUE = re.compile(r"[!-~]([ -~]*[!-~])?")
-"""Text that a header carries unchanged."""
-
-_LONGEST_REQUEST_SECONDS = 1e6
-
-
-def open_writer(
-    url: str | Callable[[], str | Awaitable[str]],
-    *,
-    name: str | None = None,
-    replay: bool = False,
-    content_type: str = "application/json",
-    ttl: int | None = None,
-    close: bool = True,
-    headers: Mapping[str, str]
-    | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]]
-    | None = None,
-    on_status: Callable[[Status], object] | None = None,
-    request_timeout: float = 30.0,
-    tls: ssl.SSLContext | None = None,
-    trust_env: bool = False,
-) -> Writer:
-    """Opens a writer that stores each message once and in order, or raises a `StreamError`. It
-    creates the stream if that is missing, and never writes to a later stream of the same name.
-
-        with open_writer("http://localhost:4437/v1/stream/news") as writer:
-            writer.append({"title": "Hello"})
-
-    With `async with` or `await`, you receive an `AsyncWriter`. Inside a running event loop, the
-    writer therefore opens at its first use; elsewhere at once.
-
-    Only the server's own refusal, or a proxy's 413, ends the writer. It retries every other failure
-    without a limit, after a pause of up to 4 s plus the response's `Retry-After`.
-
-    Args:
-        url: The stream's URL, or a function as for `headers`. A URL that is signed for POST cannot
-            create the stream.
-        name: A stable name of the job, in printable ASCII. A newer writer of that name supersedes
-            this one, and learns its `count`. Without a name, any number of writers share the
-            stream.
-        replay: Skips the first `count` calls of `append`, for a job that repeats its messages from
-            the beginning. It needs a `name`.
-        content_type: The type of the stream.
-        ttl: Seconds without a read or write after which the stream expires, if this call creates
-            it.
-        close: Whether the end of a `with` block closes the stream. With `False` it detaches, so
-            that other writers can continue.
-        headers: The headers of each request, or a function that returns them. A plain function
-            runs in another thread; an async one in the loop of `async with`. Writers with equal
-            headers share requests. For a shared request, the result of a function is reused for up
-            to a second.
-        on_status: Called when the writer has connected, and whenever it fails for a new reason. It
-            runs in the loop of `async with`, or else in another thread, and should not block.
-            By default, failures are warnings of the logger `streamkeeper`.
-        request_timeout: Seconds of silence after which a request is repeated.
-        tls: The settings for HTTPS, such as your own authority or a client certificate.
-        trust_env: Whether `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` apply.
-
-    Raises:
-        ValueError: If an argument is invalid. A wrong type causes a `TypeError`.
-    """
-    link, settings = prepare(
-        url,
-        name=name,
-        replay=replay,
-        content_type=content_type,
-        ttl=ttl,
-        close=close,
-        headers=headers,
-        on_status=on_status,
-        request_timeout=request_timeout,
-        tls=tls,
-        trust_env=trust_env,
-    )
-    return Writer(link, settings)._open_unless_async()
-
-
-def prepare(
-    url: Any,
-    *,
-    name: str | None,
-    close: bool,
-    replay: bool = False,
-    content_type: str = "application/json",
-    ttl: int | None = None,
-    headers: Any = None,
-    on_status: Callable[[Status], object] | None = None,
-    request_timeout: float = 30.0,
-    tls: ssl.SSLContext | None = None,
-    trust_env: bool = False,
-) -> tuple[Link, Settings]:
-    """Checks the arguments of `open_writer`."""
-    if name is not None and not _HEADER_VALUE.fullmatch(name):
-        raise ValueError("`name` must be printable ASCII, without spaces at its ends")
-    if replay and not name:
-        raise ValueError("`replay` needs a `name`, whose appends are counted")
-    if not _HEADER_VALUE.fullmatch(content_type):
-        raise ValueError('`content_type` must be a type such as "text/plain"')
-    if ttl is not None and not (type(ttl) is int and ttl > 0):
-        raise ValueError("`ttl` must be a whole number of seconds above 0")
-    if not request_timeout > 0:
-        raise ValueError("`request_timeout` must be seconds above 0")
-    limit = min(request_timeout, _LONGEST_REQUEST_SECONDS)
-    link = Link(url, headers, on_status, limit, tls, trust_env)
-    return link, Settings(name, replay, content_type, ttl, close)
+_CANNOT_WAIT = "a writer cannot wait in `__del__`: end it earlier, as in a `with` block"
 
 
 class Writer:
     """Appends to one stream. Its first `StreamError` is final: every later call raises it, and the
     stream contains the messages up to some point, without a gap.
 
-    A background thread sends the messages. Threads may share a writer. In the child of a fork, a
-    writer without a name continues with an empty queue and a `count` of 0; one with a name fails.
+    `append` returns once its message is stored. Inside the writer's `with` block it only queues,
+    which is much faster for a loop, and the end of the block waits for the queue.
 
-    At an orderly end of the program, the queue and the calls of exit handlers have 25 s together.
-    If messages remain, the logger `streamkeeper` reports their number, and the exit status is 1,
-    except after Ctrl-C. Neither happens once a call has raised the writer's error, even in a thread
-    or future where nobody catches it.
+    That end calls `close`, unless you have called `detach` or passed `close=False`. An exception
+    calls `detach`. After `KeyboardInterrupt`, `SystemExit`, a cancellation or this writer's
+    `TimeoutError`, the block waits at most 25 s, or until a further Ctrl-C. It then drops the
+    queue, and the logger `streamkeeper` reports the number of unconfirmed messages. If there are
+    any, `sys.exit(0)` becomes the writer's error.
 
-    A signal that kills the process loses the queue. Only a child of `multiprocessing` first stores
-    it at SIGTERM, for up to 15 s. Its code runs on meanwhile, but can neither append nor close.
+    A background thread sends the messages. Threads may share a writer, and their calls share
+    requests. The child of a fork is outside its parent's block. There, a writer without a name
+    continues with a `count` of 0; one with a name fails.
 
-    The end of a `with` block calls `close`, unless you have called `detach` or passed
-    `close=False`. An exception calls `detach`. After `KeyboardInterrupt`, `SystemExit`, a
-    cancellation or this writer's `TimeoutError`, the block does not wait for the messages, which
-    continue to travel.
-
-    Each method takes a `timeout` in seconds, after which it raises `TimeoutError`. That ends only
-    the wait, not the writer.
+    A method's `timeout` is in seconds. It ends only the wait, not the writer. During an outage, the
+    calls of all exit handlers wait 25 s in total, and then end their writers.
     """
 
     def __init__(self, link: Link, settings: Settings) -> None:
@@ -161,7 +50,9 @@ class Writer:
         self._settings = settings
         self._opened: Sender | None = None
         self._opening = asyncio.Lock()
-        self._limits = _Limits()
+        self._claiming: asyncio.Task[Claim] | None = None
+        self._abort_reason: str | None = None
+        self._has_timed_out = False
 
     @property
     def count(self) -> int | None:
@@ -172,54 +63,56 @@ class Writer:
         return self._sender().count
 
     def append(self, message: Any, *, timeout: float | None = None) -> None:
-        """Queues a message, and then waits while more than 4 MiB are not stored. A JSON stream
-        takes any JSON value of up to 126 levels, and a list is one message. Other streams take
-        `str` or `bytes`.
+        """Stores a message. Inside the writer's `with` block, it queues the message, and waits only
+        while more than 4 MiB are not stored. A JSON stream takes any JSON value of up to 126
+        levels, and a list is one message. Other streams take `str` or `bytes`.
+
+        After `timeout`, the call returns with its message still queued, so `timeout=0` never
+        blocks. A handler of `atexit` waits up to 25 s for such messages, and logs a loss. An end
+        without exit handlers, as by a signal or `os._exit`, loses them. Exit handlers themselves
+        wait for storage despite a `timeout`.
 
         Raises:
             TypeError: If the message does not fit the stream's type. NaN causes a `ValueError`.
                 Such a call does not count, and the writer continues.
-            TimeoutError: If the queue has no room within `timeout`. With a limit, the call waits
-                before it queues, so this message is not queued and does not count.
+            TimeoutError: If the queue has no room within `timeout`. This message is then not
+                queued, and does not count.
         """
-        if timeout is None:
-            sender = self._sender()
-            if sender.add(sender.encode(message)) and can_wait():
-                self._wait(sender.ready, None)
-            return
-        deadline = _deadline(timeout)
+        deadline = None if timeout is None else deadline_of(timeout)
         sender = self._sender(deadline)
         data = sender.encode(message)
-        if sender.is_full and can_wait():
+        if timeout is not None and sender.is_full and can_wait():
             sender.check_open()
             self._wait(sender.ready, deadline)
-        sender.add(data)
+        position = sender.add(data)
+        if sender.has_queue:
+            if timeout is None and sender.is_full and can_wait():
+                self._wait(sender.ready, None)
+        elif _awaits_storage(timeout) and can_wait():
+            self._wait_until_stored(sender, position, None if is_exiting() else deadline)
+            sender.check_stored(position)
 
     def flush(self, *, timeout: float | None = None) -> str:
         """Waits until the messages that were appended so far are durable. Returns an offset after
         them, at which a reader can continue. Later messages, also of other writers, may precede it.
+
+        Raises:
+            TimeoutError: After `timeout`, as do `close` and `detach`.
         """
-        deadline = _deadline(timeout)
+        deadline = deadline_of(timeout)
         sender = self._sender(deadline)
-        if _needs_task(deadline):
-            self._wait(sender.flush, deadline)
-            return sender.offset
-        sender.check()
-        wake = None
-        try:
-            with waiting() as wake:
-                sender.after_flush(wake)
-        finally:
-            if wake is not None:
-                sender.flushes.end(wake)
-        sender.check()
+        if deadline is None and can_wait():
+            self._wait_until_stored(sender, sender.position, None)
+            sender.check()
+        else:
+            self._wait(partial(sender.reach, sender.position), deadline)
         return sender.offset
 
     def close(self, *, timeout: float | None = None) -> None:
         """Flushes, and closes the stream. It also succeeds if the stream is closed already. After a
         `TimeoutError`, both continue in the background.
         """
-        deadline = _deadline(timeout)
+        deadline = deadline_of(timeout)
         sender = self._sender(deadline)
         sender.end(closes=True)
         sender.check_closable()
@@ -227,38 +120,61 @@ class Writer:
 
     def detach(self, *, timeout: float | None = None) -> None:
         """Flushes, and ends the writer. The stream remains open."""
-        deadline = _deadline(timeout)
+        deadline = deadline_of(timeout)
         sender = self._sender(deadline)
         sender.end(closes=False)
-        self._wait(sender.flush, deadline)
+        self._wait(partial(sender.reach, sender.position), deadline)
+
+    def abort(self) -> None:
+        """Discards the queue and ends the writer, without waiting or logging. A request that is on
+        its way may still be stored. Other calls raise the `StreamError` `closed`, and the end of
+        the `with` block does nothing.
+        """
+        self._abort("this writer was aborted")
 
     def __enter__(self) -> Writer:
-        self._sender()
+        self._sender().has_queue = True
         return self
 
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
-        sender = self._sender()
-        if not self._end_block(sender, error):
+        if not (sender := self._sender_of_block()):
             return
-        if error is None:
-            self._wait(sender.finish, None)
-        else:
-            # A failure is logged, so that it does not hide the block's exception.
-            with suppress(TimeoutError):
-                call(self._limits.within(None, sender.flush))
+        end = BlockEnd(sender, error, self._settings.close, self._has_timed_out)
+        while not sender.is_settled and can_wait():
+            try:
+                call(within(None, sender.finish, sender))
+            except BaseException as interruption:
+                end.interrupt(interruption)
+        if error is None and not (sender.is_settled or can_wait()):
+            raise RuntimeError(_CANNOT_WAIT)
+        end.conclude()
 
     async def __aenter__(self) -> AsyncWriter:
+        return await (await self).__aenter__()
+
+    async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if not (sender := self._sender_of_block()):
+            return
+        end = BlockEnd(sender, error, self._settings.close, self._has_timed_out)
+        while not sender.is_settled and can_wait():
+            try:
+                await run_in(background(), within(None, sender.finish, sender))
+            except asyncio.CancelledError as cancellation:
+                # AnyIO cancels every wait. The messages keep the rest of their time.
+                if end.is_limited:
+                    raise
+                end.interrupt(cancellation)
+        end.conclude()
+
+    def __await__(self) -> Generator[Any, None, AsyncWriter]:
+        return self._open_async().__await__()
+
+    async def _open_async(self) -> AsyncWriter:
         if self._opened:
             _adopt(self._opened)
         self._link.functions.caller_loop = asyncio.get_running_loop()
-        sender = self._opened or await run_in(background(), self._limits.within(None, self._open))
+        sender = self._opened or await run_in(background(), within(None, self._open))
         return AsyncWriter(self, sender)
-
-    async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
-        await AsyncWriter(self, self._sender()).__aexit__(_, error, __)
-
-    def __await__(self) -> Generator[Any, None, AsyncWriter]:
-        return self.__aenter__().__await__()
 
     def _open_unless_async(self) -> Writer:
         if not running_loop():
@@ -266,8 +182,12 @@ class Writer:
         return self
 
     def _sender(self, deadline: float | None = None) -> Sender:
-        sender = self._opened or call(self._limits.within(deadline, self._open))
+        sender = self._opened or call(within(deadline, self._open))
         return _adopt(sender) if sender.is_inherited else sender
+
+    def _sender_of_block(self) -> Sender | None:
+        """`None` in the child of a fork, which must not end its parent's block."""
+        return self._opened if self._opened and self._opened.has_queue else None
 
     async def _open(self) -> Sender:
         """Runs in the background loop, where the first calls of all threads and tasks meet."""
@@ -280,74 +200,107 @@ class Writer:
                 sender = Sender(self._link, claim, self._settings)
                 watch(sender)
                 self._opened = sender
+                # In this order, either `_abort` sees the sender, or the test sees the reason.
+                if self._abort_reason:
+                    sender.abort(self._abort_reason)
             return self._opened
 
     async def _claim(self) -> Claim:
-        return await Claimant(self._link, self._settings).claim()
+        if not self._abort_reason:
+            claiming = self._claiming = spawn(Claimant(self._link, self._settings).claim(), None)
+            try:
+                await asyncio.wait([claiming])
+            finally:
+                claiming.cancel()
+        if self._abort_reason:
+            raise Failure("closed", self._abort_reason)
+        return claiming.result()
+
+    def _abort(self, reason: str) -> None:
+        self._abort_reason = self._abort_reason or reason
+        if self._opened:
+            self._opened.abort(reason)
+        else:
+            background().call_soon_threadsafe(lambda: self._claiming and self._claiming.cancel())
 
     def _wait(self, work: _Wait, deadline: float | None) -> None:
+        """Raises the writer's error, or a `TimeoutError`."""
         sender = self._sender()
-        if _must_wait(sender):
-            call(self._limits.within(deadline, work))
+        sender.check()
+        if not can_wait() and not sender.is_settled:
+            raise RuntimeError(_CANNOT_WAIT)
+        try:
+            if not sender.is_settled:
+                call(within(deadline, work, sender))
+        except TimeoutError:
+            self._has_timed_out = True
+            raise
         sender.check()
 
-    def _end_block(self, sender: Sender, error: BaseException | None) -> bool:
-        """Ends the writer after a `with` block. Returns whether the block waits for it."""
-        is_first = sender.end(closes=self._settings.close and error is None)
-        if self._limits.was_reached and (isinstance(error, TimeoutError) or not is_first):
-            return False
-        return error is None or (isinstance(error, Exception) and sender.may_store and can_wait())
+    def _wait_until_stored(self, sender: Sender, position: int, deadline: float | None) -> None:
+        """Also returns at the deadline, and after a failure."""
+        if sender.has_stored(position) or sender.is_settled:
+            return
+        if deadline is not None or is_exiting():
+            with suppress(TimeoutError):
+                call(within(deadline, partial(sender.reach, position), sender))
+            return
+        wake = None
+        try:
+            with waiting() as wake:
+                sender.call_at(position, wake)
+        finally:
+            if wake is not None:
+                sender.flushes.end(wake)
 
 
 class AsyncWriter:
     """A `Writer` for asyncio. A call that you cancel only stops waiting. The message of a cancelled
-    `append` is queued, unless the call has a `timeout`.
+    `append` is queued, unless the call has a `timeout` and was still waiting for room.
     """
 
     def __init__(self, writer: Writer, sender: Sender) -> None:
         self._writer = writer
         self._opened = sender
-        self._limits = writer._limits
         self._line: tuple[asyncio.AbstractEventLoop, asyncio.Lock] | None = None
 
     @property
     def count(self) -> int | None:
         """As `Writer.count`."""
-        return self._sender().count
+        return self._writer.count
 
     async def append(self, message: Any, *, timeout: float | None = None) -> None:
         """As `Writer.append`. It lets the event loop run if that has not run for 20 ms."""
         sender = self._sender()
         data = sender.encode(message)
+        deadline = None
         if timeout is not None:
-            await self._wait_for_room(sender, _deadline(timeout))
-            sender.add(data)
-        elif sender.add(data):
+            deadline = deadline_of(timeout)
+            await self._wait_for_room(sender, deadline)
+        position = sender.add(data)
+        if not sender.has_queue and _awaits_storage(timeout) and not sender.has_stored(position):
+            await self._wait_until_stored(sender, position, None if is_exiting() else deadline)
+            sender.check_stored(position)
+        elif timeout is None and sender.is_full:
             async with self._turn():
                 await self._ready(sender)
-        elif is_loop_overdue():
+        elif timeout is None and is_loop_overdue():
             await asyncio.sleep(0)
 
     async def flush(self, *, timeout: float | None = None) -> str:
         """As `Writer.flush`."""
         sender = self._sender()
-        deadline = _deadline(timeout)
-        if _needs_task(deadline):
-            await self._wait(sender.flush, deadline)
-            return sender.offset
-        sender.check()
-        is_stored, wake = wakeable()
-        try:
-            sender.after_flush(wake)
-            await is_stored
-        finally:
-            sender.flushes.end(wake)
-        sender.check()
+        if timeout is None:
+            sender.check()
+            await self._wait_until_stored(sender, sender.position, None)
+            sender.check()
+        else:
+            await self._wait(partial(sender.reach, sender.position), deadline_of(timeout))
         return sender.offset
 
     async def close(self, *, timeout: float | None = None) -> None:
         """As `Writer.close`."""
-        deadline = _deadline(timeout)
+        deadline = deadline_of(timeout)
         sender = self._sender()
         sender.end(closes=True)
         sender.check_closable()
@@ -355,23 +308,21 @@ class AsyncWriter:
 
     async def detach(self, *, timeout: float | None = None) -> None:
         """As `Writer.detach`."""
-        deadline = _deadline(timeout)
+        deadline = deadline_of(timeout)
         sender = self._sender()
         sender.end(closes=False)
-        await self._wait(sender.flush, deadline)
+        await self._wait(partial(sender.reach, sender.position), deadline)
+
+    def abort(self) -> None:
+        """As `Writer.abort`. It does not wait, so it is not `async`."""
+        self._writer.abort()
 
     async def __aenter__(self) -> AsyncWriter:
+        self._sender().has_queue = True
         return self
 
     async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
-        sender = self._sender()
-        if not self._writer._end_block(sender, error):
-            return
-        if error is None:
-            await self._wait(sender.finish, None)
-        else:
-            with suppress(TimeoutError):
-                await run_in(background(), self._limits.within(None, sender.flush))
+        await self._writer.__aexit__(_, error, __)
 
     def _sender(self) -> Sender:
         sender = self._opened
@@ -393,9 +344,10 @@ class AsyncWriter:
 
         sender.check_open()
         try:
-            await self._limits.within(deadline, in_turn)
+            await within(deadline, in_turn)
         except TimeoutError:
             if sender.is_full:
+                self._writer._has_timed_out = True
                 raise
 
     async def _ready(self, sender: Sender) -> None:
@@ -406,58 +358,33 @@ class AsyncWriter:
     async def _wait(self, work: _Wait, deadline: float | None) -> None:
         sender = self._sender()
         sender.check()
-        await run_in(background(), self._limits.within(deadline, work))
+        try:
+            if not sender.is_settled:
+                await run_in(background(), within(deadline, work, sender))
+        except TimeoutError:
+            self._writer._has_timed_out = True
+            raise
         sender.check()
 
-
-class _Limits:
-    """Applies the time limits of one writer's calls."""
-
-    def __init__(self) -> None:
-        self.was_reached = False
-
-    def within(
-        self, deadline: float | None, work: Callable[[], Awaitable[T]]
-    ) -> Coroutine[Any, Any, T]:
-        """Call it in the application's thread, because an exit handler always has a limit."""
-        return self._within(deadline, work, is_exit_handler())
-
-    async def _within(
-        self, deadline: float | None, work: Callable[[], Awaitable[T]], is_exiting: bool
-    ) -> T:
-        if deadline is None and not is_exiting:
-            return await work()
-        own = asyncio.timeout(None if deadline is None else deadline - time.monotonic())
+    async def _wait_until_stored(
+        self, sender: Sender, position: int, deadline: float | None
+    ) -> None:
+        if deadline is not None or is_exiting():
+            with suppress(TimeoutError):
+                reach = partial(sender.reach, position)
+                await run_in(background(), within(deadline, reach, sender))
+            return
+        is_stored, wake = wakeable()
         try:
-            async with exit_limit() if is_exiting else nullcontext(), own:
-                return await work()
-        except TimeoutError:
-            self.was_reached = True
-            too_late = "the writer's server has not answered within `timeout`"
-            raise TimeoutError(too_late if own.expired() else CUT_OFF) from None
+            sender.call_at(position, wake)
+            await is_stored
+        finally:
+            sender.flushes.end(wake)
 
 
-def _needs_task(deadline: float | None) -> bool:
-    """Whether a wait has a time limit, or may be impossible."""
-    return deadline is not None or is_exit_handler() or not can_wait()
-
-
-def _must_wait(sender: Sender) -> bool:
-    """Raises the writer's error, or another one if the wait would never end."""
-    sender.check()
-    if can_wait():
-        return True
-    if sender.is_settled:
-        return False
-    raise RuntimeError("a writer cannot wait in `__del__`: end it earlier, as in a `with` block")
-
-
-def _deadline(timeout: float | None) -> float | None:
-    if timeout is None:
-        return None
-    if math.isnan(timeout):
-        raise ValueError("`timeout` must be a number of seconds")
-    return time.monotonic() + timeout
+def _awaits_storage(timeout: float | None) -> bool:
+    """For an `append` outside a block."""
+    return timeout is None or timeout > 0 or is_exiting()
 
 
 def _adopt(sender: Sender) -> Sender:
