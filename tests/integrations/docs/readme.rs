@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 
+use serde_json::Value;
 use streamkeeper_testkit::program::Program;
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::{DEADLINE, Server, Stream, eventually};
@@ -56,9 +57,11 @@ async fn the_example_prints_each_word_once_across_restarts_of_the_server_and_the
     assert_eq!(words(&first), all);
 
     // Otherwise the next worker would wait for the lease of this one.
-    let subscription =
-        Stream::at(address, "/v1/stream/__ds/subscriptions/echo", "application/json");
-    let is_idle = async || subscription.read("").await.json()["backlog"]["streams"] == 0;
+    let backlog = Stream::at(address, "/v1/stream/__ds/subscriptions/echo/backlog", "text/plain");
+    let is_idle = async || {
+        let page: Value = serde_json::from_str(&backlog.read("").await.text()).unwrap();
+        page["backlog"]["streams"] == 0
+    };
     eventually("the answer is acknowledged", is_idle).await;
     drop(first);
 
