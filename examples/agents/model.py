@@ -12,6 +12,7 @@ TEXT = (
 
 
 def generate(question: str) -> Iterator[str]:
+    """It must raise an error if the answer is incomplete. Otherwise that answer counts as done."""
     if question == "Please fail":
         raise ValueError("the model refuses this question")
     for word in f"{random.choice(OPENINGS)} {TEXT}".split():

@@ -2,11 +2,10 @@
 
 import os
 from contextlib import suppress
-from urllib.parse import quote
 
 from model import generate
 
-from streamkeeper.streams import Failed, Skipped, Subscription, WorkBatch, follow, work
+from streamkeeper.streams import Failed, Skipped, Subscription, WorkBatch, work
 
 BASE = os.environ.get("STREAM_URL", "http://localhost:4437/v1/stream")
 
@@ -14,22 +13,15 @@ BASE = os.environ.get("STREAM_URL", "http://localhost:4437/v1/stream")
 def answer(inbox: str, batch: WorkBatch) -> None:
     [question] = batch.messages
     log(f"{inbox}: attempt {batch.attempt} at {question['text']!r}")
-    url = f"{BASE}/{quote(inbox.removesuffix('inbox'))}output"
     # The worker flushes this writer before it acknowledges the question.
-    output = batch.open_writer(url)
+    output = batch.open_writer(inbox.removesuffix("inbox") + "output")
     # `count` is the number of messages that earlier attempts at this question have stored.
     if output.count:
-        if last_type(url) == "end":
-            return  # Only the acknowledgement was lost.
         output.append({"type": "restart", "question": question["id"]})
+    # If the model fails, this loop raises its error, and the question is tried again later.
     for text in generate(question["text"]):
         output.append({"type": "text", "question": question["id"], "text": text})
     output.append({"type": "end", "question": question["id"]})
-
-
-def last_type(url: str) -> str:
-    batch = next(batch for batch in follow(url, offset="now-1") if batch.messages)
-    return str(batch.messages[-1]["type"])
 
 
 def log(text: str) -> None:

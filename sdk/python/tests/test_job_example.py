@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import httpx
 
 import streamkeeper
-from kit import HERE, ROOT
+from kit import HERE, ROOT, until
 
 EXAMPLE = ROOT / "examples/jobs"
 
@@ -90,7 +90,7 @@ def work(url, handler, real=streams.work, **options):
     def handle(inbox, batch):
         handler(inbox, batch)
         if batch.attempt == 1:
-            batch.open_writer(url.replace("__ds/subscriptions/agents", "agents/a/output")).flush()
+            batch.open_writer(inbox.replace("inbox", "output")).flush()
             raise RuntimeError("no acknowledgement")
     real(url, handle, retry_pause=0.01, **options)
 
@@ -100,13 +100,14 @@ import worker
 """
 
 
-def test_an_agent_does_not_repeat_an_answer_that_is_stored_but_not_acknowledged(server):
+def test_an_agent_starts_an_unacknowledged_answer_again_beside_its_inbox(server):
     questions = [{"id": 1, "text": "a"}, {"id": 2, "text": "b"}]
-    httpx.put(f"{server.url}/agents/a/inbox", json=questions).raise_for_status()
+    httpx.put(f"{server.url}/agents/%2561%23/inbox", json=questions).raise_for_status()
     code = FAILS_BEFORE_ITS_FIRST_ACKNOWLEDGEMENT
-    output = f"{server.url}/agents/a/output"
+    output = f"{server.url}/agents/%2561%23/output"
     with running(server, ROOT / "examples/agents", "-c", code) as worker:
-        assert any("attempt 2 at 'b'" in line for line in worker.stdout)
+        until(lambda: httpx.get(output).text.count('"end"') == 4, "answers")
         stop(worker)
     stored = [(message["question"], message["type"]) for message in httpx.get(output).json()]
-    assert stored == [(1, "text"), (1, "end"), (2, "text"), (2, "end")]
+    types = ["text", "end", "restart", "text", "end"]
+    assert stored == [(id, type) for id in (1, 2) for type in types]

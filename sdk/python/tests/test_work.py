@@ -281,9 +281,11 @@ def test_an_output_is_one_writer_that_stays_open_and_ends_with_its_attempt(jobs)
     attempts = []
 
     def handle(stream, batch):
-        with batch.open_writer(f"{jobs.base}/out") as output:
-            assert batch.open_writer(f"{jobs.base}/%6Fut") is output
-            output.append(stream)
+        for spelling in ("out", "%6Fut"):
+            with batch.open_writer(f"{jobs.base}/{spelling}") as output:
+                count = output.count
+                output.append(stream)
+            assert output.count == count + 1
         attempts.append((batch, batch.open_writer(f"{jobs.base}/other")))
         if len(attempts) == 2:
             stop.set()
@@ -291,7 +293,7 @@ def test_an_output_is_one_writer_that_stays_open_and_ends_with_its_attempt(jobs)
     work(jobs.url, handle, single=True, stop=stop, grace=60)
     assert jobs.pending() == []
     stored = httpx.get(f"{jobs.base}/out")
-    assert (stored.json(), stored.headers.get("stream-closed")) == (jobs.names, None)
+    assert (stored.json(), stored.headers.get("stream-closed")) == (sorted(2 * jobs.names), None)
     batch, output = attempts[0]
     for late in [lambda: output.append(1), lambda: batch.open_writer(f"{jobs.base}/late")]:
         with pytest.raises(StreamError, match="has ended"):
@@ -303,7 +305,9 @@ def test_the_worker_flushes_an_output_without_a_failure(server, jobs):
     events = []
 
     def handle(stream, batch):
-        batch.open_writer(jobs.base.replace(server.url, slow.url) + "/out").append(stream)
+        batch.open_writer(jobs.base.replace(server.url, slow.url) + "/out", replay=True).append(
+            stream
+        )
         stop.set()
 
     with Gateway(server.url, lambda _: time.sleep(0.1)) as slow:
@@ -334,7 +338,9 @@ def test_only_the_origin_of_the_subscription_receives_the_headers(server, jobs):
 
     def handle(stream, batch):
         for gateway in (own, other):
-            batch.open_writer(f"{gateway.url}/{stream}.{gateway.server_port}").append(1)
+            batch.open_writer(f"{gateway.url}/{stream}.{gateway.server_port}", replay=True).append(
+                1
+            )
         stop.set()
 
     with Gateway(server.url) as own, Gateway(server.url) as other:
@@ -387,6 +393,8 @@ def test_invalid_arguments_fail_at_once(server):
         "would never run": lambda: work(url, async_generator),
         "`page_size` must": lambda: work(url, print, page_size=0),
         "exclude": lambda: work(url, print, single=True, page_size=10),
+        "`single` must": lambda: work(url, print, single="line"),
+        "not a URL": lambda: Subscription(pattern=f"{server.url}/*"),
         "`lease`": lambda: work(url, print, lease=30_000),
         "`grace`": lambda: work(url, print, grace=-1),
         "%23": lambda: work(f"{url}#1", print),

@@ -176,6 +176,32 @@ def test_the_exit_of_a_programs_own_signal_handler_returns_the_holds(jobs):
     assert jobs.pending() == jobs.names
 
 
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_a_program_ends_if_stuck_handlers_fill_all_slots(jobs, concurrency):
+    code = f"""
+        import signal, threading, time
+        from streamkeeper.streams import work
+
+        def handle(stream, batch):
+            all_running.wait()
+            while True:
+                try:
+                    time.sleep(600)
+                except Exception:
+                    pass
+
+        stop = threading.Event()
+        all_running = threading.Barrier({concurrency}, action=stop.set)
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, print)
+        work(URL, handle, concurrency={concurrency}, lease=1, stop=stop)
+    """
+    with jobs.program(code) as process:
+        output, status = end_of(process)
+    assert (status, output.count("still runs 1 s after its abort")) == (1, concurrency), output
+    assert "RuntimeError: the worker cannot continue" in output
+
+
 @pytest.mark.parametrize("keyword, run", [("", ""), ("async ", "asyncio.run")])
 def test_sigterm_kills_the_child_of_a_handler(jobs, keyword, run):
     code = f"""
@@ -231,7 +257,7 @@ def test_greenlets_handle_batches_at_once_and_learn_of_the_abort(jobs):
         both = threading.Barrier(2, action=stop.set)
 
         def handle(stream, batch):
-            batch.open_writer(f"{URL.partition('/__ds/')[0]}/{stream}.out").append(1)
+            batch.open_writer(f"{stream}.out", replay=True).append(1)
             both.wait()
             if stream == B:
                 print(batch.lost.wait(50))

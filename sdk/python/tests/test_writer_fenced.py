@@ -41,7 +41,7 @@ def test_a_writer_whose_hold_is_lost_takes_no_epoch(url):
 
     async def main():
         writers = await attempt("a")
-        successor = await writers.open(url)
+        successor = await writers.open(url, replay=True)
         with pytest.raises(KeyError):
             await (await attempt("a", is_lost)).open(url)
         await successor.append(1)
@@ -60,7 +60,7 @@ def test_a_successor_that_is_granted_after_the_confirmation_wins(url):
             assert asyncio.get_running_loop() is loop
             if successors:
                 raise KeyError
-            successors.append(await (await attempt("a")).open(url))
+            successors.append(await (await attempt("a")).open(url, replay=True))
 
         # With the same offer as its successor, the first writer asks and confirms again.
         with pytest.raises((StreamError, KeyError)):
@@ -111,7 +111,7 @@ def test_the_end_of_the_attempt_ends_calls_that_wait(server, name):
 
         writers = await attempt("a", confirm)
         may_confirm.set()
-        writer = await writers.open(url)
+        writer = await writers.open(url, replay=True)
         await writer.append(1)
         may_confirm.clear()
         is_confirming.clear()
@@ -134,7 +134,7 @@ from streamkeeper.streams._writer.fenced import FencedWriters
 async def main():
     for number in "12":
         writers = FencedWriters("job", "a", asyncio.get_running_loop(), lambda: asyncio.sleep(0))
-        await (await writers.open(sys.argv[1] + number, on_status=bool)).append(1)
+        await (await writers.open(sys.argv[1] + number, replay=True, on_status=bool)).append(1)
     writers.abandon()
 other = open_writer(sys.argv[1])
 asyncio.run(main())

@@ -14,7 +14,6 @@ from pathlib import Path
 from streamkeeper.streams import Skipped, StreamError, Subscription, work
 
 given = json.loads(sys.argv[2])
-base = given["url"].partition("/__ds/")[0]
 printing = threading.Lock()
 
 
@@ -81,7 +80,7 @@ async def perform(form, batch, message):
         if step.get("crash"):
             os.kill(os.getpid(), signal.SIGKILL)
         if "write" in step:
-            output = await form.result(batch.open_writer(f"{base}/{step['write']}"))
+            output = await form.result(batch.open_writer(step["write"]))
             written = output.count if written is None else written
             while written < step["tokens"]:
                 token = {"n": message.get("n"), "i": written, "by": given.get("name")}

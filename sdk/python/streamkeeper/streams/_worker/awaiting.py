@@ -69,12 +69,16 @@ class _Tasks:
         batch = steps.begin(step, steps.unpack(step) or await steps.read(step))
         if not batch:
             return False
-        returned = await self._handler(step.grant.stream, batch)
+        try:
+            returned = await self._handler(step.grant.stream, batch)
+        except SystemExit as exit:
+            steps.check_exit(exit)
+            raise
         if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=True)):
             self._run.stop(mistake)
             return False
-        if step.writers:
-            await step.writers.detach()
+        if flush := steps.flush(step):
+            await flush
         return True
 
     def _end(self, step: Step, task: asyncio.Task[bool]) -> None:

@@ -12,8 +12,9 @@ import asyncio
 import inspect
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from functools import partial
+from typing import Any, TypeVar
 
 from ..._client.loop import application_loop, call, call_in, waiting
 from ..._client.responses import LIMIT_SECONDS
@@ -22,9 +23,13 @@ from .._writer.functions import Functions
 from .interrupts import Interrupts
 from .run import Run
 from .step import Step
-from .steps import Gap, Steps, mistake_in
-from .subscription import Page, SubscriptionClient
+from .steps import Steps, mistake_in
+from .subscription import SubscriptionClient
 from .values import Failed, Settings, Skipped, WorkBatch
+
+T = TypeVar("T")
+
+_JOIN_SECONDS = 0.1
 
 Handler = Callable[[str, WorkBatch], object]
 _Call = Callable[[Step, WorkBatch], object]
@@ -86,6 +91,7 @@ class _Threads:
         self._handler = handler
         self._settings = settings
         self._telling = threading.Lock()
+        self._is_stuck = False
 
     def until_stopped(self) -> None:
         process = os.getpid()
@@ -94,9 +100,10 @@ class _Threads:
             try:
                 self._run.loop.call_soon_threadsafe(self._start)
                 for number in range(1, self._settings.concurrency):
-                    # An executor would refuse work once the main thread has ended.
+                    # An executor would refuse work once the main thread has ended. A daemon
+                    # whose handler is stuck does not keep the process alive.
                     name = f"streamkeeper-work-{number}"
-                    thread = threading.Thread(target=self._serve_aside, name=name)
+                    thread = threading.Thread(target=self._serve_aside, name=name, daemon=True)
                     thread.start()
                     threads.append(thread)
                 self._serve(self._call_interruptibly)
@@ -106,7 +113,8 @@ class _Threads:
                     raise
                 self._run.stop(error)
             for thread in threads:
-                thread.join()
+                while thread.is_alive() and not self._is_stuck:
+                    thread.join(_JOIN_SECONDS)
             call(self._finish())
         if self._run.error is not None:
             raise self._run.error
@@ -115,6 +123,14 @@ class _Threads:
         self._task = spawn(self._run.until_stopped(), self._run.stop)
         self._task.add_done_callback(lambda _: self._holds.stop())
         self._task.add_done_callback(lambda _: self._sleepers.wake_all())
+        self._task.add_done_callback(lambda _: self._leave_stuck_handlers())
+
+    def _leave_stuck_handlers(self) -> None:
+        if self._holds.stuck:
+            # The caller's thread may never return to raise an error.
+            logger.error("The worker has ended, although its handlers still run")
+            self._is_stuck = True
+            self._interrupts.force()
 
     async def _finish(self) -> None:
         self._run.end_all()
@@ -159,16 +175,20 @@ class _Threads:
     def _perform(self, step: Step, call_handler: _Call) -> bool:
         """Returns whether the handler has finished."""
         steps = self._steps
-        found = steps.unpack(step) or call(self._read(step))
+        found = steps.unpack(step) or call(_unless_aborted(step, steps.read(step)))
         batch = found and steps.begin(step, found)
         if not batch:
             return False
-        returned = call_handler(step, batch)
+        try:
+            returned = call_handler(step, batch)
+        except SystemExit as exit:
+            steps.check_exit(exit)
+            raise
         if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=False)):
             self._run.stop(mistake)
             return False
-        if step.writers:
-            call(step.writers.detach())
+        if flush := steps.flush(step):
+            call(_unless_aborted(step, flush))
         return True
 
     def _call(self, step: Step, batch: WorkBatch) -> object:
@@ -181,13 +201,6 @@ class _Threads:
         finally:
             self._interrupts.forbid()
 
-    async def _read(self, step: Step) -> Page | Gap | None:
-        """`None` after an abort."""
-        reading = spawn(self._steps.read(step), None)
-        step.on_abort(reading.cancel)
-        await asyncio.wait([reading])
-        return None if reading.cancelled() else reading.result()
-
     def _tell(self, event: Skipped | Failed) -> None:
         """Calls `on_event` in the step's thread. No event can then be lost with a full queue, or be
         acknowledged before the application knows of it.
@@ -198,3 +211,11 @@ class _Threads:
                     call_in(application_loop(), asyncio.wait_for(result, None))
         except Exception as error:
             logger.error("on_event has failed: %r", error, exc_info=error)
+
+
+async def _unless_aborted(step: Step, work: Coroutine[Any, Any, T]) -> T | None:
+    """Runs in the background loop. `None` after an abort."""
+    task = spawn(work, None)
+    step.on_abort(task.cancel)
+    await asyncio.wait([task])
+    return None if task.cancelled() else task.result()

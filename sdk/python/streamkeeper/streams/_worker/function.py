@@ -8,7 +8,7 @@ import inspect
 import ssl
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, overload
+from typing import Any, Literal, overload
 
 from ..._client.credentials import Credentials, parse_url
 from ..._client.loop import running_loop
@@ -33,7 +33,7 @@ def work(  # type: ignore[overload-overlap]
     *,
     create: Subscription | None = ...,
     concurrency: int = ...,
-    single: bool = ...,
+    single: bool | Literal["request"] = ...,
     page_size: int | None = ...,
     lease: float | None = ...,
     exclusive: bool = ...,
@@ -56,7 +56,7 @@ def work(
     *,
     create: Subscription | None = ...,
     concurrency: int = ...,
-    single: bool = ...,
+    single: bool | Literal["request"] = ...,
     page_size: int | None = ...,
     lease: float | None = ...,
     exclusive: bool = ...,
@@ -78,7 +78,7 @@ def work(
     *,
     create: Subscription | None = None,
     concurrency: int = 1,
-    single: bool = False,
+    single: bool | Literal["request"] = False,
     page_size: int | None = None,
     lease: float | None = None,
     exclusive: bool = False,
@@ -99,10 +99,17 @@ def work(
     raises an exception, only that stream pauses. It is then read again from the same
     `start_offset`, so without `single` the repeated batch may contain newer data as well.
 
+    `sys.exit` in a handler is such a failure, unless a signal handler has called it.
+
+    If a handler appends with an ordinary writer, its batch waits until those messages are stored,
+    and fails if that writer fails first. That excludes appends with `timeout=0`. A thread that does
+    not inherit the handler's context variables must flush the writer itself.
+
     With a plain handler, this call blocks. The handler and `on_event` run in the caller's thread,
     and with a higher `concurrency` also in further ones. `headers` and `on_status` run in other
-    threads. With an `async def` handler, await this call. That handler must not block the event
-    loop for a third of the lease. Each call of a function receives a copy of this call's context
+    threads. With an `async def` handler, await this call. All such handlers together must not
+    block the event loop for a third of the lease, and native code must not keep the global
+    interpreter lock for that long. Each call of a function receives a copy of this call's context
     variables.
 
     A handler is *aborted* when the worker loses its hold on the stream, or `grace` after a stop.
@@ -110,17 +117,25 @@ def work(
     even if the handler returns. A stopped worker waits for its handlers. Then it acknowledges the
     finished batches and returns the rest, for which it waits at most 5 s.
 
+    A handler that outlives its abort by a lease is logged. If such handlers fill all slots, or are
+    all that a stopped worker waits for, this call raises a `RuntimeError`. Let that end the
+    process. The caller's own thread must leave its handler first. Only the main thread can be
+    interrupted for that, by `SystemExit`, and not inside native code.
+
     In the main thread, SIGTERM stops the worker and then ends the program with the status 0, unless
     the program handles that signal itself. With a plain handler, Ctrl-C is a stop too. After either
     signal, the abort raises its exception in a plain handler that runs in the main thread. A second
-    Ctrl-C aborts at once, and so does the cancellation of this call.
+    Ctrl-C aborts at once, and so does the cancellation of this call. To interrupt the main thread,
+    a plain worker uses SIGURG and `signal.set_wakeup_fd`, unless the program does.
 
     Args:
         url: The subscription's URL, such as
             `http://localhost:4437/v1/stream/__ds/subscriptions/ID`.
         create: Creates the subscription, or confirms that it exists with this configuration.
         concurrency: The number of streams whose handlers run at once in this worker.
-        single: Passes one message in each batch. In a stream that is not JSON, that is one append.
+        single: Passes one message in each batch. It fails each stream that is not JSON, because
+            writers join their appends of text or bytes. `"request"` accepts such streams, and
+            passes the data of one whole request.
         page_size: The most bytes in a batch, unless its only message is larger. The default is
             65,536.
         lease: Seconds after which the streams of this worker go to another one, if it has gone
@@ -153,6 +168,8 @@ def work(
         raise ValueError("`concurrency` must be a whole number above 0")
     if page_size is not None and not (type(page_size) is int and page_size > 0):
         raise ValueError("`page_size` must be a whole number of bytes above 0")
+    if type(single) is not bool and single != "request":
+        raise ValueError('`single` must be True, False or "request"')
     if single and page_size:
         raise ValueError("`single` and `page_size` exclude each other")
     if lease is not None and not 1 <= lease <= 600:
@@ -166,7 +183,7 @@ def work(
         headers=headers,
         create=create,
         concurrency=concurrency,
-        single=bool(single),
+        single=single,
         page_size=1 if single else page_size or _PAGE_BYTES,
         lease=lease,
         exclusive=bool(exclusive),

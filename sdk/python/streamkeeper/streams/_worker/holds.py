@@ -37,7 +37,7 @@ class Holds:
         """The time at which steps are aborted. It leaves them a margin before the lease ends."""
         self.is_stopping = False
         self.is_released = True
-        """Whether the server has no hold for this worker, and will grant none."""
+        """Whether the server has no hold that this worker can return, and will grant none."""
         self.sent = 0
         """The number of the last request."""
         self.answered = 0
@@ -49,6 +49,10 @@ class Holds:
         """The queued and the running steps, by fence."""
         self._lost: set[int] = set()
         """The fences of steps that still run although their hold has ended."""
+        self._aborted: dict[int, Step] = {}
+        """The steps that still run although they are aborted, unless they are stuck."""
+        self.stuck: dict[int, Step] = {}
+        """Those that have outlived their abort by a lease."""
         self._results: dict[int, Result] = {}
         self._repeated: dict[int, Result] = {}
         """The results that the server has received, but could not apply yet."""
@@ -63,7 +67,8 @@ class Holds:
 
     @property
     def has_steps(self) -> bool:
-        return bool(self._steps)
+        """Whether any step is worth waiting for."""
+        return len(self._steps) > len(self.stuck)
 
     @property
     def is_empty(self) -> bool:
@@ -97,7 +102,8 @@ class Holds:
             return self.hurry()
         self.valid_until = valid_until
         self.answered = self.sent
-        self.is_released = self.is_stopping and not self._request["capacity"] and not answer.held
+        is_leaving = self.is_stopping and not self._request["capacity"]
+        self.is_released = is_leaving and answer.held <= self.stuck.keys()
         self._forget_ended(answer.held)
         for grant in answer.granted:
             if grant.fence > self._after:
@@ -135,6 +141,8 @@ class Holds:
         fence = step.grant.fence
         if not self._steps.pop(fence, None):
             return
+        self._aborted.pop(fence, None)
+        self.stuck.pop(fence, None)
         if fence in self._lost:
             self._lost.remove(fence)
             self.hurry()
@@ -160,6 +168,14 @@ class Holds:
                 return due_at
             self._withdraw(step)
 
+    def find_stuck(self, now: float) -> list[Step]:
+        """Returns the steps that have become stuck since the last call."""
+        found = [step for step in self._aborted.values() if now >= step.aborted_at + self.lease]
+        for step in found:
+            self.stuck[step.grant.fence] = self._aborted.pop(step.grant.fence)
+            self.hurry()
+        return found
+
     def stop(self) -> None:
         """Takes nothing new, and returns the holds whose handler has not been called."""
         self.is_stopping = True
@@ -175,7 +191,9 @@ class Holds:
         self.valid_until = math.inf
         # A restore may revive these holds without their output. The next attempt will see that.
         for fence in self._with_output:
-            (self._results.get(fence) or self._repeated[fence]).pop("offset", None)
+            result = self._results.get(fence) or self._repeated[fence]
+            if result.pop("offset", None):
+                result["begun"] = True
         return had_holds
 
     def abort_all(self) -> None:
@@ -189,6 +207,7 @@ class Holds:
 
     def _abort(self, step: Step) -> None:
         if not step.is_aborted and not self._withdraw(step):
+            self._aborted[step.grant.fence] = step
             step.abort()
 
     def _withdraw(self, step: Step) -> bool:

@@ -43,6 +43,12 @@ class Interrupts:
     def forbid(self) -> None:
         self._step = None
 
+    def force(self) -> None:
+        """Interrupts a stuck handler, also without a signal. It runs in the background loop."""
+        self._error = self._error or SystemExit(1)
+        self._has_interrupted = False
+        self._wake_main_thread()
+
     def _on_signal(self, number: signal.Signals) -> None:
         if number == POKE:
             self._awaits_poke = False

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import threading
 
+import httpx
+
 from ..._client.connections import origin_of
-from ..._client.credentials import parse_url
 from .._errors import StreamError
 from .._writer.fenced import FencedWriters
 from .._writer.writer import Writer
+from .names import output_url
 from .run import Run
 from .step import Step
+from .subscription import base_of
 from .values import OutputOptions, Settings
 
 
@@ -26,13 +29,14 @@ class Outputs:
     def lost(self) -> threading.Event:
         return self._step.lost
 
-    def open(self, url: str, options: OutputOptions) -> Writer:
+    def open(self, output: str | httpx.URL, options: OutputOptions) -> Writer:
         step = self._step
         if not self._settings.single:
             raise TypeError(
                 "`open_writer` needs `single`: a larger batch can change between attempts"
             )
-        url = parse_url(url)
+        base = base_of(self._settings.credentials.initial.url)
+        url = output_url(output, base, step.grant.stream)
         writers = step.writers or step.adopt(
             FencedWriters(step.grant.producer, step.offset, self._run.loop, self._confirm)
         )

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from ..._client.failure import Failure
 from ..._client.responses import LIMIT_SECONDS
 from ..._client.retry import ENDLESS, Retries, jittered
-from ..._client.tasks import Change, spawn
+from ..._client.tasks import Change, logger, spawn
 from .._callbacks import StatusReporter
 from .._errors import stream_error
 from .._types import Status
@@ -33,6 +33,13 @@ _LINGER_SECONDS = 0.001
 
 _LONGEST_LIMIT_SECONDS = 30.0
 
+_LEAST_BLOCK_SECONDS = 0.5
+
+_STUCK = (
+    "The handler of %r still runs %g s after its abort, and occupies a slot. Give each of its "
+    "calls a time limit"
+)
+
 
 class _Request(NamedTuple):
     task: asyncio.Task[Answer | None]
@@ -40,6 +47,8 @@ class _Request(NamedTuple):
     waits: bool
     has_results: bool
     is_stopping: bool
+    blocked_before: float
+    """The value of `Run._blocked` when it was sent."""
 
 
 class Run:
@@ -70,6 +79,9 @@ class Run:
         """The end of the pause after a failed request."""
         self._wait_at = 0.0
         """The earliest time for a request that has no news."""
+        self._blocked = 0.0
+        """The total time by which this loop has woken too late."""
+        self._blocked_before_lease = 0.0
         self._has_given_up = False
         self._ended: deque[Step] = deque()
         self._is_woken = False
@@ -137,6 +149,8 @@ class Run:
             await self._until_finished()
             raise
         finally:
+            if self.holds.stuck:
+                self._fail_stuck()
             self.holds.abort_all()
             for task in self._tasks:
                 task.cancel()
@@ -192,19 +206,46 @@ class Run:
             holds.stop()
             self._resume_at = 0
         if now >= holds.valid_until and holds.expire():
-            message = "a hold is lost: the lease was not extended in time"
-            self.report(Failure("unavailable", message))
+            self.report(Failure("unavailable", f"a hold is lost: {self._reason_for_expiry()}"))
+        for step in holds.find_stuck(now):
+            logger.warning(_STUCK, step.grant.stream, holds.lease)
+            if len(holds.stuck) >= self._settings.concurrency:
+                self._fail_stuck()
         if now >= self._abort_at:
             holds.abort_all()
             return math.inf
         return min(self._abort_at, holds.valid_until, holds.return_overdue(now))
+
+    def _reason_for_expiry(self) -> str:
+        blocked = self._blocked - self._blocked_before_lease
+        lease = self.holds.lease
+        if blocked < lease / 3:
+            return "the lease was not extended in time"
+        return (
+            f"this program was blocked or paused for {blocked:.1f} s, so it could not extend its "
+            f"lease of {lease:g} s. Blocking calls in `async def` cause that, and so does native "
+            "code that keeps the global interpreter lock. Move such work to a thread or a process, "
+            "or raise `lease`"
+        )
+
+    def _fail_stuck(self) -> None:
+        """Only the end of the process ends such handlers."""
+        first, *others = (step.grant.stream for step in self.holds.stuck.values())
+        more = f" and {len(others)} more" if others else ""
+        message = (
+            f"the worker cannot continue, because the handler of {first!r}{more} did not end "
+            "within a lease after its abort. End the process"
+        )
+        self.stop(RuntimeError(message), at_once=True)
 
     def _send(self, now: float) -> None:
         members = None if self._to_create else self.holds.next_request()
         task = spawn(self._exchange(members) if members else self._create(), None)
         waits = bool(members and members["wait"])
         has_results = bool(members and members["results"])
-        self._request = _Request(task, now, waits, has_results, self.holds.is_stopping)
+        self._request = _Request(
+            task, now, waits, has_results, self.holds.is_stopping, self._blocked
+        )
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(lambda _: self._wake())
@@ -249,6 +290,7 @@ class Run:
         self._wait_at = now + _LINGER_SECONDS if answer.granted else now
         self._answers.notify()
         if self.holds.answered == self.holds.sent:
+            self._blocked_before_lease = request.blocked_before
             self._status.connected()
 
     def _note_failure(self, request: _Request, failure: Failure, now: float) -> None:
@@ -262,7 +304,10 @@ class Run:
             pause = min(pause, jittered(min(holds.lease / 20, 1)))
         self._resume_at = now + pause
         holds.hurry()
-        self.report(failure)
+        # The server is not to blame for a response that this program was too blocked to read.
+        blocked = self._blocked - request.blocked_before
+        if failure.reply or blocked < max(_LEAST_BLOCK_SECONDS, (now - request.sent_at) / 2):
+            self.report(failure)
 
     def _give_up(self, error: Exception | None) -> None:
         """Sends no further request. The holds that remain will expire."""
@@ -271,11 +316,13 @@ class Run:
 
     async def _sleep(self, seconds: float) -> None:
         self._news = self.loop.create_future()
+        due_at = time.monotonic() + max(seconds, 0)
         timer = self.loop.call_later(seconds, self._wake)
         try:
             await self._news
         finally:
             timer.cancel()
+        self._blocked += max(time.monotonic() - due_at, 0)
 
     def _wake(self) -> None:
         if not self._news.done():

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 import threading
+import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from .._writer.appends import Appends
 from .._writer.fenced import FencedWriters
 
 Result = dict[str, Any]
@@ -43,6 +45,8 @@ class Step:
         self.seconds = math.inf
         """The time that the handler has taken, if it has succeeded."""
         self.is_aborted = False
+        self.aborted_at = math.inf
+        self.appends = Appends()
         self._has_ended = False
         self._on_abort: list[Callable[[], object]] = []
         # Most steps need neither, and each would cost a tenth of a quick step. Threads that create
@@ -68,6 +72,17 @@ class Step:
             self._writers[0].abandon()
         return self._writers[0]
 
+    def begin(self, offset: str) -> None:
+        """Notes that the handler is called. If its hold is returned now, the message may have
+        caused that, so the stream must join the end of the queue.
+        """
+        self.offset = offset
+        self.began_at = time.monotonic()
+        self.result = {"fence": self.grant.fence, "begun": True}
+
+    def decide(self, **members: str) -> None:
+        self.result = {"fence": self.grant.fence, **members}
+
     def on_abort(self, callback: Callable[[], object]) -> None:
         """Calls the function at the abort, or now if that has happened. It may be called twice."""
         self._on_abort.append(callback)
@@ -76,6 +91,7 @@ class Step:
 
     def abort(self) -> None:
         self.is_aborted = True
+        self.aborted_at = time.monotonic()
         # The writers end first, so that a handler that learns of the abort can append nothing.
         if self.writers:
             self.writers.abandon()
@@ -84,6 +100,7 @@ class Step:
 
     def end(self) -> None:
         self._has_ended = True
+        self.appends.end()
         # They refer to this step, and to its task. Counting references now frees both.
         self._on_abort = []
         if self.writers:

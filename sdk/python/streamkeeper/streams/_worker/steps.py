@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import os
 import time
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Coroutine
+from typing import Any, NamedTuple
 
 from ..._client.failure import Failure
 from .._errors import earliest_offset_of, stream_error
+from .._writer.appends import current_appends, until_stored
+from .causes import is_from_signal, text_of
 from .outputs import Outputs
 from .run import Run
 from .step import Step
@@ -18,6 +21,11 @@ from .values import Failed, Settings, Skipped, WorkBatch, work_batch
 
 _LONGEST_PAUSE_SECONDS = 60.0
 _MAX_ERROR_BYTES = 256
+
+_NOT_JSON = (
+    "`single` needs a JSON stream, because writers join appends of text or bytes into one message. "
+    'To receive the data of one whole request in each batch, pass `single="request"`'
+)
 
 
 class Gap(NamedTuple):
@@ -40,6 +48,7 @@ class Steps:
         self._client = client
         self._settings = settings
         self._on_event = on_event
+        self._process = os.getpid()
 
     def unpack(self, step: Step) -> Page | Gap | None:
         """`None` if the step needs `read`."""
@@ -63,22 +72,42 @@ class Steps:
             return Page(None, step.grant.offset)
 
     def begin(self, step: Step, found: Page | Gap) -> WorkBatch | None:
-        """Returns the batch, if the handler must be called now."""
+        """Returns the batch, if the handler must be called now, in the caller's context."""
         grant = step.grant
         if not self._run.may_begin(step):
             return None
         if isinstance(found, Gap):
             self._on_event(Skipped(grant.stream, grant.offset, found.end, grant.others))
-            step.result["offset"] = found.end
+            step.decide(offset=found.end)
             return None
         batch = found.batch
         if not (batch and any(batch._members.values())):
-            step.result["offset"] = found.offset
+            step.decide(offset=found.offset)
             return None
-        step.offset = found.offset
-        step.began_at = time.monotonic()
+        if self._settings.single is True and batch.kind != "messages":
+            raise TypeError(_NOT_JSON)
+        step.begin(found.offset)
+        current_appends.set(step.appends)
         outputs = Outputs(step, self._run, self._settings)
         return work_batch(batch, grant.offset, grant.attempt, outputs)
+
+    def check_exit(self, exit: SystemExit) -> None:
+        """Raises a failure for a handler's `sys.exit`, unless the program must end. Otherwise one
+        message would stop each worker that receives it.
+        """
+        if os.getpid() == self._process and not is_from_signal(exit):
+            raise RuntimeError("the handler has tried to end the program") from exit
+
+    def flush(self, step: Step) -> Coroutine[Any, Any, None] | None:
+        """The wait for all that a finished handler has appended, if one is needed."""
+        positions = step.appends.end()
+
+        async def wait() -> None:
+            if step.writers:
+                await step.writers.detach()
+            await until_stored(positions)
+
+        return wait() if step.writers or positions else None
 
     def end(self, step: Step, error: Exception | None, has_finished: bool) -> None:
         """Decides the result. After an abort, neither a return nor an exception proves anything:
@@ -91,14 +120,14 @@ class Steps:
             if error is not None:
                 self._fail(step, error)
             elif has_finished and step.began_at is not None:
-                step.result["offset"] = step.offset
+                step.decide(offset=step.offset)
                 step.seconds = time.monotonic() - step.began_at
         finally:
             self._run.end(step)
 
     def _fail(self, step: Step, error: Exception) -> None:
         grant = step.grant
-        step.result["error"] = shortened(_text_of(error), _MAX_ERROR_BYTES)
+        step.decide(error=shortened(text_of(error), _MAX_ERROR_BYTES))
         first = self._settings.retry_pause
         longest = max(first, _LONGEST_PAUSE_SECONDS)
         pause = min(first * 2 ** min(grant.attempt - 1, 32), longest)
@@ -114,10 +143,3 @@ def mistake_in(returned: object, may_be_awaitable: bool) -> TypeError | None:
     elif may_be_awaitable or not inspect.isawaitable(returned):
         return None
     return TypeError("`handler` has returned an awaitable: await it, in an `async def` handler")
-
-
-def _text_of(error: Exception) -> str:
-    try:
-        return f"{type(error).__name__}: {error}"
-    except Exception:
-        return type(error).__name__

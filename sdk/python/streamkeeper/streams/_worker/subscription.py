@@ -10,7 +10,6 @@ import secrets
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, NamedTuple
-from urllib.parse import quote
 
 import httpx
 
@@ -21,6 +20,7 @@ from ..._client.responses import LIMIT_SECONDS, Reply, Request
 from .._errors import Detour, about_stream
 from .._one import OneStream
 from .._types import Batch
+from .names import url_of
 from .step import Grant
 from .values import Settings, Subscription
 
@@ -41,8 +41,8 @@ _NO_SUBSCRIPTIONS = (
 
 _NO_HOLDS = "the server is too old for this worker. Upgrade it"
 
-_UNKNOWN_FROM = 'there is no member "from"'
-"""The words of such a server for a creation. They change only the message."""
+_UNKNOWN_MEMBER = re.compile(r'there is no member "from"|\bbegun\b')
+"""The words of such a server for a creation or a result. They change only the message."""
 
 _START_ADVICE = 'In Python, give the `Subscription` `start="-1"` or `start="now"`'
 
@@ -131,7 +131,7 @@ class SubscriptionClient:
 
     async def read(self, grant: Grant) -> Page:
         """Reads the page at the offset of a grant."""
-        url = self._url_of(grant.stream)
+        url = url_of(self._base, grant.stream)
         reader = OneStream(grant.offset, waits_for_stream=False)
         query = httpx.QueryParams({"page-size": self._page_size})
         # Text that begins inside a character takes further requests.
@@ -149,9 +149,6 @@ class SubscriptionClient:
                 failure = reader.end(error, has_response=True, is_inside_event=False).failure
                 if isinstance(failure, Failure):
                     raise failure from error.__cause__
-
-    def _url_of(self, name: str) -> str:
-        return f"{self._base}/{quote(name)}"
 
     async def _send(self, request: Request) -> Reply:
         try:
@@ -177,7 +174,9 @@ class SubscriptionClient:
             return failure.restated("not_found")
         if reply.problem == "from_required":
             return failure.restated(message=f"{str(failure).rstrip('.')}. {_START_ADVICE}")
-        if reply.problem == "reserved_name" or _UNKNOWN_FROM in str(failure):
+        if reply.problem == "reserved_name" or (
+            reply.status == 400 and _UNKNOWN_MEMBER.search(str(failure))
+        ):
             return failure.restated("refused", f"{reply.status} {_NO_HOLDS}")
         return failure
 

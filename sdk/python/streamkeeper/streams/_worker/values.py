@@ -9,9 +9,12 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, Protocol, Self, TypedDict, Unpack
 
+import httpx
+
 from ..._client.credentials import Credentials
 from .._types import Batch, Status
 from .._writer.writer import Writer
+from .names import looks_like_url
 
 Headers = Mapping[str, str] | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]] | None
 
@@ -33,7 +36,7 @@ class Attempt(Protocol):
     @property
     def lost(self) -> threading.Event: ...
 
-    def open(self, url: str, options: OutputOptions) -> Writer: ...
+    def open(self, output: str | httpx.URL, options: OutputOptions) -> Writer: ...
 
 
 @dataclass(frozen=True, init=False, repr=False)
@@ -66,28 +69,33 @@ class WorkBatch(Batch):
         attempt: Attempt | None = getattr(self, "_attempt", None)
         return attempt.lost if attempt else threading.Event()
 
-    def open_writer(self, url: str, **options: Unpack[OutputOptions]) -> Writer:
+    def open_writer(self, output: str | httpx.URL, /, **options: Unpack[OutputOptions]) -> Writer:
         """Opens a writer whose messages are stored once for this input message. It needs `single`.
         In an `async def` handler, await it.
 
-        Its `count` begins at the number of messages that earlier attempts have stored, so continue
-        after them. Once another worker has opened the output for this stream, this writer can store
-        nothing more.
+        Before the first `append`, choose how another attempt continues. Either read `count`, the
+        number of messages that earlier attempts have stored, and continue after them. Or pass
+        `replay=True`, which skips that many calls without comparing them. With neither or both,
+        `append` raises a `TypeError`, and the attempt fails. Once another worker has opened the
+        output for this stream, this writer can store nothing more.
 
-        The worker flushes the writer before it acknowledges the batch. Neither the worker nor a
-        `with` block closes the output. If the attempt fails or is aborted, the writer drops the
-        messages that wait, and its calls raise a `StreamError`. A second call for the same output
-        returns the same writer, and ignores its options.
+        Its `append` only queues. The worker flushes the writer before it acknowledges the batch,
+        and so does the end of a `with` block. Neither closes the output. If the attempt fails or is
+        aborted, the writer drops the messages that wait, and its calls raise a `StreamError`. A
+        second call for the same output returns the same writer, and ignores its options.
 
         Args:
-            url: The URL of the output stream.
+            output: The name of a stream on the subscription's server, without any encoding. It is a
+                URL if it begins with `http://` or `https://`, or is an `httpx.URL`. If the input
+                stream's name contains `://`, a URL must be such an object, so that no name can
+                lead to another server.
             options: Those of `open_writer`, without `name` and `close`. `headers`, `tls` and
                 `trust_env` default to the worker's, if the output has the subscription's origin.
         """
         attempt: Attempt | None = getattr(self, "_attempt", None)
         if not attempt:
             raise RuntimeError("`open_writer` needs the batch that `work` has passed, not a copy")
-        return attempt.open(url, options)
+        return attempt.open(output, options)
 
     def __getstate__(self) -> dict[str, Any]:
         return vars(self)
@@ -142,6 +150,8 @@ class Subscription:
             raise TypeError("`streams` must be a list of names")
         if not (self.pattern or self.streams):
             raise ValueError("a subscription needs a `pattern` or `streams`")
+        if isinstance(self.pattern, str) and looks_like_url(self.pattern):
+            raise ValueError('`pattern` matches names, as "jobs/*" does, and is not a URL')
         if self.start not in (None, "-1", "now"):
             raise ValueError('`start` must be "-1" or "now"')
 
@@ -188,7 +198,7 @@ class Settings:
     headers: Headers
     create: Subscription | None
     concurrency: int
-    single: bool
+    single: bool | Literal["request"]
     page_size: int
     lease: float | None
     exclusive: bool

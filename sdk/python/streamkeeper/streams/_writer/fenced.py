@@ -21,6 +21,14 @@ from .writer import AsyncWriter, Writer
 
 _ENDED = "the attempt of this writer has ended"
 
+_TWO_WAYS = (
+    "Either read `count` before the first `append`, and continue after that many messages, as in "
+    '`if output.count: output.append({"restart": True})`. Or, if each attempt appends the same '
+    "messages, pass `replay=True` to `open_writer`"
+)
+_NEITHER = f"another attempt would store this output twice. {_TWO_WAYS}"
+_BOTH = f"`replay` skips the stored messages, so the handler must not use `count` too. {_TWO_WAYS}"
+
 
 class FencedWriters:
     """The writers of one attempt.
@@ -47,8 +55,8 @@ class FencedWriters:
         self._is_abandoned = False
 
     def open(self, url: str, **options: Any) -> Writer:
-        """As `open_writer`, in any thread. The end of a `with` block detaches by default."""
-        link, settings = prepare(url, name=self._name, **{"close": False, **options})
+        """As `open_writer`, in any thread. The end of a `with` block only flushes."""
+        link, settings = prepare(url, name=self._name, close=False, **options)
         created = _FencedWriter(link, settings._replace(fence=self._fence), self._loop)
         # In this order, either `abandon` sees the writer, or the test sees the flag.
         writer = self._writers.setdefault(unquote(link.target.url.partition("?")[0]), created)
@@ -73,6 +81,27 @@ class _FencedWriter(Writer):
         super().__init__(link, settings)
         self._worker_loop = loop
         self._async_form: AsyncWriter | None = None
+        self._has_read_count = False
+        self._mistake: TypeError | None = None
+
+    @property
+    def count(self) -> int | None:
+        self._has_read_count = True
+        return super().count
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if error is None and not self._abort_reason:
+            self.flush()
+
+    async def __aexit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if error is None and not self._abort_reason:
+            await (await self).flush()
+
+    def _add(self, sender: Sender, data: bytes, timeout: float | None) -> int:
+        if self._has_read_count == bool(self._settings.replay) and not sender.has_failed:
+            self._mistake = TypeError(_BOTH if self._has_read_count else _NEITHER)
+            raise self._mistake
+        return sender.add(data)
 
     async def _open_async(self) -> AsyncWriter:
         opened = await super()._open_async()
@@ -83,6 +112,9 @@ class _FencedWriter(Writer):
         self._abort(_ENDED)
 
     async def detach_if_open(self) -> None:
+        # The handler may have caught it.
+        if self._mistake:
+            raise self._mistake
         if self._opened:
             await AsyncWriter(self, self._opened).detach()
 

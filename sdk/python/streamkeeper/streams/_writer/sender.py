@@ -124,6 +124,10 @@ class Sender(Producer):
         return self._confirmed >= position
 
     @property
+    def has_failed(self) -> bool:
+        return bool(self._error)
+
+    @property
     def is_full(self) -> bool:
         return self._queue.size + len(self._append.body) > _BUFFER_BYTES
 

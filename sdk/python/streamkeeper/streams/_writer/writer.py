@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import suppress
 from functools import partial
@@ -11,6 +12,8 @@ from typing import Any
 from ..._client.failure import Failure
 from ..._client.loop import background, call, can_wait, run_in, running_loop, waiting, wakeable
 from ..._client.tasks import spawn
+from .._errors import StreamError
+from .appends import current_appends
 from .block import BlockEnd
 from .claim import Claim, Claimant, Settings
 from .limits import deadline_of, within
@@ -72,6 +75,8 @@ class Writer:
         without exit handlers, as by a signal or `os._exit`, loses them. Exit handlers themselves
         wait for storage despite a `timeout`.
 
+        In a worker's handler, the batch waits for this message, unless `timeout` is 0.
+
         Raises:
             TypeError: If the message does not fit the stream's type. NaN causes a `ValueError`.
                 Such a call does not count, and the writer continues.
@@ -84,7 +89,7 @@ class Writer:
         if timeout is not None and sender.is_full and can_wait():
             sender.check_open()
             self._wait(sender.ready, deadline)
-        position = sender.add(data)
+        position = self._add(sender, data, timeout)
         if sender.has_queue:
             if timeout is None and sender.is_full and can_wait():
                 self._wait(sender.ready, None)
@@ -185,6 +190,20 @@ class Writer:
         sender = self._opened or call(within(deadline, self._open))
         return _adopt(sender) if sender.is_inherited else sender
 
+    def _add(self, sender: Sender, data: bytes, timeout: float | None) -> int:
+        appends = current_appends.get()
+        if appends is None or (timeout is not None and timeout <= 0):
+            return sender.add(data)
+        try:
+            position = sender.add(data)
+        except StreamError:
+            # The batch fails with its writer, whether that has failed before this call or after.
+            if sender.has_failed:
+                appends.note(sender, math.inf)
+            raise
+        appends.note(sender, position)
+        return position
+
     def _sender_of_block(self) -> Sender | None:
         """`None` in the child of a fork, which must not end its parent's block."""
         return self._opened if self._opened and self._opened.has_queue else None
@@ -277,7 +296,7 @@ class AsyncWriter:
         if timeout is not None:
             deadline = deadline_of(timeout)
             await self._wait_for_room(sender, deadline)
-        position = sender.add(data)
+        position = self._writer._add(sender, data, timeout)
         if not sender.has_queue and _awaits_storage(timeout) and not sender.has_stored(position):
             await self._wait_until_stored(sender, position, None if is_exiting() else deadline)
             sender.check_stored(position)
