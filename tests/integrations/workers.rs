@@ -74,8 +74,7 @@ async fn adapter(options: Value) {
         create(&subscription, &options["create"]).await?;
         let concurrency = options["concurrency"].as_u64().unwrap_or(1) as usize;
         let concurrency = NonZeroUsize::new(concurrency).unwrap();
-        let handle =
-            async |item: &_, batch: &_| handle(&client, &options["name"], item, batch).await;
+        let handle = async |item: &_, batch: &_| handle(&options["name"], item, batch).await;
         match worker(&subscription, &options).run_concurrently(concurrency, handle, stop).await {
             WorkerExit::Stopped => Ok::<_, BoxError>(()),
             WorkerExit::Subscription(error) => Err(error.into()),
@@ -113,6 +112,7 @@ fn worker(subscription: &Subscription, options: &Value) -> Worker {
     let worker = subscription.worker(options["name"].as_str().unwrap_or("rust")).on_event(report);
     let set = |worker: Worker, (name, value): (&String, &Value)| match name.as_str() {
         "single" if value == true => worker.single(),
+        "single" if value == "request" => worker.single_request(),
         "exclusive" if value == true => worker.exclusive(),
         "pageSize" => worker.page_size(value.as_u64().unwrap() as usize),
         "grace" => worker.grace(millis(value).unwrap()),
@@ -141,15 +141,13 @@ fn report(event: &WorkerEvent) {
     }
 }
 
-async fn handle(
-    client: &Client,
-    name: &Value,
-    item: &WorkItem,
-    batch: &DataBatch,
-) -> Result<(), BoxError> {
-    let messages = batch.items::<Value>().unwrap_or_default();
+async fn handle(name: &Value, item: &WorkItem, batch: &DataBatch) -> Result<(), BoxError> {
+    let (messages, text) = match batch.items::<Value>() {
+        Ok(messages) => (messages, Some("")),
+        Err(_) => (Vec::new(), batch.text().ok()),
+    };
     let begin = json!({
-        "stream": item.path, "messages": messages, "text": batch.text().ok(), "attempt": item.attempt,
+        "stream": item.path, "messages": messages, "text": text, "attempt": item.attempt,
         "startOffset": batch.start_offset.as_ref().map(StreamOffset::as_str),
         "offset": batch.next_offset.as_str(),
     });
@@ -157,7 +155,7 @@ async fn handle(
     let dropped = mem::DropGuard::new((), |()| print("aborted", &json!({ "stream": item.path })));
     let performed = async {
         for message in &messages {
-            perform(client, name, item, message).await?;
+            perform(name, item, message).await?;
         }
         print("end", &json!({ "stream": item.path, "messages": messages }));
         Ok(())
@@ -167,12 +165,7 @@ async fn handle(
     performed
 }
 
-async fn perform(
-    client: &Client,
-    name: &Value,
-    item: &WorkItem,
-    message: &Value,
-) -> Result<(), BoxError> {
+async fn perform(name: &Value, item: &WorkItem, message: &Value) -> Result<(), BoxError> {
     let mut next_token = None;
     for step in message["steps"].as_array().map_or(std::slice::from_ref(message), Vec::as_slice) {
         if let Some(time) = millis(&step["wait"]) {
@@ -188,7 +181,7 @@ async fn perform(
             rig::signal(std::process::id(), Signal::KILL)?;
         }
         let Some(output) = step["write"].as_str() else { continue };
-        let output = item.writer(&client.stream(output)).await?;
+        let output = item.writer(output).await?;
         let token = next_token.get_or_insert(output.count().await?.unwrap());
         while Some(*token) < step["tokens"].as_u64() {
             output.append_json(&json!({ "n": message["n"], "i": token, "by": name })).await?;

@@ -7,6 +7,7 @@ mod builder;
 mod driver;
 mod error;
 mod fence;
+pub(crate) mod handler_scope;
 mod item;
 mod machine;
 mod notes;
@@ -27,7 +28,7 @@ pub use builder::WriterBuilder;
 use driver::Shared;
 pub use error::{Unwritten, WriterError};
 #[cfg(feature = "json")]
-pub(crate) use fence::Fence;
+pub(crate) use fence::{Continuation, Fence};
 
 use crate::{InvalidOption, Stream, StreamError, StreamOffset};
 
@@ -140,6 +141,10 @@ impl Future for ReceiptFuture {
 /// Clones are handles for the same writer. When all handles are dropped, accepted items are still
 /// sent in the background while the runtime lives; [`detach`](Self::detach) waits for them.
 ///
+/// If the handler of a [`Consumer`](crate::Consumer) or a `Worker` appends, its batch is done only
+/// once those items are stored, and fails if they cannot be. That does not include a task or thread
+/// that the handler spawns, which must call [`flush`](Self::flush).
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -209,7 +214,8 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// The item is empty, too large or not valid JSON, or the writer was closed or has failed.
+    /// The item is empty, too large or not valid JSON, or the writer was closed or has failed. A
+    /// worker's writer can also return [`WriterError::CountOrReplay`].
     pub async fn append(&self, item: impl Into<Bytes>) -> Result<(), WriterError> {
         self.shared.append(item.into(), None).await
     }
@@ -252,6 +258,8 @@ impl Writer {
     /// Sends all accepted items, waits until the server has confirmed them, and ends the writer.
     /// The stream stays open. Repeated calls succeed.
     ///
+    /// A worker's writer is only flushed, because it ends with its attempt.
+    ///
     /// # Errors
     ///
     /// The writer has failed.
@@ -269,7 +277,7 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// The claim failed.
+    /// The claim failed, or a worker's writer [replays](WriterError::CountOrReplay).
     pub async fn count(&self) -> Result<Option<u64>, WriterError> {
         self.shared.count().await
     }
@@ -333,6 +341,24 @@ impl Writer {
     /// Binds the writer now instead of with its first item.
     pub(crate) async fn bind(&self) -> Result<(), StreamError> {
         self.shared.bind().await.map(drop)
+    }
+
+    /// Claims the producer now instead of with the first item.
+    #[cfg(feature = "json")]
+    pub(crate) async fn claim(&self) -> Result<(), WriterError> {
+        self.shared.claim_now().await
+    }
+
+    /// Chooses how a fenced writer continues the output of earlier attempts.
+    #[cfg(feature = "json")]
+    pub(crate) fn continue_by(&self, way: Continuation) -> Result<(), WriterError> {
+        self.shared.continue_by(way)
+    }
+
+    /// Accepts no more items, and waits until the accepted ones are stored.
+    #[cfg(feature = "json")]
+    pub(crate) async fn finish(&self) -> Result<(), WriterError> {
+        self.shared.finish().await
     }
 
     /// Ends the writer without sending its unconfirmed items.

@@ -154,3 +154,61 @@ fn a_stopped_worker_finishes_its_command_within_the_grace() {
     let (_next, mut output) = work(&server, "cat; echo");
     assert_eq!(next_line(&mut output), "[2]");
 }
+
+/// The messages and the attempt that the next worker receives.
+fn next_job(server: &Server) -> String {
+    let (_next, mut output) = work(server, "echo \"$(cat) $STREAM_ATTEMPT\"");
+    next_line(&mut output)
+}
+
+#[test]
+fn a_status_after_a_signal_counts_only_during_a_grace_and_unless_the_command_was_killed() {
+    const RETURNED: &str = "[1,2] 1";
+    for (grace, end, expected) in [
+        ("0s", "exit 0", RETURNED),
+        ("0s", "exit 1", RETURNED),
+        ("10m", "kill $$", RETURNED),
+        ("10m", "exit 143", RETURNED),
+        ("10m", "exit 1", "[1,2] 2"),
+    ] {
+        let server = server();
+        server.takes(&["append", "in/1", "--json"], b"1\n2\n");
+        let script = format!("cat > /dev/null; kill $PPID; {end}");
+        let (mut worker, _output) = work_with(&server, &["--single", "--grace", grace], &script);
+        assert!(worker.0.wait().expect("it ends").success());
+        assert_eq!(next_job(&server), expected, "{grace}: {end}");
+    }
+}
+
+#[test]
+fn a_second_ctrl_c_ends_the_grace() {
+    let server = server();
+    server.does(&["append", "in/1", "--json", "1"]);
+    let script =
+        "cat > /dev/null; trap 'echo ended; exit 0' TERM; (echo started; exec sleep 600) & wait";
+    let (mut worker, mut output) = work_with(&server, &["--grace=10m"], script);
+    let mut notes = BufReader::new(worker.0.stderr.take().expect("its messages"));
+    assert_eq!(next_line(&mut output), "started");
+    rig::signal(worker.0.id(), Signal::INT).expect("it runs");
+    let said = next_line(&mut notes);
+    assert!(said.contains("waiting up to 10m for 1 command; Ctrl-C"), "{said}");
+    rig::signal(worker.0.id(), Signal::INT).expect("it runs");
+    assert_eq!(rest(output), "ended\n");
+    assert!(worker.0.wait().expect("it ends").success());
+    assert_eq!(next_job(&server), "[1] 1");
+}
+
+#[test]
+fn single_passes_lines_of_text_only_as_a_whole_request() {
+    let server = server();
+    server.does(&["create", "in/1"]);
+    server.takes(&["append", "in/1", "--whole"], b"a\nb\n");
+    let (mut refusing, output) = work_with(&server, &["--single"], "cat");
+    let mut notes = BufReader::new(refusing.0.stderr.take().expect("its messages"));
+    let said = next_line(&mut notes);
+    assert!(said.contains("in/1: ") && said.contains("--single=request"), "{said}");
+    rig::signal(refusing.0.id(), Signal::TERM).expect("it runs");
+    assert_eq!(rest(output), "");
+    let (_worker, mut output) = work_with(&server, &["--single=request"], "echo $(cat)");
+    assert_eq!(next_line(&mut output), "a b");
+}

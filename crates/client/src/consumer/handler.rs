@@ -55,6 +55,10 @@ pub trait BatchHandler: Send + 'static {
     ///
     /// So a message that you cannot parse holds the consumer up: it logs your error, and tries
     /// again until the message is erased. To skip such a message, parse the batch with `each_item`.
+    ///
+    /// The consumer then waits until each [`Writer`](crate::Writer) has stored what this call has
+    /// appended. A writer's failure counts as an error of the handler. Call `flush` yourself in a
+    /// task that you spawn, and before you change your [`stored_offset`](Self::stored_offset).
     fn handle_batch(
         &mut self,
         batch: &DataBatch,

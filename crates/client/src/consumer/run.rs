@@ -16,7 +16,8 @@ use super::progress::{Origin, Progress};
 use super::state::{Status, StatusSender};
 use super::{BatchHandler, ConsumerError, ConsumerExit, ConsumerState, OffsetStore, OnError};
 use crate::retry::Backoff;
-use crate::transport::BoxError;
+use crate::transport::{BoxError, chain};
+use crate::writer::handler_scope::Appends;
 use crate::{DataBatch, Live, ReadError, RetryPolicy, Stream, StreamOffset, hurry, task};
 
 /// The time that the offset store gets after the consumer was asked to stop.
@@ -62,7 +63,9 @@ pub(super) async fn consume<H: BatchHandler>(
         ConsumerExit::Failed(error) if consumer.options.is_supervised && error.ends_child() => {
             tracing::warn!(stream, %error, "consumer ends");
         }
-        ConsumerExit::Failed(error) => tracing::error!(stream, %error, "consumer failed"),
+        ConsumerExit::Failed(error) => {
+            tracing::error!(stream, error = %chain(error), "consumer failed")
+        }
         ConsumerExit::Panicked(panic) => tracing::error!(stream, panic, "consumer panicked"),
         ConsumerExit::EndOfStream { .. } | ConsumerExit::Stopped { .. } => {}
     }
@@ -132,7 +135,7 @@ impl<H: BatchHandler> ConsumerLoop<H> {
             tracing::error!(stream, %error, "consumer is blocked, and waits");
             self.publish(ConsumerState::Blocked(Arc::new(error)));
         } else {
-            tracing::warn!(stream, %error, "consumer tries again");
+            tracing::warn!(stream, error = %chain(&error), "consumer tries again");
             self.publish(ConsumerState::Retrying(Arc::new(error)));
         }
         ControlFlow::Continue(())
@@ -151,7 +154,7 @@ impl<H: BatchHandler> ConsumerLoop<H> {
         if !error.is_lost_offset() {
             return Err(error);
         }
-        let chosen = self.handler.handle_lost_offset(lost).await.map_err(handler_error)?;
+        let chosen = call(self.handler.handle_lost_offset(lost)).await?;
         let Some(chosen) = chosen else { return Err(error) };
         if !self.progress.is_untried_choice() {
             self.backoff.reset();
@@ -202,7 +205,7 @@ impl<H: BatchHandler> ConsumerLoop<H> {
             match error {
                 ReadError::Gone { offset, earliest, .. } if may_skip => {
                     tracing::warn!(stream = self.options.stream.url(), %earliest, "data was removed, skipping ahead");
-                    self.handler.handle_gap(&offset, &earliest).await.map_err(handler_error)?;
+                    call(self.handler.handle_gap(&offset, &earliest)).await?;
                     self.progress.skip(offset, earliest);
                 }
                 error if self.waits_after(&error) => {
@@ -285,13 +288,13 @@ impl<H: BatchHandler> ConsumerLoop<H> {
 
     async fn handle(&mut self, batch: &DataBatch) -> Result<(), Interruption> {
         if !batch.data.is_empty() {
-            self.handler.handle_batch(batch).await.map_err(handler_error)?;
+            call(self.handler.handle_batch(batch)).await?;
             self.progress.handled_until(batch.next_offset.clone());
             self.backoff.reset();
             self.save().await?;
         }
         if batch.up_to_date {
-            self.handler.handle_up_to_date(&batch.next_offset).await.map_err(handler_error)?;
+            call(self.handler.handle_up_to_date(&batch.next_offset)).await?;
         }
         self.backoff.reset();
         Ok(())
@@ -317,7 +320,7 @@ impl<H: BatchHandler> ConsumerLoop<H> {
         }
         if is_start {
             let empty = DataBatch { up_to_date: false, ..DataBatch::new("", offset) };
-            self.handler.handle_batch(&empty).await.map_err(handler_error)?;
+            call(self.handler.handle_batch(&empty)).await?;
         }
         self.ask_handler().await?;
         self.progress.has_own_offset().ok_or(ConsumerError::NoStoredOffset)
@@ -348,6 +351,16 @@ impl<H: BatchHandler> ConsumerLoop<H> {
 
 fn not_loaded(source: BoxError) -> OffsetError {
     OffsetError { operation: "loaded", source }
+}
+
+/// Runs a method of the handler, and waits until what it has appended to writers is stored.
+async fn call<T, E: Into<BoxError>>(
+    method: impl Future<Output = Result<T, E>>,
+) -> Result<T, ConsumerError> {
+    let (result, appends) = Appends::during(method).await;
+    let value = result.map_err(handler_error)?;
+    appends.stored().await.map_err(handler_error)?;
+    Ok(value)
 }
 
 fn handler_error(error: impl Into<BoxError>) -> ConsumerError {

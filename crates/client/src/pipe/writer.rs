@@ -7,11 +7,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Shared};
 use streamkeeper_protocol::{Batch, ContentType, MessageSplitter};
 use tokio::io::AsyncWrite;
-use tokio::task::JoinHandle;
 
+use crate::writer::handler_scope;
 use crate::{Stream, Writer, WriterError, task};
 
 /// Maximum number of bytes that one write takes.
@@ -33,7 +33,7 @@ pub struct PipeWriter {
     writer: Writer,
     splitter: MessageSplitter,
     is_json: bool,
-    working: Option<JoinHandle<Result<(), WriterError>>>,
+    working: Option<Shared<Work>>,
     /// The result of the last work. No work follows an error.
     result: Result<(), WriterError>,
     /// A flush of everything that was written.
@@ -94,8 +94,7 @@ impl PipeWriter {
     /// Waits until the writer has accepted earlier data. Returns the first error of the pipe.
     fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(working) = &mut self.working {
-            // The task is cancelled only with its runtime.
-            self.result = ready!(working.poll_unpin(context)).unwrap_or(Err(WriterError::Stopped));
+            self.result = ready!(working.poll_unpin(context));
             self.working = None;
         }
         self.result.clone().map_err(io::Error::other)?;
@@ -116,7 +115,16 @@ impl PipeWriter {
         match (&mut work).now_or_never() {
             Some(result) => self.result = result,
             None => {
-                self.working = Some(task::spawn(work, move |ended| ended.unwrap_or_else(panicked)))
+                let task = task::spawn(work, move |ended| ended.unwrap_or_else(panicked));
+                // The task is cancelled only with its runtime.
+                let working = task.map(|ended| ended.unwrap_or(Err(WriterError::Stopped)));
+                let working = working.boxed().shared();
+                self.working = Some(working.clone());
+                let writer = self.writer.clone();
+                handler_scope::note_delegated(async move {
+                    working.await?;
+                    writer.flush().await
+                });
             }
         }
     }

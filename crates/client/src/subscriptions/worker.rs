@@ -12,10 +12,12 @@
 //! A handler never runs without a hold, and data is never acknowledged before it was handled or
 //! reported as skipped.
 
+mod blocking;
 mod event;
 mod exchange;
 mod holds;
 mod link;
+mod open_writer;
 mod outputs;
 mod run;
 mod step;
@@ -30,9 +32,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 pub use self::event::WorkerEvent;
+pub use self::open_writer::{OpenWriter, Output};
 pub(super) use self::outputs::Outputs;
+pub use self::step::Unfinished;
 
 use self::event::EventListener;
+use self::step::Unit;
 use self::wire::Settings;
 use super::{Subscription, SubscriptionError, WorkItem};
 use crate::random::Random;
@@ -89,7 +94,7 @@ pub struct Worker {
     name: String,
     retry_pause: Duration,
     page_size: usize,
-    is_single: bool,
+    unit: Unit,
     grace: Duration,
     lease: Option<Duration>,
     is_exclusive: bool,
@@ -135,7 +140,7 @@ impl Worker {
             name,
             retry_pause: Duration::from_secs(1),
             page_size: 64 << 10,
-            is_single: false,
+            unit: Unit::Page,
             grace: Duration::ZERO,
             lease: None,
             is_exclusive: false,
@@ -144,9 +149,19 @@ impl Worker {
     }
 
     /// Passes one message in each batch. A repeated batch is then the same, so the handler can use
-    /// [`WorkItem::writer`], and can give up by its [`attempt`](WorkItem::attempt).
+    /// [`WorkItem::writer`].
+    ///
+    /// A stream that is not JSON fails without a call of the handler, because writers join many
+    /// appends of text or bytes into one message. The other streams continue.
     pub fn single(mut self) -> Self {
-        self.is_single = true;
+        self.unit = Unit::JsonMessage;
+        self
+    }
+
+    /// Like [`single`](Self::single), but also accepts streams that are not JSON. A batch is then
+    /// all that one request has appended, which may be many lines or items of a writer.
+    pub fn single_request(mut self) -> Self {
+        self.unit = Unit::AnyMessage;
         self
     }
 
@@ -192,11 +207,13 @@ impl Worker {
     }
 
     /// Runs until the subscription is gone. `handle` receives the batches of each stream in order,
-    /// one at a time. A batch is acknowledged when `handle` returns `Ok`.
+    /// one at a time. A batch is acknowledged once `handle` has returned `Ok`, and each
+    /// [`Writer`](crate::Writer) has stored what that call has appended. A task that `handle`
+    /// spawns must flush by itself.
     ///
-    /// After an `Err` or a panic, only that stream pauses. This or another worker later reads again
-    /// from the same [`start_offset`](DataBatch::start_offset). Without [`single`](Self::single),
-    /// the repeated batch may contain newer data as well.
+    /// After an `Err`, a panic or the failure of such a writer, only that stream pauses. This or
+    /// another worker later reads again from the same [`start_offset`](DataBatch::start_offset).
+    /// Without [`single`](Self::single), the repeated batch may contain newer data as well.
     ///
     /// The lease is extended while `handle` runs, so `handle` must not block the thread. If the
     /// server does not extend the lease, the running call is dropped before another worker can
@@ -240,9 +257,8 @@ impl Worker {
     }
 
     /// Like [`run_concurrently`](Self::run_concurrently), but the grace lasts until `grace`
-    /// completes, which is first polled after `stop`. For handlers that need time to be cancelled.
-    #[doc(hidden)]
-    pub async fn run_with_grace<F>(
+    /// completes, which is first polled after `stop`.
+    async fn run_with_grace<F>(
         self,
         concurrency: NonZeroUsize,
         handle: F,
@@ -263,7 +279,7 @@ impl Worker {
         Settings {
             // Not the client's generator: two clients may have the same seed.
             worker: format!("{name}.{:016x}", Random::unpredictable().next()),
-            page_size: if self.is_single { 1 } else { self.page_size },
+            page_size: if self.unit == Unit::Page { self.page_size } else { 1 },
             retry_pause_ms: millis(self.retry_pause),
             exclusive: self.is_exclusive,
             lease_ms: self.lease.map(millis),

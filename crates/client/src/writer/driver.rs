@@ -8,8 +8,8 @@ mod replay;
 mod supervised;
 mod task;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,11 +20,11 @@ use tokio::time::Instant;
 use self::claim::Claim;
 #[cfg(feature = "ractor")]
 pub(super) use self::supervised::child_spec;
-use super::fence::Fence;
+use super::fence::{Continuation, Fence};
 use super::machine::{BatchLimits, BatchResult, Machine, Outcome};
 use super::notes::Replay;
 use super::open_batch::{Encoding, SealedBatch};
-use super::{Receipt, Unwritten, Writer, WriterError, WriterStats, item};
+use super::{Receipt, Unwritten, Writer, WriterError, WriterStats, handler_scope, item};
 use crate::error::is_json;
 use crate::{AppendError, Appended, Stream, StreamError, StreamOffset};
 
@@ -64,6 +64,8 @@ pub(super) struct Shared {
     /// The encoding of batches, and the content type for which it was chosen.
     encoding: OnceCell<(Encoding, Arc<str>)>,
     claim: OnceCell<Claim>,
+    /// The choice of a fenced writer's handler, which precedes its first item.
+    continuation: OnceLock<Continuation>,
     core: Mutex<Core>,
     /// Wakes the task when there is data to send, or when the writer stops.
     work: Notify,
@@ -114,6 +116,7 @@ fn new_shared(options: Options) -> Arc<Shared> {
         stream: OnceCell::new(),
         encoding: OnceCell::new(),
         claim: OnceCell::new(),
+        continuation: OnceLock::new(),
         core: Mutex::new(Core {
             machine,
             linger_until: None,
@@ -139,7 +142,7 @@ fn new_shared(options: Options) -> Arc<Shared> {
 
 impl Shared {
     pub(super) async fn append(
-        &self,
+        self: &Arc<Self>,
         item: Bytes,
         receipt: Option<ReceiptSender>,
     ) -> Result<(), WriterError> {
@@ -186,7 +189,9 @@ impl Shared {
         if begins {
             core.linger_until = Some(Instant::now() + self.options.linger);
         }
+        let items = core.machine.appended();
         drop(core);
+        handler_scope::note_append(self, items);
         if completed {
             self.completed.store(true, Ordering::Relaxed);
         }
@@ -254,10 +259,32 @@ impl Shared {
         self.wait_until(|core| core.machine.settled() >= target).await
     }
 
+    /// Waits until the first `items` are stored. The failure of a later one is no error here.
+    pub(super) async fn flush_first(&self, items: u64) -> Result<(), WriterError> {
+        let are_stored = |core: &Core| core.machine.settled() >= items;
+        {
+            let mut core = self.core.lock();
+            if are_stored(&core) {
+                return Ok(());
+            }
+            core.machine.linger_expired();
+        }
+        self.work.notify_one();
+        let waited = self.wait_until(are_stored).await;
+        if are_stored(&self.core.lock()) { Ok(()) } else { waited }
+    }
+
     pub(super) async fn detach(&self) -> Result<(), WriterError> {
+        if self.options.fence.is_some() {
+            return self.flush().await;
+        }
         if self.options.replay == Replay::Strict {
             self.expect_whole_replay().await?;
         }
+        self.finish().await
+    }
+
+    pub(super) async fn finish(&self) -> Result<(), WriterError> {
         self.stop_taking();
         self.flush().await
     }
@@ -282,7 +309,7 @@ impl Shared {
     }
 
     pub(super) async fn close(
-        &self,
+        self: &Arc<Self>,
         last: Option<Bytes>,
     ) -> Result<Option<StreamOffset>, WriterError> {
         // Closing again waits for the first close, which has taken its last item.

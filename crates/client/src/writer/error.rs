@@ -59,6 +59,31 @@ pub enum WriterError {
     /// The output of a worker's handler cannot be fenced, so nothing was written.
     #[error("the output cannot be fenced: {0}")]
     Unfenced(&'static str),
+    /// A worker's handler has appended without reading [`count`](crate::Writer::count) and without
+    /// a replay, or it has asked for both.
+    #[error(
+        "{}. Either read `count()` and append only what follows, or open the writer with \
+         `item.writer(name).replay()` and append everything",
+        if *has_both {
+            "a handler that both reads `count()` and replays would skip its output twice"
+        } else {
+            "this handler would store its output twice after a crash"
+        }
+    )]
+    #[non_exhaustive]
+    CountOrReplay {
+        /// Whether the handler has asked for both.
+        has_both: bool,
+    },
+    /// The name that a worker's handler has chosen for its output is invalid.
+    #[error("{name:?} cannot be the name of an output: {reason}")]
+    #[non_exhaustive]
+    InvalidName {
+        /// The name.
+        name: String,
+        /// Why.
+        reason: String,
+    },
     /// The task of the writer panicked, perhaps in a function of the caller, such as one that
     /// computes a header.
     #[error("the task of the writer panicked: {panic}{}", doubt(*outcome_unknown))]

@@ -6,6 +6,15 @@ use futures::future::BoxFuture;
 
 use crate::StreamOffset;
 
+/// The way in which a handler avoids storing the output of an earlier attempt again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Continuation {
+    /// It has read the count, and appends only what follows.
+    Count,
+    /// It appends everything, and the writer skips the stored items.
+    Replay,
+}
+
 /// The link between a writer and the attempt that has opened it.
 #[derive(Clone)]
 pub(crate) struct Fence {

@@ -107,8 +107,8 @@ pub(super) fn stored_for(input_end: &str, note: Option<&str>) -> Progress {
 }
 
 /// The note of a fenced writer's batch.
-pub(super) fn note_for(input_end: &str, stored: Progress, received: Progress) -> String {
-    format!("{}:{input_end}", Replay::Nothing.note(stored, received))
+pub(super) fn note_for(input_end: &str, count: &str) -> String {
+    format!("{count}:{input_end}")
 }
 
 #[cfg(test)]
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_fenced_note_counts_only_for_its_input_message() {
-        let note = note_for("1_2", after(Replay::Nothing, &["1"]), after(Replay::Nothing, &["2"]));
+        let note = note_for("1_2", "2");
         assert_eq!(note, "2:1_2");
         for (note, count) in [(Some(&*note), 2), (Some("2:1_3"), 0), (Some("2"), 0), (None, 0)] {
             assert_eq!(stored_for("1_2", note).items, count, "{note:?}");

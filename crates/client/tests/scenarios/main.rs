@@ -12,6 +12,7 @@ mod credentials;
 mod embedded;
 mod epochs;
 mod following;
+mod handler_writers;
 mod handles;
 mod kit;
 mod listing;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use streamkeeper_client::StreamOffset;
 use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
 use streamkeeper_testkit::spawn;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, advance, sleep};
 
 use crate::kit::queue::{LEASE, Queue, SECOND};
 
@@ -206,10 +206,7 @@ async fn a_panic_fails_only_its_own_attempt() {
     for path in ["jobs/a", "jobs/bad"] {
         queue.add(path).await;
     }
-    let failures = Arc::new(Mutex::new(Vec::new()));
-    let recorded = failures.clone();
-    let worker =
-        queue.worker.clone().on_event(move |event| recorded.lock().push(event.to_string()));
+    let (worker, failures) = queue.reporting_worker();
     let finished = Mutex::new(Vec::new());
     let handle = async |item: &WorkItem, _: &_| {
         sleep(SECOND / 10).await;
@@ -246,7 +243,8 @@ async fn a_grace_lets_running_calls_finish_but_begins_no_more() {
         Ok(())
     };
     queue.worker.clone().run_until(handle, sleep(SECOND)).await;
-    assert_eq!(rest, [("jobs/endless".to_owned(), 1), ("jobs/waiting".to_owned(), 1)]);
+    // A stream whose handler had begun joins the end of the queue.
+    assert_eq!(rest, [("jobs/waiting".to_owned(), 1), ("jobs/endless".to_owned(), 1)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -255,4 +253,74 @@ async fn an_idle_worker_sends_one_request_in_several_seconds() {
     queue.worker.clone().run_until(async |_: &_, _: &_| Ok(()), sleep(100 * SECOND)).await;
     let requests = queue.network.works.load(Ordering::SeqCst);
     assert!(requests <= 23, "{requests} requests in 100 s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn single_fails_only_the_streams_that_are_not_json() {
+    let queue = Queue::new().await;
+    queue.add("jobs/text").await;
+    let json = queue.client.stream("jobs/json");
+    json.create().content_type("application/json").data("[1,2]").await.unwrap();
+    let (worker, events) = queue.reporting_worker();
+    let mut handled = Vec::new();
+    let handle = async |_: &_, batch: &streamkeeper_client::DataBatch| {
+        handled.push(batch.text()?.to_owned());
+        Ok(())
+    };
+    worker.single().run_until(handle, sleep(2 * SECOND)).await;
+    assert_eq!(handled, ["[1]", "[2]"]);
+    assert!(!queue.is_acknowledged("jobs/text").await);
+    assert_matches!(&events.lock()[..], [first, second]
+        if first.starts_with("jobs/text: ") && first.contains("`single_request()`")
+            && second.ends_with("in 2s"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_text_of_a_failure_has_each_cause_once() {
+    #[derive(Debug, thiserror::Error)]
+    #[error("no answer")]
+    struct NoAnswer(#[source] Request);
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("request: {0}")]
+    struct Request(#[source] std::io::Error);
+
+    const TEXT: &str = "no answer: request: refused";
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let (worker, events) = queue.reporting_worker();
+    let handle =
+        async |_: &_, _: &_| Err(NoAnswer(Request(std::io::Error::other("refused"))).into());
+    worker.run_until(handle, sleep(SECOND / 2)).await;
+    assert_eq!(*events.lock(), [format!("jobs/a: {TEXT}; trying again in 1s")]);
+    let backlog = queue.client.subscription("jobs").backlog().page().await.unwrap();
+    assert!(format!("{backlog:?}").contains(TEXT), "{backlog:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_lease_names_a_blocked_program_or_the_server() {
+    // The number of calls that block, their time, and whether the handler then still runs.
+    for (blocks, time, continues) in
+        [(1, 2 * LEASE, false), (1, 2 * LEASE, true), (2, LEASE / 2, true), (0, LEASE, true)]
+    {
+        let queue = Queue::new().await;
+        queue.add("jobs/a").await;
+        let (worker, events) = queue.reporting_worker();
+        let handle = async |item: &WorkItem, _: &_| {
+            if item.attempt > 1 {
+                return Ok(());
+            }
+            queue.network.is_down.store(blocks == 0, Ordering::SeqCst);
+            for _ in 0..blocks {
+                // Time passes, and nothing else runs.
+                advance(time).now_or_never();
+            }
+            if continues { pending().await } else { Ok(()) }
+        };
+        worker.run_until(handle, sleep(3 * LEASE)).await;
+        let events = events.lock();
+        let lost = events.iter().find(|event| event.starts_with("the lease of 30s has ended"));
+        let cause = if blocks == 0 { "the server did not" } else { "this program was blocked" };
+        assert!(lost.is_some_and(|lost| lost.contains(cause)), "{blocks} of {time:?}: {events:?}");
+    }
 }

@@ -92,7 +92,7 @@ async fn existing_data_is_skipped_only_by_choice() {
         subscription.create(&spec).await.unwrap();
         job.append("new").await.unwrap();
         let (sender, mut done) = mpsc::unbounded_channel();
-        let worker = subscription.worker("w").single();
+        let worker = subscription.worker("w").single_request();
         let working = spawn(worker.run(async move |_, batch| Ok(sender.send(batch.data.clone())?)));
         assert_eq!(done.recv().await.unwrap(), expected);
         working.abort();

@@ -52,7 +52,7 @@ impl Watchdog {
     }
 }
 
-/// A running command with its children. Dropping it kills them, unless the command has succeeded.
+/// A running command with its children. Dropping it kills them, unless they are released.
 pub(super) struct ProcessGroup<'a> {
     leader: Child,
     /// `None` once the group must not be signalled any more.
@@ -77,12 +77,12 @@ impl<'a> ProcessGroup<'a> {
             // A command may ignore its input. Only its exit code counts.
             let _ = input.write_all(data).await;
         }
-        let status = self.leader.wait().await?;
-        if status.success() {
-            // The job is done, and may have started a background process on purpose.
-            self.id = None;
-        }
-        Ok(status)
+        self.leader.wait().await
+    }
+
+    /// Lets the remaining processes continue. A finished job may have started one on purpose.
+    pub(super) fn release(mut self) {
+        self.id = None;
     }
 
     /// Sends SIGTERM to all processes, and waits for them. Kills them after the grace period.

@@ -1,27 +1,21 @@
 //! `sub work`: runs a command for each batch of data.
 
-use std::future::pending;
-use std::io::{self, ErrorKind, IsTerminal};
+mod runner;
+
+use std::io::{self, IsTerminal};
 use std::num::NonZeroUsize;
-use std::process::ExitStatus;
 use std::time::Duration;
 
 use bytesize::ByteSize;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
-use streamkeeper_client::{
-    DataBatch, RequestError, StreamOffset, Subscription, SubscriptionError, Worker,
-};
-use tokio::process::Command;
-use tokio::sync::{RwLock, watch};
-use tokio::time::timeout;
+use streamkeeper_client::{DataBatch, RequestError, Subscription, SubscriptionError, Worker};
 
-use super::process_group::{ProcessGroup, Watchdog};
+use self::runner::{CommandError, CommandRunner};
 use crate::remote::connection::Connection;
 use crate::remote::nearest::or_other_url;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
-use crate::terminal::{interrupted, terminated};
 
 /// Wait for work, and run a command for each batch of data
 ///
@@ -34,11 +28,16 @@ use crate::terminal::{interrupted, terminated};
 /// Any number of workers can share a subscription. Each stream is handled in order, by one worker
 /// at a time.
 ///
-/// At Ctrl-C or SIGTERM, the worker takes nothing new. After --grace, it sends SIGTERM to the
-/// command and its child processes, kills them after 5 s, and returns the work without
-/// acknowledging it. They are killed at once if the worker dies or loses its lease, and so are the
-/// children of a failed command. The background processes of a successful command continue, even
-/// after the worker has ended.
+/// At Ctrl-C or SIGTERM, the worker takes nothing new. After --grace, or at a second Ctrl-C, it
+/// sends SIGTERM to the command and its child processes, kills them after 5 s, and returns the work
+/// without acknowledging it. They are killed at once if the worker dies or loses its lease, and so
+/// are the children of a failed command. The background processes of a successful command continue,
+/// even after the worker has ended.
+///
+/// Without --grace, no result counts after the signal. During the grace, the status 0 acknowledges
+/// the data, and the work of a command that a signal has killed is returned. So if you use --grace
+/// with systemd, set KillMode=mixed. Otherwise systemd also sends SIGTERM to the command, which may
+/// then exit with 0 although it has not finished.
 ///
 /// The command runs in its own process group, so it cannot read from the terminal. It also
 /// continues if you suspend the worker with Ctrl-Z or SIGSTOP. Once the lease ends, another
@@ -55,8 +54,17 @@ pub(super) struct Work {
     #[arg(long, value_name = "COUNT", default_value = "1")]
     concurrency: NonZeroUsize,
     /// Pass one message in each batch. Otherwise a repeated batch can also contain newer data
-    #[arg(long)]
-    single: bool,
+    ///
+    /// A stream that is not JSON then fails, because writers join many lines into one message. To
+    /// receive each such request as one batch, pass --single=request.
+    #[arg(
+        long,
+        value_name = "UNIT",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "message"
+    )]
+    single: Option<Single>,
     /// Maximum size of a batch, unless one message is larger. Default: 64KiB
     #[arg(long, value_name = "SIZE", conflicts_with = "single")]
     page_size: Option<ByteSize>,
@@ -83,6 +91,14 @@ pub(super) struct Work {
     command: Vec<String>,
 }
 
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Single {
+    /// One message of a JSON stream
+    Message,
+    /// The same, or all that one request has appended to another stream
+    Request,
+}
+
 impl Work {
     /// Works until Ctrl-C or SIGTERM, or until the command cannot be started.
     pub(super) async fn run(self) -> Result<(), Failure> {
@@ -98,21 +114,17 @@ impl Work {
         if io::stderr().is_terminal() {
             note("waiting for data; Ctrl-C ends the worker");
         }
-        let runner = CommandRunner {
-            program,
-            arguments,
-            watchdog: Watchdog::start(),
-            stop: watch::Sender::new(None),
-            running: RwLock::new(()),
+        let runner = CommandRunner::new(program, arguments, *self.grace)?;
+        let handle = async |item: &WorkItem, batch: &DataBatch| runner.handle(item, batch).await;
+        // The runner ends the commands, and the worker keeps their holds until they have ended.
+        let worker = self.worker(&subscription).grace(Duration::MAX);
+        let exit = tokio::select! {
+            biased;
+            never = runner.end_commands_after_grace() => match never {},
+            exit = worker.run_concurrently(self.concurrency, handle, runner.stopped()) => exit,
         };
-        let handle =
-            async |item: &WorkItem, batch: &DataBatch| Ok(runner.handle(item, batch).await?);
-        let worker = self.worker(&subscription);
-        let grace = runner.end_commands_after(*self.grace);
-        let exit = worker.run_with_grace(self.concurrency, handle, runner.stopped(), grace).await;
-        let stop = runner.stop.borrow().clone();
-        match (exit, stop) {
-            (_, Some(Stop::CannotStart(why))) => Err(Failure::usage(why)),
+        match (exit, runner.start_failure()) {
+            (_, Some(why)) => Err(Failure::usage(why)),
             (WorkerExit::Stopped, _) => Ok(()),
             (exit, _) => or_other_url(&client, Err(exit)).await,
         }
@@ -120,9 +132,11 @@ impl Work {
 
     fn worker(&self, subscription: &Subscription) -> Worker {
         let mut worker = subscription.worker(&self.worker).on_event(report);
-        if self.single {
-            worker = worker.single();
-        }
+        worker = match self.single {
+            Some(Single::Message) => worker.single(),
+            Some(Single::Request) => worker.single_request(),
+            None => worker,
+        };
         if let Some(ByteSize(bytes)) = self.page_size {
             worker = worker.page_size(bytes.try_into().unwrap_or(usize::MAX));
         }
@@ -134,117 +148,6 @@ impl Work {
         }
         worker
     }
-}
-
-/// The reason why the running commands must end.
-#[derive(Debug, Clone)]
-enum Stop {
-    Signal,
-    /// The command cannot be started, so no batch can be processed.
-    CannotStart(String),
-}
-
-/// The reason why a batch was not processed.
-#[derive(Debug, thiserror::Error)]
-enum CommandError {
-    #[error("`{program}` ended with {status}")]
-    Failed { program: String, status: ExitStatus },
-    #[error("`{program}`: {error}")]
-    Io { program: String, error: io::Error },
-}
-
-/// Runs the command for each batch, and ends it when the worker stops.
-struct CommandRunner<'a> {
-    program: &'a str,
-    arguments: &'a [String],
-    watchdog: Watchdog,
-    stop: watch::Sender<Option<Stop>>,
-    /// Locked for reading while processes of the command are running.
-    running: RwLock<()>,
-}
-
-impl CommandRunner<'_> {
-    /// Processes a batch. Never returns if the worker stops first, so that the batch counts neither
-    /// as done nor as failed.
-    async fn handle(&self, item: &WorkItem, batch: &DataBatch) -> Result<(), CommandError> {
-        let Some(ended) = self.run_command(item, batch).await else { return pending().await };
-        let program = self.program.to_owned();
-        match ended {
-            Ok(status) if status.success() => Ok(()),
-            Ok(status) => Err(CommandError::Failed { program, status }),
-            Err(error) => Err(CommandError::Io { program, error }),
-        }
-    }
-
-    /// Runs the command once; `None` if the worker stops.
-    async fn run_command(
-        &self,
-        item: &WorkItem,
-        batch: &DataBatch,
-    ) -> Option<io::Result<ExitStatus>> {
-        let _running = self.running.read().await;
-        if self.stop.borrow().is_some() {
-            return None;
-        }
-        let mut command = Command::new(self.program);
-        command
-            .args(self.arguments)
-            .env("STREAM_PATH", &item.path)
-            .env(
-                "STREAM_START_OFFSET",
-                batch.start_offset.as_ref().map_or("", StreamOffset::as_str),
-            )
-            .env("STREAM_NEXT_OFFSET", batch.next_offset.as_str())
-            .env("STREAM_ATTEMPT", item.attempt.to_string());
-        let mut group = match ProcessGroup::start(&mut command, &self.watchdog) {
-            Ok(group) => group,
-            Err(error) if is_temporary(&error) => return Some(Err(error)),
-            Err(error) => {
-                let why = format!("cannot start `{}`: {error}", self.program);
-                self.stop.send_replace(Some(Stop::CannotStart(why)));
-                return None;
-            }
-        };
-        tokio::select! {
-            biased;
-            ended = group.run(&batch.data) => return Some(ended),
-            () = self.stop_requested() => {}
-        }
-        // A command that handles SIGTERM may exit with 0 although its work is not done.
-        group.terminate().await;
-        None
-    }
-
-    /// Waits until the worker must take nothing new.
-    async fn stopped(&self) {
-        tokio::select! {
-            () = self.stop_requested() => {}
-            () = interrupted() => {}
-            () = terminated() => {}
-        }
-    }
-
-    /// Ends the commands that outlast the grace, and waits for them. Until then, the worker keeps
-    /// their holds.
-    async fn end_commands_after(&self, grace: Duration) {
-        if timeout(grace, self.stop_requested()).await.is_err() {
-            self.stop.send_replace(Some(Stop::Signal));
-        }
-        drop(self.running.write().await);
-    }
-
-    async fn stop_requested(&self) {
-        // Cannot fail, because `self` contains the sender.
-        let _ = self.stop.subscribe().wait_for(Option::is_some).await;
-    }
-}
-
-/// Whether a command that could not be started may start later.
-fn is_temporary(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        ErrorKind::WouldBlock | ErrorKind::OutOfMemory | ErrorKind::ExecutableFileBusy
-    )
 }
 
 fn report(event: &WorkerEvent) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::StreamOffset;
-use crate::transport::BoxError;
+use crate::transport::{BoxError, chain};
 
 /// A problem after which a worker continues. See [`Worker::on_event`](super::Worker::on_event).
 ///
@@ -70,7 +70,7 @@ impl fmt::Display for WorkerEvent {
                 }
             }
             Self::Failed { path, error, pause, .. } => {
-                write!(f, "{path}: {error}; trying again in {pause:?}")
+                write!(f, "{path}: {}; trying again in {pause:?}", chain(&**error))
             }
             Self::Interrupted { reason } => write!(f, "{reason}; trying again"),
         }

@@ -202,7 +202,7 @@ impl Holds {
         overdue_at.into_iter().chain(self.valid_until).min()
     }
 
-    /// Gives up the holds whose time has passed. Returns whether the lease of a step has ended.
+    /// Gives up the holds whose time has passed. Returns whether the lease has ended.
     pub(super) fn advance(&mut self, now: Instant) -> bool {
         while let Some((grant, _)) = self.queued.pop_front_if(|(_, at)| *at + MAX_QUEUED <= now) {
             self.finish(HoldResult::returned(grant.fence));
@@ -214,11 +214,11 @@ impl Holds {
         // A restore may revive a hold without its output. The next attempt sees what is stored.
         let results = self.new_results.values_mut().chain(self.answered_results.values_mut());
         for result in results.filter(|result| result.has_output) {
-            *result = HoldResult::returned(result.fence);
+            *result = HoldResult::unfinished(result.fence);
         }
         self.return_queued();
         self.abort_running();
-        self.has_steps()
+        true
     }
 
     /// Takes no more holds, and returns those whose handlers have not begun.
@@ -266,7 +266,7 @@ impl Holds {
         self.is_stopping || self.has_steps() || (self.has_results() && self.valid_until.is_some())
     }
 
-    fn has_results(&self) -> bool {
+    pub(super) fn has_results(&self) -> bool {
         !self.new_results.is_empty() || !self.answered_results.is_empty()
     }
 
@@ -356,7 +356,7 @@ mod tests {
             holds.finish(result);
         }
         holds.advance(now + LEASE);
-        assert_eq!(holds.request().results, [plain, HoldResult::returned(2)]);
+        assert_eq!(holds.request().results, [plain, HoldResult::unfinished(2)]);
     }
 
     #[test]

@@ -8,10 +8,11 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
+use super::open_writer::Output;
+use super::step::Surroundings;
 use super::wire::Grant;
-use crate::subscriptions::WorkItem;
 use crate::writer::Fence;
-use crate::{AppendError, CreateError, Stream, StreamOffset, Writer, WriterError};
+use crate::{Client, Stream, StreamOffset, Writer, WriterError};
 
 /// A writer's question whether its hold still exists. The worker drops it if not.
 pub(super) struct Confirmation {
@@ -27,6 +28,7 @@ pub(super) type Confirmations = mpsc::UnboundedSender<Confirmation>;
 pub(in crate::subscriptions) struct Outputs(Option<Arc<Attempt>>);
 
 struct Attempt {
+    client: Client,
     producer: String,
     fence: Fence,
     writers: Mutex<Writers>,
@@ -41,7 +43,8 @@ struct Writers {
 
 impl Outputs {
     /// `end` is the offset after the message.
-    pub(super) fn fenced(grant: &Grant, end: StreamOffset, confirmations: Confirmations) -> Self {
+    pub(super) fn fenced(grant: &Grant, end: StreamOffset, surroundings: &Surroundings) -> Self {
+        let confirmations = surroundings.confirmations.clone();
         let fence = grant.fence;
         let is_held = move || {
             let (confirmed, answer) = oneshot::channel();
@@ -50,30 +53,34 @@ impl Outputs {
             answer.map(|answer| answer.is_ok()).boxed()
         };
         Self(Some(Arc::new(Attempt {
+            client: surroundings.output_client.clone(),
             producer: grant.producer.clone(),
             fence: Fence { input_end: end, is_held: Arc::new(is_held) },
             writers: Mutex::default(),
         })))
     }
 
-    fn writer(&self, stream: &Stream) -> Result<Writer, WriterError> {
+    /// Returns the stream of an output, with the attempt's one writer for it.
+    pub(super) fn writer(&self, output: Output) -> Result<(Stream, Writer), WriterError> {
         let attempt = self.0.as_ref().ok_or(WriterError::Unfenced(
             "only a worker with `single` has fenced writers, because a larger batch can change \
              between attempts",
         ))?;
+        let stream = output.into_stream(&attempt.client)?;
         let mut writers = attempt.writers.lock();
         if writers.is_closed {
             return Err(WriterError::Unfenced("the attempt has ended"));
         }
         let start = || stream.writer(&attempt.producer).start_fenced(attempt.fence.clone());
-        Ok(writers.by_url.entry(stream.url().to_owned()).or_insert_with(start).clone())
+        let writer = writers.by_url.entry(stream.url().to_owned()).or_insert_with(start).clone();
+        Ok((stream, writer))
     }
 
     /// Accepts no more writers and items, and waits until the accepted items are stored. Returns
     /// whether there is a writer.
     pub(super) async fn flush(&self) -> Result<bool, WriterError> {
         let writers = self.close();
-        futures::future::try_join_all(writers.iter().map(Writer::detach)).await?;
+        futures::future::try_join_all(writers.iter().map(Writer::finish)).await?;
         Ok(!writers.is_empty())
     }
 
@@ -88,70 +95,6 @@ impl Outputs {
         let mut writers = attempt.writers.lock();
         writers.is_closed = true;
         writers.by_url.values().cloned().collect()
-    }
-}
-
-impl WorkItem {
-    /// Returns a writer that stores the output for this message exactly once, even if the handler
-    /// runs again, or an earlier worker still runs. It needs a worker with
-    /// [`single`](super::Worker::single).
-    ///
-    /// Its [`count`](Writer::count) begins at the number of items that earlier attempts at this
-    /// message have stored, and is never `None`. Continue after them. A second call for the same
-    /// stream returns the same writer. A missing stream is created, with the content type of the
-    /// handle, or as JSON.
-    ///
-    /// The worker flushes the writer before it acknowledges the message, and does not close the
-    /// stream. If the attempt fails or is cancelled, the writer ends, and drops its unconfirmed
-    /// items.
-    ///
-    /// The output is not exact after a restore that returns input, output and subscription to
-    /// different moments, or that takes less than a lease while workers run. Nor is it after the
-    /// subscription is created again. Each input stream takes one of the output's 500,000 producers.
-    ///
-    /// ```
-    /// # use streamkeeper_client::{Client, DataBatch, subscriptions::WorkItem};
-    /// # async fn example(client: Client) {
-    /// let worker = client.subscription("agents").worker("agent").single();
-    /// let answer = async |item: &WorkItem, batch: &DataBatch| {
-    ///     let output = item.writer(&client.stream(&format!("out/{}", item.path))).await?;
-    ///     let stored = output.count().await?.unwrap_or(0);
-    ///     for word in batch.text()?.split(' ').skip(stored as usize) {
-    ///         output.append_json(word).await?;
-    ///     }
-    ///     Ok(())
-    /// };
-    /// worker.run(answer).await;
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    ///
-    /// [`WriterError::Unfenced`] without `single`, or if the attempt has ended. Otherwise, a request
-    /// has failed.
-    pub async fn writer(&self, stream: &Stream) -> Result<Writer, WriterError> {
-        let writer = self.outputs.writer(stream)?;
-        // The first count claims the producer.
-        match writer.count().await {
-            Err(WriterError::Failed { error: AppendError::NotFound { .. }, .. }) => {
-                create(stream).await?;
-                writer.count().await?
-            }
-            counted => counted?,
-        };
-        Ok(writer)
-    }
-}
-
-async fn create(stream: &Stream) -> Result<(), WriterError> {
-    let content_type = stream.known_content_type();
-    match stream.create().content_type(content_type.as_deref().unwrap_or("application/json")).await
-    {
-        Err(CreateError::Request(error)) => {
-            Err(WriterError::Failed { error: error.into(), outcome_unknown: false })
-        }
-        // Another program may have created it with other settings. If not, the claim fails.
-        _ => Ok(()),
     }
 }
 

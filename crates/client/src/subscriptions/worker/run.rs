@@ -11,6 +11,7 @@ use streamkeeper_protocol::subscription::DEFAULT_LEASE_TTL;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use super::blocking::Blocking;
 use super::exchange::{Answer, Failure};
 use super::holds::Holds;
 use super::link::{Link, Sent};
@@ -19,7 +20,7 @@ use super::step::{Ending, Step, Surroundings};
 use super::wire::{Grant, HoldResult};
 use super::{Worker, WorkerEvent, WorkerExit};
 use crate::subscriptions::WorkItem;
-use crate::transport::BoxError;
+use crate::transport::{BoxError, chain};
 use crate::{DataBatch, RetryPolicy, StreamOffset};
 
 /// The server's longest pause of a failing stream, unless the first pause is longer.
@@ -49,13 +50,14 @@ where
     let mut grace = pin!(grace.fuse());
     loop {
         // Before any step is polled, because the process may have been suspended.
-        if !state.advance(Instant::now()) {
+        let now = Instant::now();
+        if !state.advance(now) {
             return WorkerExit::Stopped;
         }
         while let Some(step) = state.next_step() {
             steps.extend(handlers.pop().map(|handle| step.run(handle)));
         }
-        let deadline = state.deadline();
+        let deadline = state.deadline(now);
         let is_due = state.link.is_due(&state.holds);
         tokio::select! {
             biased;
@@ -91,6 +93,7 @@ struct WorkerLoop {
     surroundings: Arc<Surroundings>,
     holds: Holds,
     link: Link,
+    blocking: Blocking,
     /// The time at which a stopped worker ends, even if it still has holds.
     gives_up_at: Option<Instant>,
     /// The time of the last report of a failed request.
@@ -101,19 +104,29 @@ impl WorkerLoop {
     fn new(worker: Worker, concurrency: usize, confirmations: Confirmations) -> Self {
         let subscription = worker.subscription.without_retries();
         let settings = worker.settings();
-        let page_size = settings.page_size;
+        let surroundings = Surroundings {
+            subscription: subscription.clone(),
+            output_client: worker.subscription.client.clone(),
+            page_size: settings.page_size,
+            unit: worker.unit,
+            confirmations,
+        };
         Self {
             holds: Holds::new(concurrency, worker.lease.unwrap_or(DEFAULT_LEASE_TTL)),
-            link: Link::new(subscription.clone(), settings),
-            surroundings: Arc::new(Surroundings { subscription, page_size, confirmations }),
+            link: Link::new(subscription, settings),
+            blocking: Blocking::default(),
+            surroundings: Arc::new(surroundings),
             worker,
             gives_up_at: None,
             reported_at: None,
         }
     }
 
-    fn deadline(&self) -> Option<Instant> {
-        [self.holds.deadline(), self.link.paused_until(), self.gives_up_at]
+    fn deadline(&mut self, now: Instant) -> Option<Instant> {
+        let lease = self.holds.lease();
+        let has_work = self.holds.has_steps() || self.holds.has_results();
+        let check_at = has_work.then(|| self.blocking.next_check(now, lease));
+        [self.holds.deadline(), self.link.paused_until(), self.gives_up_at, check_at]
             .into_iter()
             .flatten()
             .min()
@@ -121,10 +134,9 @@ impl WorkerLoop {
 
     /// Does what is due. Returns whether the worker continues.
     fn advance(&mut self, now: Instant) -> bool {
+        self.blocking.note_turn(now);
         if self.holds.advance(now) {
-            let lease = self.holds.lease();
-            let reason = format!("the lease of {lease:?} has ended: the server did not extend it");
-            self.worker.report(&WorkerEvent::Interrupted { reason: reason.into() });
+            self.report_end_of_lease();
         }
         if self.link.paused_until().is_some_and(|until| until <= now) {
             self.link.end_pause();
@@ -142,6 +154,20 @@ impl WorkerLoop {
             return false;
         }
         true
+    }
+
+    fn report_end_of_lease(&self) {
+        let lease = self.holds.lease();
+        let why = if self.blocking.explains(lease) {
+            "this program was blocked or suspended, and could not extend it. Move blocking calls to \
+             another thread, or choose a longer `lease`"
+        } else if self.holds.has_steps() {
+            "the server did not extend it"
+        } else {
+            return;
+        };
+        let reason = format!("the lease of {lease:?} has ended: {why}");
+        self.worker.report(&WorkerEvent::Interrupted { reason: reason.into() });
     }
 
     fn stop(&mut self) {
@@ -185,6 +211,7 @@ impl WorkerLoop {
             return Ok(());
         };
         self.link.note_success(&request);
+        self.blocking.note_extension(at);
         for question in confirmations.into_iter().filter(|it| self.holds.is_valid(it.fence)) {
             // The handler may have stopped waiting.
             let _ = question.confirmed.send(());
@@ -211,7 +238,8 @@ impl WorkerLoop {
                 self.report_outage(error.into());
             }
             Ending::Failed(error) => self.fail(grant, error),
-            Ending::Aborted => self.holds.finish(HoldResult::returned(fence)),
+            Ending::NotBegun => self.holds.finish(HoldResult::returned(fence)),
+            Ending::Unfinished => self.holds.finish(HoldResult::unfinished(fence)),
         }
     }
 
@@ -225,7 +253,7 @@ impl WorkerLoop {
 
     fn fail(&mut self, grant: Grant, error: BoxError) {
         self.holds.note_duration(None);
-        self.holds.finish(HoldResult::failed(grant.fence, error.to_string()));
+        self.holds.finish(HoldResult::failed(grant.fence, chain(&*error)));
         let first = self.worker.retry_pause;
         let pauses = RetryPolicy::doubling(first, MAX_RETRY_PAUSE.max(first));
         let failures = grant.attempt;

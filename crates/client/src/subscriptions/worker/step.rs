@@ -4,7 +4,7 @@ use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{AbortHandle, AbortRegistration, Abortable};
+use futures::future::{AbortHandle, AbortRegistration, Abortable, try_join};
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, sleep};
 
@@ -15,10 +15,31 @@ use crate::request::PAGE_SIZE;
 use crate::stream::ReadPage;
 use crate::subscriptions::{Subscription, WorkItem};
 use crate::transport::BoxError;
-use crate::{DataBatch, ReadError, RequestError, StreamOffset, task};
+use crate::writer::handler_scope::Appends;
+use crate::{Client, DataBatch, ReadError, RequestError, StreamOffset, task};
 
 /// The longest pause that a rate limit can ask for.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// The failure of a stream that is not JSON, with [`Unit::JsonMessage`].
+const NOT_JSON: &str = "`single` needs a JSON stream: in any other, one message is a whole request, \
+    which can contain many appends. To accept that, use `single_request()`, or `sub work \
+    --single=request`";
+
+/// The content of one batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unit {
+    Page,
+    JsonMessage,
+    AnyMessage,
+}
+
+/// The error with which a handler of a stopping worker returns its batch, without a failure. For
+/// `sub work`, whose commands end in their own time.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("the batch was not finished")]
+pub struct Unfinished;
 
 /// The way in which a step has ended.
 #[derive(Debug)]
@@ -36,14 +57,20 @@ pub(super) enum Ending {
     /// The read has failed, but may succeed later. That is no fault of the message.
     Unavailable(ReadError),
     Failed(BoxError),
-    Aborted,
+    /// The step was aborted before the call of the handler.
+    NotBegun,
+    /// The handler was aborted, or has returned its batch.
+    Unfinished,
 }
 
 /// The properties of a worker that its steps need.
 pub(super) struct Surroundings {
     /// The subscription, with a client that does not retry.
     pub(super) subscription: Subscription,
+    /// The worker's own client, for the outputs that a handler names.
+    pub(super) output_client: Client,
     pub(super) page_size: usize,
+    pub(super) unit: Unit,
     pub(super) confirmations: Confirmations,
 }
 
@@ -71,10 +98,10 @@ impl Step {
         let ending = match Abortable::new(read(&surroundings, &mut grant), reading).await {
             Ok(Ok(batch)) => {
                 let attempt = attempt(&surroundings, &grant, batch, &mut handle);
-                Abortable::new(attempt, handling).await.unwrap_or(Ending::Aborted)
+                Abortable::new(attempt, handling).await.unwrap_or(Ending::Unfinished)
             }
             Ok(Err(ending)) => ending,
-            Err(_) => Ending::Aborted,
+            Err(_) => Ending::NotBegun,
         };
         (handle, grant, ending)
     }
@@ -90,6 +117,9 @@ async fn read(surroundings: &Surroundings, grant: &mut Grant) -> Result<DataBatc
     let start = grant.offset.clone();
     match read {
         Ok(page) if has_no_messages(&page) => Err(Ending::Empty(page.batch.next_offset.max(start))),
+        Ok(page) if !page.json && surroundings.unit == Unit::JsonMessage => {
+            Err(Ending::Failed(NOT_JSON.into()))
+        }
         Ok(page) => Ok(DataBatch { start_offset: Some(start), ..page.batch }),
         Err(ReadError::Gone { earliest, .. }) => Err(Ending::Trimmed(earliest)),
         // The server sends a notice of the removed data.
@@ -140,7 +170,7 @@ where
 {
     let end = batch.next_offset.clone();
     let outputs = match surroundings.page_size {
-        1 => Outputs::fenced(grant, end.clone(), surroundings.confirmations.clone()),
+        1 => Outputs::fenced(grant, end.clone(), surroundings),
         _ => Outputs::default(),
     };
     let item = WorkItem {
@@ -154,13 +184,16 @@ where
     // The handler may have given its writers to other tasks.
     let outputs = DropGuard::new(outputs, |outputs| outputs.end());
     let began = Instant::now();
-    match task::catch(async { handle(&item, &batch).await }).await {
+    let (handled, appends) =
+        Appends::during(task::catch(async { handle(&item, &batch).await })).await;
+    match handled {
         Ok(Ok(())) => {}
+        Ok(Err(error)) if error.is::<Unfinished>() => return Ending::Unfinished,
         Ok(Err(error)) => return Ending::Failed(error),
         Err(panic) => return Ending::Failed(format!("the handler panicked: {panic}").into()),
     }
-    match outputs.flush().await {
-        Ok(has_output) => Ending::Handled { end, has_output, duration: began.elapsed() },
+    match try_join(outputs.flush(), appends.stored()).await {
+        Ok((has_output, ())) => Ending::Handled { end, has_output, duration: began.elapsed() },
         Err(error) => Ending::Failed(error.into()),
     }
 }

@@ -51,6 +51,9 @@ pub(super) struct HoldResult {
     offset: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// Whether the handler of a returned hold had begun, so that its stream must wait its turn again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    begun: bool,
     /// Whether the acknowledgement relies on output that the handler has stored.
     #[serde(skip)]
     pub(super) has_output: bool,
@@ -58,7 +61,11 @@ pub(super) struct HoldResult {
 
 impl HoldResult {
     pub(super) fn returned(fence: u64) -> Self {
-        Self { fence, offset: None, error: None, has_output: false }
+        Self { fence, offset: None, error: None, begun: false, has_output: false }
+    }
+
+    pub(super) fn unfinished(fence: u64) -> Self {
+        Self { begun: true, ..Self::returned(fence) }
     }
 
     pub(super) fn acknowledged(fence: u64, offset: &StreamOffset) -> Self {

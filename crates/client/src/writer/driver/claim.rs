@@ -52,6 +52,11 @@ impl Shared {
         }
     }
 
+    #[cfg(feature = "json")]
+    pub(in crate::writer) async fn claim_now(&self) -> Result<(), WriterError> {
+        self.claim_for_handle().await.map(drop)
+    }
+
     async fn new_claim(&self) -> Result<Claim, WriterError> {
         let options = &self.options;
         if !options.auto_claim && options.replay == Replay::Nothing {

@@ -2,17 +2,37 @@
 
 use super::{Core, Shared};
 use crate::writer::WriterError;
+use crate::writer::fence::Continuation;
 use crate::writer::notes::{Progress, Replay};
 
 impl Shared {
     pub(in crate::writer) async fn count(&self) -> Result<Option<u64>, WriterError> {
+        self.continue_by(Continuation::Count)?;
         let stored = self.claim_for_handle().await?.stored;
         Ok(stored.map(|stored| stored.items.saturating_add(self.core.lock().machine.settled())))
     }
 
+    /// Keeps the first choice of a fenced writer's handler, and refuses the other one.
+    pub(in crate::writer) fn continue_by(&self, way: Continuation) -> Result<(), WriterError> {
+        if self.options.fence.is_some() && *self.continuation.get_or_init(|| way) != way {
+            return Err(WriterError::CountOrReplay { has_both: true });
+        }
+        Ok(())
+    }
+
+    pub(super) fn replay(&self) -> Replay {
+        match self.continuation.get() {
+            Some(Continuation::Replay) => Replay::Unchecked,
+            Some(Continuation::Count) | None => self.options.replay,
+        }
+    }
+
     /// The stored items that the writer receives again.
     pub(super) async fn replayed(&self) -> Result<Progress, WriterError> {
-        let claim = match (self.options.replay, self.claim.get()) {
+        if self.options.fence.is_some() && self.continuation.get().is_none() {
+            return Err(WriterError::CountOrReplay { has_both: false });
+        }
+        let claim = match (self.replay(), self.claim.get()) {
             (Replay::Nothing, _) => return Ok(Progress::default()),
             (_, Some(claim)) => *claim,
             (_, None) => self.claim_for_handle().await?,

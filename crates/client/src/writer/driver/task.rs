@@ -154,9 +154,10 @@ async fn send(shared: Arc<Shared>, stream: Stream, claim: Claim, order: SendOrde
         append = append.close();
     }
     if has_items && let Some(stored) = claim.stored {
+        let note = shared.replay().note(stored, received);
         append = append.note(&match &options.fence {
-            Some(fence) => notes::note_for(fence.input_end.as_str(), stored, received),
-            None => options.replay.note(stored, received),
+            Some(fence) => notes::note_for(fence.input_end.as_str(), &note),
+            None => note,
         });
     }
     let confirmed = shared.core.lock().last_offset.clone();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use streamkeeper::Streamkeeper;
 use streamkeeper_client::transport::{ServiceTransport, TransportBody, TransportError};
 use streamkeeper_client::{Client, SubscriptionSpec, Transport, Worker};
@@ -44,6 +45,8 @@ impl Transport for Unreliable {
 pub(crate) struct Queue {
     /// A client that does not use the worker's network.
     pub(crate) client: Client,
+    /// A client that uses it.
+    pub(crate) remote: Client,
     pub(crate) network: Arc<Network>,
     pub(crate) worker: Worker,
 }
@@ -59,11 +62,19 @@ impl Queue {
         let network = Arc::new(Network::default());
         let transport = Unreliable(ServiceTransport::new(service), network.clone());
         let remote = Client::builder("http://localhost").transport(transport).build().unwrap();
-        Self { client, network, worker: remote.subscription("jobs").worker("w") }
+        let worker = remote.subscription("jobs").worker("w");
+        Self { client, remote, network, worker }
     }
 
     pub(crate) async fn add(&self, path: &str) {
         self.client.stream(path).create().content_type("text/plain").data("a").await.unwrap();
+    }
+
+    /// Returns the worker, and the texts of its events.
+    pub(crate) fn reporting_worker(&self) -> (Worker, Arc<Mutex<Vec<String>>>) {
+        let events = Arc::new(Mutex::new(Vec::new()));
+        let recorded = events.clone();
+        (self.worker.clone().on_event(move |event| recorded.lock().push(event.to_string())), events)
     }
 
     pub(crate) async fn is_acknowledged(&self, path: &str) -> bool {
