@@ -92,7 +92,7 @@ async def perform(form, batch, message):
 async def handle_async(stream, batch, form=Async):
     offsets = {"startOffset": batch.start_offset, "offset": batch.offset, "attempt": batch.attempt}
     messages = batch.messages if batch.kind == "messages" else []
-    text = batch.text if batch.kind == "text" else ""
+    text = "" if batch.kind == "messages" else batch.text
     show("begin", stream=stream, messages=messages, text=text, **offsets)
     for message in messages:
         try:

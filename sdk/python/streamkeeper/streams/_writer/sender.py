@@ -83,6 +83,7 @@ class Sender(Producer):
         self._has_notes = claim.kind == "claimed" and claim.stored is not None
         self._to_skip = claim.stored if claim.stored and self._settings.replay else Progress(0)
         self._skipped = Progress(0, 0 if self._settings.is_checked else None)
+        self._is_skipping = self._to_skip.messages > 0
         self._digest = self._batch_digest = self._skipped.digest
         """Of all messages before the batch, and up to its end."""
         self.stored = 0
@@ -145,7 +146,7 @@ class Sender(Producer):
         with self._lock:
             if self._error or self._is_ended or sys.is_finalizing():
                 self.check_open()
-            if self._skipped.messages < self._to_skip.messages:
+            if self._is_skipping:
                 self._skip(data)
                 return 0
             if self._is_closed:
@@ -167,6 +168,7 @@ class Sender(Producer):
             self._compare(skipped)
             self.check()
             self._digest = self._batch_digest = skipped.digest
+            self._is_skipping = False
         self._skipped = skipped
 
     def _compare(self, skipped: Progress) -> None:

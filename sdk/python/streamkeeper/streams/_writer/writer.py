@@ -84,7 +84,9 @@ class Writer:
                 queued, and does not count.
         """
         deadline = None if timeout is None else deadline_of(timeout)
-        sender = self._sender(deadline)
+        sender = self._opened
+        if sender is None or sender.is_inherited:
+            sender = self._sender(deadline)
         data = sender.encode(message)
         if timeout is not None and sender.is_full and can_wait():
             sender.check_open()
@@ -290,7 +292,9 @@ class AsyncWriter:
 
     async def append(self, message: Any, *, timeout: float | None = None) -> None:
         """As `Writer.append`. It lets the event loop run if that has not run for 20 ms."""
-        sender = self._sender()
+        sender = self._opened
+        if sender.is_inherited:
+            _adopt(sender)
         data = sender.encode(message)
         deadline = None
         if timeout is not None:
