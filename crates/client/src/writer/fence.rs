@@ -12,6 +12,7 @@ pub(crate) enum Continuation {
     /// It has read the count, and appends only what follows.
     Count,
     /// It appends everything, and the writer skips the stored items.
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only a worker has fences"))]
     Replay,
 }
 
