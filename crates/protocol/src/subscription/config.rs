@@ -106,8 +106,11 @@ impl SubscriptionConfig {
         if let Some(Value::Object(webhook)) = members.get("webhook") {
             check_known(webhook, &["url"])?;
         }
-        // Only check this for requests. Stored configurations were checked when they were created.
+        // Only check these for requests. Stored configurations were checked when they were created.
         members.get("streams").map_or(Ok(()), check_count)?;
+        if members.get("pattern").and_then(Value::as_str).is_some_and(is_url) {
+            return Err(InvalidPattern::Url.into());
+        }
         Self::from_object(members)
     }
 
@@ -195,6 +198,11 @@ impl SubscriptionConfig {
 
 pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn is_url(text: &str) -> bool {
+    let scheme = text.split_once("://").map_or("", |(scheme, _)| scheme);
+    scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https")
 }
 
 fn url(members: &Map<String, Value>) -> Result<String, InvalidConfig> {
@@ -295,6 +303,13 @@ mod tests {
             assert_eq!(parse(config), Err(InvalidConfig::Url));
         }
         assert_matches!(SubscriptionConfig::from_json(b"[]"), Err(InvalidConfig::Request(_)));
+    }
+
+    #[test]
+    fn a_url_is_refused_as_a_pattern_unless_it_is_stored() {
+        let config = json!({ "type": "pull-wake", "pattern": "HTTPS://host/v1/stream/a/*" });
+        assert_eq!(parse(config.clone()), Err(InvalidPattern::Url.into()));
+        assert_matches!(serde_json::from_value::<SubscriptionConfig>(config), Ok(_));
     }
 
     #[test]

@@ -49,6 +49,11 @@ pub enum InvalidPattern {
     /// The pattern contains a control character, so it cannot match any name.
     #[error("the pattern holds a control character")]
     ControlCharacter,
+    /// The pattern of a new subscription is a URL, so it would match nothing.
+    #[error(
+        "a pattern matches the names of streams, not their URLs: write `a/*`, without the server"
+    )]
+    Url,
 }
 
 impl Pattern {
