@@ -141,6 +141,17 @@ impl ContentType {
         TYPES.iter().any(|lines| essence_of(self.as_str()).eq_ignore_ascii_case(lines))
     }
 
+    /// Whether data of this type consists of lines, each of which ends with the byte `\n`.
+    pub fn has_lines(&self) -> bool {
+        // A line end has two or four bytes there.
+        let is_wide = |name: &str| {
+            let name = name.to_ascii_lowercase();
+            ["utf-16", "utf-32", "ucs-"].iter().any(|wide| name.contains(wide))
+        };
+        (self.is_text() || self.is_json_lines())
+            && !matches!(self.charset(), Some(Charset::Other(name)) if is_wide(name))
+    }
+
     /// The encoding of data of this type in server-sent events (section 5.8).
     pub fn sse_encoding(&self) -> SseEncoding {
         if self.is_json() {

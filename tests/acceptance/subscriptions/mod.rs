@@ -2,6 +2,7 @@
 
 mod backlog;
 mod holds;
+mod lines;
 mod pull_wake;
 mod subscription_listing;
 mod subscription_routes;

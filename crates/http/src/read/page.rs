@@ -4,6 +4,7 @@ mod body;
 pub(crate) mod granted;
 mod gzip;
 mod kept;
+mod lines;
 mod pieces;
 mod selected;
 
@@ -55,6 +56,9 @@ pub(crate) fn try_now(
     }
     let most = query.page_bytes.unwrap_or(u64::MAX).min(api.options.page_bytes);
     match api.keeper.page_at_hand(name, query.from(), most.min(kept::MIN_PAGE_BYTES)) {
+        Some(Ok(page)) if query.has_whole_lines && !lines::is_fitted(&page, query.from()) => {
+            Err(target)
+        }
         Some(Ok(page)) if page.size() as u64 <= SMALL_BYTES => {
             let read = PageRead::new(renderer, target, query);
             let open = read.whole(page);
@@ -94,6 +98,7 @@ pub(super) struct PageRead {
     pub(super) most: u64,
     from: ReadFrom,
     is_live: bool,
+    has_whole_lines: bool,
     accepts_gzip: bool,
     conditions: Conditions,
 }
@@ -116,8 +121,10 @@ impl PageRead {
         } else {
             options.page_bytes
         };
+        let most = most.min(query.page_bytes.unwrap_or(u64::MAX));
         Self {
-            most: most.min(query.page_bytes.unwrap_or(u64::MAX)),
+            most,
+            has_whole_lines: query.has_whole_lines && lines::apply_to(most),
             from: query.from(),
             is_live,
             accepts_gzip: !is_live && gzip::is_accepted(target.headers()),
@@ -165,8 +172,16 @@ impl PageRead {
     ) -> Result<(OpenPage, Stamp), Problem> {
         if !self.renderer.selects() {
             let reader = self.renderer.reader(Form::Page).open_page(name, from, self.most).await?;
+            let stamp = reader.stamp();
+            if self.has_whole_lines && reader.has_lines() {
+                // The cached blocks of compressed pages consist of whole messages.
+                self.accepts_gzip = false;
+                return Ok((
+                    self.large(Box::pin(lines::open(&self.renderer, reader)).await?),
+                    stamp,
+                ));
+            }
             if !reader.is_folded() {
-                let stamp = reader.stamp();
                 return Ok((self.open_all(name, reader).await?, stamp));
             }
         }

@@ -38,6 +38,7 @@ const PARAMETERS: &[(&str, u16, u16)] = &[
     ("cursor", PAGES | RAW, 0),
     ("timeout", PAGES | RAW, 0),
     ("page-size", PAGES | RAW, 0),
+    ("whole-lines", PAGES, RAW | FOLLOW),
     ("epochs", PAGES, 0),
     ("message-offsets", PAGES | RAW, 0),
     ("where", PAGES | HEAD | ERASE, RAW | LIST | FOLLOW | FORK | DELETE | BACKLOG),
@@ -80,6 +81,8 @@ pub(crate) struct Query {
     pub(crate) page_bytes: Option<u64>,
     /// Whether the server's limit for message bytes per page is lifted: `page-size=all`.
     pub(crate) is_unpaged: bool,
+    /// Whether a page of text consists of lines instead of messages.
+    pub(crate) has_whole_lines: bool,
     pub(crate) projection: Projection,
     /// Whether a read returns the ends of the stream's epochs instead of its messages.
     pub(crate) lists_epochs: bool,
@@ -95,7 +98,7 @@ pub(crate) struct Query {
     pub(crate) allows_all: bool,
     /// Whether an erasure reports its progress.
     pub(crate) shows_progress: bool,
-    /// Whether a subscription is deleted only if it has no pending work.
+    /// Whether a subscription is deleted only if it has no pending work and no workers.
     pub(crate) keeps_pending: bool,
     pub(crate) after: Option<String>,
     pub(crate) limit: Option<usize>,
@@ -211,7 +214,10 @@ impl Query {
                 self.page_bytes = Some(size.filter(|size| *size > 0).ok_or_else(|| invalid(form))?);
             }
             ("epochs", "true") if operation == Operation::Read => self.lists_epochs = true,
-            ("epochs", _) => Err(invalid("is true, and does not apply to live reads"))?,
+            ("whole-lines", "true") if operation == Operation::Read => self.has_whole_lines = true,
+            ("epochs" | "whole-lines", _) => {
+                Err(invalid("is true, and does not apply to live reads"))?
+            }
             ("message-offsets", "true" | "false") => self.projection.offsets &= value == "true",
             ("message-offsets", _) => Err(invalid("is true or false"))?,
             ("where", _) => {
@@ -428,6 +434,10 @@ mod tests {
             ("epochs=true", "ok"),
             ("epochs=1", "unknown_parameter"),
             ("epochs=true&offset=-1&live=sse", "unknown_parameter"),
+            ("whole-lines=true", "ok"),
+            ("whole-lines=1", "unknown_parameter"),
+            ("whole-lines=true&offset=-1&live=long-poll", "unknown_parameter"),
+            ("whole-lines=true&offset=-1&live=raw", "unknown_parameter"),
             ("page-size=1", "ok"),
             ("page-size=all", "ok"),
             ("page-size=99999999999999999999999", "ok"),

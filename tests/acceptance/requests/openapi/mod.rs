@@ -117,6 +117,7 @@ impl Tour {
         self.ask("GET json", &[("If-None-Match", tag)], "", 304).await;
         self.ask("GET json", &[("If-Match", tag)], "", 200).await;
         self.ask("GET json?offset=now-1&page-size=100&message-offsets=false", &[], "", 200).await;
+        self.ask("GET json?whole-lines=true", &[], "", 200).await;
         self.ask("GET json?epochs=true", &[], "", 200).await;
         self.ask("GET json?offset=message:1", &[], "", 200).await;
         self.ask("GET json?where=n=2", &[], "", 200).await;

@@ -11,7 +11,7 @@ use streamkeeper::server::{ServerExt, Stamp};
 use streamkeeper::{Offset, ReadFrom, StreamName};
 use tokio::time::{Instant, timeout_at};
 
-use super::joined;
+use super::{joined, lines};
 use crate::fairness::budget::{Form, SMALL_BYTES};
 use crate::read::render::Renderer;
 use crate::request::authorization::Authorization;
@@ -86,6 +86,10 @@ async fn read(
     }
     let stamp = reader.stamp();
     let page = reader.whole().await.ok().filter(|page| page.size() as u64 <= SMALL_BYTES)?;
+    // A worker that does not read with `whole-lines` must never have a cursor inside a message.
+    if lines::apply_to(most) && !lines::is_fitted(&page, ReadFrom::At(offset)) {
+        return None;
+    }
     let page = renderer.page(page);
     let batch = GrantedBatch {
         content_type: page.content_type.as_str().to_owned(),

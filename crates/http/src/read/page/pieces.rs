@@ -2,9 +2,10 @@
 //! sends them.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use streamkeeper::server::{PageReader, Reservation};
 use streamkeeper::{Page, SharedChunk};
 use streamkeeper_storage::FilePart;
@@ -49,6 +50,8 @@ pub struct PagePieces {
     pub(super) copy: Option<FileCopy>,
     /// The text before the next JSON message: the array's bracket, or a comma that was held back.
     separator: Option<&'static str>,
+    /// The number of bytes of the last message that lie after the page.
+    excess: u64,
     sends_files: bool,
     pacer: Pacer,
 }
@@ -138,6 +141,7 @@ impl PagePieces {
             rest,
             copy: None,
             separator: Some("["),
+            excess: 0,
             sends_files: false,
             pacer: Pacer::default(),
         };
@@ -146,6 +150,35 @@ impl PagePieces {
             pieces.length = Some(pieces.ready.iter().map(PagePiece::length).sum());
         }
         pieces
+    }
+
+    /// Omits the bytes of the messages at these positions that lie before or after the page.
+    pub(super) fn cut_from(mut self, messages: Range<u64>) -> Self {
+        let page = self.page.start.position()..self.page.next_offset.position();
+        if let Some(PagePiece::Memory(first)) = self.ready.front_mut() {
+            // The page begins inside the first message, which is in memory.
+            first.advance((page.start - messages.start) as usize);
+        }
+        self.length = Some(page.end - page.start);
+        self.excess = messages.end - page.end;
+        self.drop_excess();
+        self
+    }
+
+    /// Omits the bytes after the page, once its last message is read.
+    fn drop_excess(&mut self) {
+        while self.excess > 0
+            && self.rest.is_none()
+            && let Some(mut last) = self.ready.pop_back()
+        {
+            let kept = last.length().saturating_sub(self.excess);
+            self.excess -= last.length() - kept;
+            match &mut last {
+                PagePiece::Memory(bytes) => bytes.truncate(kept as usize),
+                PagePiece::File(part) => part.length = kept,
+            }
+            self.ready.extend((kept > 0).then_some(last));
+        }
     }
 
     /// Takes the blocks of a whole body, in which a JSON array ends with a comma.
@@ -261,6 +294,7 @@ impl PagePieces {
             }
         }
         self.ready.extend(pieces);
+        self.drop_excess();
         if is_json && self.rest.is_none() {
             self.ready.push_back(text(if self.separator == Some("[") { "[]" } else { "]" }));
         }

@@ -1,5 +1,7 @@
 //! Large pages, read in pieces to bound memory use.
 
+mod lines;
+
 use std::ops::Range;
 use std::sync::Arc;
 
