@@ -81,7 +81,7 @@ pub use request::{
     MAX_WORKER_BYTES, ReleaseRequest,
 };
 pub use request::{stream_from_path, streams_from_json};
-pub use seek::{SeekRejection, SeekRequest};
+pub use seek::{SeekRejection, SeekRequest, UnsafeSkip};
 #[doc(hidden)]
 pub use snapshot::{Replay, SnapshotPart};
 pub use state::{Link, LinkType, Phase, SubscriptionState, Wake};

@@ -136,7 +136,7 @@ export const GROUPS = [
     row("sub list", "streamkeeper sub list", PEERS.health),
     row("sub show", "streamkeeper sub show jobs", PEERS.health),
     row("sub retry", "streamkeeper sub retry jobs jobs/1", PEERS.oneAppend),
-    row("sub skip", "streamkeeper sub skip jobs jobs/2", PEERS.oneAppend, "streamkeeper append jobs/2 --json 1"),
+    row("sub skip", "streamkeeper sub skip --force jobs jobs/2", PEERS.oneAppend, "streamkeeper append jobs/2 --json 1"),
     row("/metrics", "curl $STREAM_ADMIN_URL/metrics", PEERS.health),
     row("observer", "curl $STREAM_ADMIN_URL/observer/subscriptions/jobs", PEERS.health),
   ] },

@@ -73,8 +73,9 @@ async fn a_skip_passes_over_one_failing_message_once_and_removes_nothing() {
     let second = subscription.append("a").await;
     subscription.append("a").await;
     let mut worker = Holder::new(&subscription, "w");
-    let failed = json!([{"fence": worker.next(json!({})).await["fence"], "error": "<no>"}]);
-    worker.work(json!({"results": failed, "retry_pause_ms": LONG})).await;
+    let hold = worker.next(json!({"page_size": 1})).await;
+    let failed = json!([{"fence": hold["fence"], "error": "<no>"}]);
+    worker.work(json!({"results": failed, "retry_pause_ms": LONG, "page_size": 1})).await;
     let pending = backlog_with(&subscription, "failing", 1).await["streams"][0].take();
     assert_eq!((&pending["failures"], &pending["error"]), (&json!(1), &json!("<no>")));
     assert!(pending["retry_in_ms"].as_u64().unwrap() > LONG / 2, "{pending}");
@@ -84,6 +85,8 @@ async fn a_skip_passes_over_one_failing_message_once_and_removes_nothing() {
     subscription.post("seek", "", skip).await.expect_problem(409, "cursor_moved");
     let hold = worker.next(json!({})).await;
     assert_eq!((&hold["offset"], &hold["attempt"]), (&json!(&*second), &json!(1)));
+    let next = json!({"stream": pending["path"], "from": &*second, "to": pending["tail_offset"]});
+    subscription.post("seek", "", next).await.expect_problem(409, "force_required");
     let read = Request::new("GET", format!("{MOUNT}/{}", subscription.stream("a")));
     assert_eq!(body(&subscription.send(&read).await).as_array().unwrap().len(), 2);
 }
@@ -119,12 +122,15 @@ async fn a_webhook_shows_its_status_but_not_why_it_was_unreachable() {
     let pending = backlog_with(&subscription, "failing", 1).await["streams"][0].take();
     assert!(pending["error"].as_str().unwrap().contains("the server's log"), "{pending}");
 
-    subscription.post("seek", "", seek(&pending, &pending["tail_offset"])).await.expect(204);
+    let mut skip = seek(&pending, &pending["tail_offset"]);
+    subscription.post("seek", "", skip.clone()).await.expect_problem(409, "force_required");
+    skip["force"] = true.into();
+    subscription.post("seek", "", skip).await.expect(204);
     backlog_with(&subscription, "streams", 0).await;
 }
 
 #[tokio::test]
-async fn only_a_deletion_that_keeps_pending_work_refuses_it() {
+async fn only_a_deletion_that_keeps_pending_work_refuses_it_and_living_workers() {
     let server = Shared::with(LONG_TIMEOUTS);
     let subscription = subscribe(server.address()).await;
     let tail = subscription.append("a").await;
@@ -135,6 +141,9 @@ async fn only_a_deletion_that_keeps_pending_work_refuses_it() {
     let mut worker = Holder::new(&subscription, "w");
     let hold = worker.next(json!({})).await;
     worker.finish(&hold, &tail).await;
+    worker.work(json!({})).await;
+    ask(&subscription, "DELETE", "?keep=pending").await.expect_problem(409, "living_workers");
+    worker.work(json!({"capacity": 0})).await;
     for _ in 0..2 {
         ask(&subscription, "DELETE", "?keep=pending").await.expect(204);
     }
@@ -164,7 +173,8 @@ async fn malformed_requests_are_refused() {
         ("to", json!(null), 400, "invalid_request"),
         ("to", json!("now"), 400, "invalid_request"),
         ("from", json!(0), 400, "invalid_request"),
-        ("force", json!(true), 400, "invalid_request"),
+        ("forced", json!(true), 400, "invalid_request"),
+        ("force", json!("yes"), 400, "invalid_request"),
         ("to", json!("0000000000000000_0000000000000099"), 409, "invalid_offset"),
         ("stream", json!("unlinked"), 409, "no_pending_work"),
     ] {

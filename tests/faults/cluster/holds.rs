@@ -66,6 +66,9 @@ async fn any_node_shows_skips_and_keeps_the_backlog_of_another_nodes_stream() {
     assert_eq!((&failing["failures"], failing.get("error")), (&json!(1), None));
     let skip = json!({"stream": failing["path"], "from": failing["acked_offset"], "to": &*tail});
     subscription.post("seek", "", skip).await.expect(204);
+    worker.work(json!({})).await;
+    subscription.send(&delete).await.expect_problem(409, "living_workers");
+    worker.work(json!({"capacity": 0})).await;
     subscription.send(&delete).await.expect(204);
 }
 

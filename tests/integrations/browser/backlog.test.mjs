@@ -121,6 +121,9 @@ test("a large message is cut before a skip, and the page says how much it omits"
   const page = await open(large.page)
   await page.getByRole("link", { name: "Skip…" }).click()
   assert.match((await page.locator("pre.quoted").textContent()).slice(-30), /x … 100\.0 KiB more$/)
+  // No worker has tried the message.
+  await page.getByText("the message has not failed alone").waitFor()
+  assert.equal(await page.getByRole("button", { name: "Skip this message" }).count(), 0)
   await everyLook(page, "observer-skip-large")
 })
 

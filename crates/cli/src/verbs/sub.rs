@@ -51,17 +51,30 @@ enum Action {
     Retry(seek::Selection),
     /// Print the next message of a pending stream, and pass over it
     ///
+    /// Without --force, the stream must be JSON, and the message must have failed alone, or a
+    /// handler must have it alone. Otherwise it may be a good one: run a worker with `single` until
+    /// the bad message fails or hangs.
+    ///
     /// A handler that is running for the stream is aborted. The message remains in its stream, and
     /// other subscriptions still receive it.
     ///
     /// The message is printed first, so only the exit code 0 confirms that it was skipped.
-    Skip(seek::Selection),
-    /// Delete a subscription that has no pending work
+    Skip {
+        /// Skip the message even if it may be a good one: in any stream, and for webhooks and claims
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        selection: seek::Selection,
+    },
+    /// Delete a subscription that has no pending work and no workers
+    ///
+    /// Stop its workers first. A worker that is restarted creates the subscription again, and can
+    /// then repeat all its work.
     #[command(visible_alias = "rm")]
     Delete {
         /// Name of the subscription
         id: String,
-        /// Delete it even if work is pending. No worker then receives that work
+        /// Delete it even if it has workers, or pending work. No worker then receives that work
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -111,7 +124,7 @@ impl Sub {
             Action::Show(show) => show.run().await,
             Action::List { prefix, connection } => show::list(&prefix, &connection).await,
             Action::Retry(selection) => selection.retry().await,
-            Action::Skip(selection) => selection.skip().await,
+            Action::Skip { force, selection } => selection.skip(force).await,
             Action::Delete { id, force, connection } => {
                 delete(&connection.client()?, &id, force).await
             }
@@ -197,6 +210,15 @@ async fn delete(client: &Client, id: &str, force: bool) -> Result<(), Failure> {
             return Err(refusal
                 .then(format!("`streamkeeper sub show {quoted}` shows the backlog"))
                 .then("Let the workers finish, or add --force to give that work up"));
+        }
+        Err(SubscriptionError::Conflict { code: Some(code), .. }) if code == "living_workers" => {
+            let message = format!(
+                "{id}: the subscription has living workers. If one of them is restarted, it creates \
+                 the subscription again, and can repeat all its work"
+            );
+            return Err(Failure::new(Code::Conflict, message)
+                .with_outcome(Some(Outcome::Unchanged))
+                .then("Stop the workers, or add --force. A killed worker can count until its lease ends"));
         }
         Err(error) => return Err(error.into()),
     }

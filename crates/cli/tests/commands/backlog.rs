@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use streamkeeper_client::Client;
+use streamkeeper_testkit::eventually;
 
 use crate::kit::Server;
 use crate::kit::client::{Recorder, Started, command, succeeded, text};
@@ -115,17 +116,34 @@ fn a_retry_aborts_a_hanging_handler() {
         server.does(&["sub", verb, "s", "in/a"]);
         assert_eq!(lines.next().unwrap().unwrap(), next);
     }
+    assert_refused(&server.run(&["sub", "skip", "s", "in/a"]), "already skipped");
+}
+
+#[tokio::test]
+async fn a_message_of_a_failed_batch_is_neither_printed_nor_skipped_without_force() {
+    let server = server();
+    fail_with(&server, "no").await;
+    let at = cursor(&server);
+    for advice in ["`single`", "--force"] {
+        assert_refused(&server.run(&["sub", "skip", "s", "in/a", "--at", &at]), advice);
+    }
+    server.does(&["create", "in/text", "--data", "one"]);
+    assert_refused(&server.run(&["sub", "skip", "s", "in/text"]), "not JSON");
+    assert_eq!(cursor(&server), at);
 }
 
 #[test]
 fn a_skip_prints_one_message_and_removes_nothing() {
     let server = server();
     let first = cursor(&server);
-    assert_eq!(server.does(&["sub", "skip", "s", "in/a", "--at", &first]), "\"first\"\n");
+    assert_eq!(
+        server.does(&["sub", "skip", "--force", "s", "in/a", "--at", &first]),
+        "\"first\"\n"
+    );
     for verb in ["skip", "retry"] {
         assert_refused(&server.run(&["sub", verb, "s", "in/a", "--at", &first]), "in/a waits at");
     }
-    let object = server.does(&["sub", "skip", "s", "in/a", "--output", "json"]);
+    let object = server.does(&["sub", "skip", "--force", "s", "in/a", "--output", "json"]);
     assert!(object.ends_with(",\"data\":\"second\"}\n"), "{object}");
     for verb in ["skip", "retry"] {
         assert_refused(&server.run(&["sub", verb, "s", "in/a"]), "in/a has no pending work");
@@ -135,35 +153,36 @@ fn a_skip_prints_one_message_and_removes_nothing() {
 
     server.does(&["create", "in/text", "--data", "two\nlines\n"]);
     server.does(&["append", "in/text", "later"]);
-    assert_eq!(server.does(&["sub", "skip", "s", "in/text"]), "two\nlines\n");
+    assert_eq!(server.does(&["sub", "skip", "--force", "s", "in/text"]), "two\nlines\n");
 }
 
 #[test]
 fn a_skip_of_trimmed_data_keeps_the_message_after_it() {
     let server = server();
     server.does(&["trim", "in/a", "--before", "now-1"]);
-    let gap = server.run(&["sub", "skip", "s", "in/a"]);
+    let gap = server.run(&["sub", "skip", "--force", "s", "in/a"]);
     assert!(gap.status.success() && gap.stdout.is_empty(), "{gap:?}");
     assert!(text(&gap.stderr).contains("trimmed"), "{gap:?}");
-    assert_eq!(server.does(&["sub", "skip", "s", "in/a"]), "\"second\"\n");
+    assert_eq!(server.does(&["sub", "skip", "--force", "s", "in/a"]), "\"second\"\n");
 }
 
 #[test]
 fn neither_command_acts_if_the_cursor_moves_while_it_runs() {
-    for (verb, printed) in [("skip", "\"first\"\n"), ("retry", "")] {
+    for (verb, printed) in [("skip --force", "\"first\"\n"), ("retry", "")] {
         let server = server();
         let proxy = Proxy::start(&server.url);
         let url = server.url.clone();
         proxy.set(move |head| {
             if head.starts_with("POST") {
-                succeeded(&mut command(&url, &["sub", "skip", "s", "in/a"]));
+                succeeded(&mut command(&url, &["sub", "skip", "--force", "s", "in/a"]));
             }
             None
         });
-        let late = command(&proxy.origin, &["sub", verb, "s", "in/a"]).output().unwrap();
+        let line = format!("sub {verb} s in/a");
+        let late = command(&proxy.origin, &Vec::from_iter(line.split(' '))).output().unwrap();
         assert_refused_after(&late, printed, "cursor has moved");
-        assert_eq!(text(&late.stderr).contains("not skipped: "), verb == "skip", "{late:?}");
-        assert_eq!(server.does(&["sub", "skip", "s", "in/a"]), "\"second\"\n");
+        assert_eq!(text(&late.stderr).contains("not skipped: "), verb != "retry", "{late:?}");
+        assert_eq!(server.does(&["sub", "skip", "--force", "s", "in/a"]), "\"second\"\n");
     }
 }
 
@@ -172,7 +191,7 @@ fn a_skip_with_an_unknown_outcome_says_how_to_repeat_it() {
     let server = server();
     let proxy = Proxy::start(&server.url);
     proxy.set(|head| head.starts_with("POST").then_some(("504 Timeout", "text/plain", "")));
-    let failed = command(&proxy.origin, &["sub", "skip", "s", "in/a"]).output().unwrap();
+    let failed = command(&proxy.origin, &["sub", "skip", "--force", "s", "in/a"]).output().unwrap();
     assert_eq!((failed.status.code(), &*text(&failed.stdout)), (Some(6), "\"first\"\n"));
     assert!(text(&failed.stderr).contains("possibly skipped: "), "{failed:?}");
     assert!(text(&failed.stderr).contains(&format!("--at {}", cursor(&server))), "{failed:?}");
@@ -195,7 +214,8 @@ fn a_message_that_cannot_be_printed_is_not_skipped() {
     let before = cursor(&server);
     let (reader, writer) = io::pipe().unwrap();
     drop(reader);
-    let failed = server.command(&["sub", "skip", "s", "in/a"]).stdout(writer).output().unwrap();
+    let failed =
+        server.command(&["sub", "skip", "--force", "s", "in/a"]).stdout(writer).output().unwrap();
     assert_eq!(cursor(&server), before);
     assert_eq!(failed.status.code(), Some(1), "{failed:?}");
     assert!(text(&failed.stderr).contains("not skipped: "), "{failed:?}");
@@ -207,7 +227,7 @@ fn a_proxy_that_drops_parameters_makes_no_command_give_up_more_work() {
     let before = cursor(&server);
     let proxy = Proxy::start(&server.url);
     proxy.keep_only(&["offset"]);
-    for line in ["sub skip s in/a", "sub skip s in/other", "sub delete s"] {
+    for line in ["sub skip --force s in/a", "sub skip --force s in/other", "sub delete s"] {
         let output = command(&proxy.origin, &Vec::from_iter(line.split(' '))).output().unwrap();
         assert!(!output.status.success() && output.stdout.is_empty(), "{line}: {output:?}");
     }
@@ -224,7 +244,8 @@ fn a_skip_is_refused_if_a_proxy_drops_only_the_page_size() {
     let proxy = Proxy::start(&server.url);
     proxy.keep_only(&["offset", "stream"]);
     for stream in ["in/a", "in/text"] {
-        let failed = command(&proxy.origin, &["sub", "skip", "s", stream]).output().unwrap();
+        let failed =
+            command(&proxy.origin, &["sub", "skip", "--force", "s", stream]).output().unwrap();
         assert_eq!((failed.status.code(), &*failed.stdout), (Some(1), &b""[..]), "{failed:?}");
         assert!(text(&failed.stderr).contains("A proxy must pass the query on"), "{failed:?}");
     }
@@ -250,6 +271,25 @@ fn only_a_forced_deletion_gives_up_pending_work() {
     });
     assert_refused(&command(&proxy.origin, &["sub", "delete", "s"]).output().unwrap(), "--force");
     assert_eq!(shown(&server, &[])["backlog"]["streams"], 1);
+}
+
+#[test]
+fn a_worker_receives_whole_lines_and_then_prevents_the_deletion() {
+    let server = Server::in_memory(&[]);
+    server.does(&["sub", "create", "s", "--pattern", "in/*"]);
+    server.does(&["create", "in/log", "--content-type", "text/plain"]);
+    for message in ["one\ntw", "o\nthr", "ee\n"] {
+        server.does(&["append", "in/log", "--no-newline", message]);
+    }
+    let mut work = server.command(&["sub", "work", "s", "--page-size=6", "--", "awk", "1"]);
+    let mut work = Started(work.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let lines = BufReader::new(work.0.stdout.take().unwrap()).lines();
+    assert_eq!(Vec::from_iter(lines.take(3).map(Result::unwrap)), ["one", "two", "three"]);
+
+    let is_idle = async || shown(&server, &[])["backlog"]["streams"] == 0;
+    tokio::runtime::Runtime::new().unwrap().block_on(eventually("the result", is_idle));
+    assert_refused(&server.run(&["sub", "delete", "s"]), "creates the subscription again");
+    server.does(&["sub", "delete", "s", "--force"]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The pending work of a subscription, and what an operator can do about it. An extension of the
 //! protocol.
 
+use std::ops::Not;
 use std::time::Duration;
 
 use http::Method;
@@ -15,7 +16,7 @@ use crate::{RequestError, StreamOffset};
 /// A listing of the pending streams of a subscription, oldest first. The server must support it, as
 /// Streamkeeper does.
 ///
-/// This passes over the message that has waited longest:
+/// This passes over the message that has waited longest, although no worker has tried it:
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -34,7 +35,7 @@ use crate::{RequestError, StreamOffset};
 /// let oldest = &page.streams[0];
 /// let stream = client.stream(&oldest.path).with_parameter("page-size", "1");
 /// let message = stream.read(oldest.acked_offset.clone()).await?;
-/// mail.seek(&oldest.path, &oldest.acked_offset, &message.next_offset).await?;
+/// mail.force_seek(&oldest.path, &oldest.acked_offset, &message.next_offset).await?;
 /// assert_eq!(mail.backlog().page().await?.backlog.streams, 0);
 /// # Ok(())
 /// # }
@@ -99,6 +100,16 @@ struct SeekBody<'a> {
     stream: &'a str,
     from: &'a str,
     to: &'a str,
+    #[serde(skip_serializing_if = "Not::not")]
+    force: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    dry_run: bool,
+}
+
+impl<'a> SeekBody<'a> {
+    fn new(stream: &'a str, from: &'a StreamOffset, to: &'a StreamOffset) -> Self {
+        Self { stream, from: from.as_str(), to: to.as_str(), force: false, dry_run: false }
+    }
 }
 
 impl Subscription {
@@ -111,10 +122,14 @@ impl Subscription {
     /// aborts the stream's handler, ends its pause and clears its failures. So if both offsets are
     /// equal, the stream is tried again at once. No data is removed.
     ///
+    /// To skip, pass the end of the next message as `to`. That message must be JSON, and must have
+    /// failed alone or be alone with a handler. Otherwise use [`force_seek`](Self::force_seek).
+    ///
     /// # Errors
     ///
     /// The stream has [no pending work](SubscriptionError::NoPendingWork), or the request failed. A
-    /// [`Conflict`](SubscriptionError::Conflict) has the code `cursor_moved` or `invalid_offset`.
+    /// [`Conflict`](SubscriptionError::Conflict) has the code `cursor_moved`, `invalid_offset` or
+    /// `force_required`.
     ///
     /// A request whose response is lost is not repeated, because it would report its own effect as
     /// a moved cursor. If you repeat it with the same offsets, a skip takes effect only once. But a
@@ -125,26 +140,69 @@ impl Subscription {
         from: &StreamOffset,
         to: &StreamOffset,
     ) -> Result<(), SubscriptionError> {
-        let body = SeekBody { stream: path, from: from.as_str(), to: to.as_str() };
+        self.send_seek(SeekBody::new(path, from, to)).await
+    }
+
+    /// Like [`seek`](Self::seek), but skips any data, including messages that have never failed.
+    ///
+    /// # Errors
+    ///
+    /// Those of `seek`, except `force_required`.
+    pub async fn force_seek(
+        &self,
+        path: &str,
+        from: &StreamOffset,
+        to: &StreamOffset,
+    ) -> Result<(), SubscriptionError> {
+        self.send_seek(SeekBody { force: true, ..SeekBody::new(path, from, to) }).await
+    }
+
+    /// Checks that [`seek`](Self::seek) would succeed now, and changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Those of `seek`.
+    pub async fn check_seek(
+        &self,
+        path: &str,
+        from: &StreamOffset,
+        to: &StreamOffset,
+    ) -> Result<(), SubscriptionError> {
+        self.send_seek(SeekBody { dry_run: true, ..SeekBody::new(path, from, to) }).await
+    }
+
+    async fn send_seek(&self, body: SeekBody<'_>) -> Result<(), SubscriptionError> {
         let mut call = self.with_body(Method::POST, "/seek", None, &body)?;
-        call.repeatable = Repeatable::IfNotExecuted;
+        if !body.dry_run {
+            call.repeatable = Repeatable::IfNotExecuted;
+        }
         self.send_to_backlog(&call).await.map(drop)
     }
 
-    /// Deletes the subscription, unless it has pending work. The server checks that in the same
-    /// step.
+    /// Deletes the subscription, unless it has pending work or living workers. The server checks that
+    /// in the same step. After its restart, it first waits up to 11 s for idle workers to return.
     ///
     /// # Errors
     ///
     /// The subscription does not exist, or the request failed. If work is pending, or the server
-    /// does not report that, the error is [`PendingWork`](SubscriptionError::PendingWork).
+    /// does not report that, the error is [`PendingWork`](SubscriptionError::PendingWork). With
+    /// workers, it is a [`Conflict`](SubscriptionError::Conflict) with the code `living_workers`.
     pub async fn delete_if_idle(&self) -> Result<(), SubscriptionError> {
         let mut call = self.call(Method::DELETE, "");
         call.parameters.push(("keep", "pending".to_owned()));
         // Another server would ignore the parameter, and a proxy may drop it.
         let backlog = self.get().await?.backlog;
         let detail = match backlog {
-            Some(Backlog { streams: 0, .. }) => return self.send(&call).await.map(drop),
+            Some(Backlog { streams: 0, workers: 0, .. }) => {
+                return self.send(&call).await.map(drop);
+            }
+            Some(Backlog { streams: 0, workers, .. }) => {
+                return Err(SubscriptionError::Conflict {
+                    context: call.context(),
+                    code: Some("living_workers".to_owned()),
+                    detail: format!("the subscription has living workers ({workers})"),
+                });
+            }
             Some(Backlog { streams, bytes, .. }) => {
                 format!("the subscription has pending work (streams: {streams}, bytes: {bytes})")
             }

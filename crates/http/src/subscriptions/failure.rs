@@ -297,6 +297,9 @@ impl From<SeekError> for Failure {
             SeekError::Rejected(SeekRejection::NoPendingWork) => {
                 Self::refused(StatusCode::CONFLICT, "no_pending_work", detail)
             }
+            SeekError::Rejected(SeekRejection::ForceRequired(_)) => {
+                Self::refused(StatusCode::CONFLICT, "force_required", detail)
+            }
             SeekError::Rejected(_) => Self::refused(StatusCode::CONFLICT, "invalid_offset", detail),
             SeekError::Unavailable(why) => why.into(),
             _ => Problem::unmapped(error).into(),
@@ -310,6 +313,9 @@ impl From<DeleteSubscriptionError> for Failure {
         match error {
             DeleteSubscriptionError::Pending(_) => {
                 Self::refused(StatusCode::CONFLICT, "pending_work", error)
+            }
+            DeleteSubscriptionError::Workers(_) => {
+                Self::refused(StatusCode::CONFLICT, "living_workers", error)
             }
             DeleteSubscriptionError::Unavailable(why) => why.into(),
             _ => Problem::unmapped(error).into(),

@@ -91,7 +91,9 @@ impl Form {
     fn seek(&self, stream: StreamName, to: &str) -> Result<Act, String> {
         let offset = |text: &str| text.parse::<Offset>().map_err(|error| error.to_string());
         let id = SubscriptionId::new(&self.subscription).map_err(|error| error.to_string())?;
-        Ok(Act::Seek(id, SeekRequest { stream, from: offset(&self.from)?, to: offset(to)? }))
+        let from = offset(&self.from)?;
+        let to = offset(to)?;
+        Ok(Act::Seek(id, SeekRequest { stream, from, to, force: false, dry_run: false }))
     }
 }
 

@@ -16,6 +16,7 @@
 //! queue.rs       the order in which streams take turns
 //! workers.rs     the leases and the open requests of workers
 //! errors.rs      the errors that handlers have reported
+//! skips.rs       which messages an operator may skip without force
 //! grants.rs      the order in which workers receive holds, and what a hold covers
 //! responses.rs   what a worker learns of its holds
 //! request.rs     the JSON of requests and responses
@@ -42,6 +43,7 @@ mod queue;
 mod request;
 mod responses;
 mod sharing;
+mod skips;
 mod stored;
 mod workers;
 

@@ -69,9 +69,9 @@ pub enum InvalidRequest {
     /// The offset of an ack is invalid.
     #[error("`{0}` is not an offset to acknowledge")]
     Offset(String),
-    /// `done` is not a boolean.
-    #[error("`done` must be true or false")]
-    Done,
+    /// A member that must be a boolean has another type.
+    #[error("`{0}` must be true or false")]
+    NotBoolean(&'static str),
     /// A member of the request `work` is missing, unknown or invalid.
     #[error("invalid request for work: {0}")]
     Work(String),
@@ -137,7 +137,7 @@ impl AckRequest {
         };
         let done = match members.get("done").filter(|done| !done.is_null()) {
             None => false,
-            Some(done) => done.as_bool().ok_or(InvalidRequest::Done)?,
+            Some(done) => done.as_bool().ok_or(InvalidRequest::NotBoolean("done"))?,
         };
         Ok(Self { wake_id, generation, acks, done })
     }

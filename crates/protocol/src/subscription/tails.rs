@@ -20,6 +20,9 @@ pub struct Tail {
     /// The time of a recent append. A stream that had no pending work waits since then.
     #[serde(default)]
     pub appended_at: Timestamp,
+    /// Whether the stream is in JSON mode. `false` if its node does not report that.
+    #[serde(default)]
+    pub is_json: bool,
 }
 
 impl Tail {

@@ -1,6 +1,7 @@
 //! The live state of a subscription. Each decision is a sequence of calls to its parts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::backlog::BacklogView;
 use super::holds::Sharing;
@@ -54,7 +55,11 @@ impl Tracker {
     /// Restores a subscription from its stored state. The tails of its streams must be
     /// [observed](Self::see) before it hands out work.
     pub fn load(state: SubscriptionState) -> Self {
-        Self::new(Ledger::load(state))
+        let mut tracker = Self::new(Ledger::load(state));
+        if !tracker.state().config.is_webhook() {
+            tracker.sharing.expect_unknown_workers();
+        }
+        tracker
     }
 
     fn new(ledger: Ledger) -> Self {
@@ -134,8 +139,11 @@ impl Tracker {
     /// Moves the cursor of a stream, and ends its hold, its pause and its failures. Also ends the
     /// protocol's lease and a webhook's backoff, because they cover all streams.
     pub fn seek(&mut self, request: &SeekRequest, now: Timestamp) -> Result<(), SeekRejection> {
-        let acked = request.decide(&self.ledger, now)?;
-        self.sharing.revoke_turn(&mut self.ledger, &request.stream);
+        let acked = request.decide(&self.ledger, &self.sharing, now)?;
+        if request.dry_run {
+            return Ok(());
+        }
+        self.sharing.revoke_turn(&mut self.ledger, request);
         self.ledger.emit(acked);
         self.compare(&request.stream);
         if self.state().phase != Phase::Idle || self.state().retry_at.is_some() {
@@ -390,6 +398,12 @@ impl Tracker {
         now: Timestamp,
     ) -> Vec<(String, WorkResponse)> {
         self.sharing.take_responses(self.ledger.state(), id, now)
+    }
+
+    /// The time after which [`Backlog::workers`] counts each living worker. It omits an idle one
+    /// between a restart or a broken connection and its next request.
+    pub fn workers_known_in(&self, now: Timestamp) -> Duration {
+        self.sharing.workers_known_in(now)
     }
 
     /// The last error that a worker has reported for the next batch of a stream.

@@ -137,9 +137,9 @@ impl Decider {
                 apply_lookup(tracker, tails, &ended);
                 NextStep::Decide(PendingReply::None)
             }
-            (AwaitingTails::DeleteIfIdle { reply }, Some(tracker)) => {
+            (AwaitingTails::DeleteIfIdle { has_waited, reply }, Some(tracker)) => {
                 apply_lookup(tracker, tails, &ended);
-                operations::delete_if_idle(tracker, reply, context.now())
+                operations::delete_if_idle(tracker, has_waited, reply, context.now())
             }
             (AwaitingTails::Add { streams, reply }, Some(tracker)) => {
                 self.work.change_scope(tracker);

@@ -82,9 +82,11 @@ pub(crate) enum Request {
         request: SeekRequest,
         reply: Reply<(), SeekRejection>,
     },
-    /// Deletes the subscription, unless it has a backlog.
+    /// Deletes the subscription, unless it has a backlog or workers.
     DeleteIfIdle {
-        reply: Reply<(), Backlog>,
+        /// Whether the caller has already waited for [unknown workers](NotIdle::UnknownWorkers).
+        has_waited: bool,
+        reply: Reply<(), NotIdle>,
     },
     Delete {
         reply: Reply<()>,
@@ -140,6 +142,16 @@ pub(crate) enum Conflict {
     TooManyStreams,
     /// Its streams have data, and the request does not say what to do with it.
     HasData,
+}
+
+/// The reason why a subscription was not deleted.
+#[derive(Debug)]
+pub(crate) enum NotIdle {
+    Pending(Backlog),
+    /// It has this number of living workers.
+    Workers(usize),
+    /// It may have workers, which will show themselves within this time.
+    UnknownWorkers(Duration),
 }
 
 /// A granted claim, with the data for its token.

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Backlog, Description, LinkPage, MAX_LINKED_STREAMS, NewSubscription, StartFrom, Tracker,
+    Description, LinkPage, MAX_LINKED_STREAMS, NewSubscription, StartFrom, Tracker,
 };
 use streamkeeper_protocol::{StreamName, Timestamp};
 
 use super::context::ActorContext;
 use super::message::{
-    Claim, Conflict, Created, Denial, Refusal, Reply, Request, Token, TooManyStreams,
+    Claim, Conflict, Created, Denial, NotIdle, Refusal, Reply, Request, Token, TooManyStreams,
 };
 use super::tail_lookup::TailLookup;
 use super::tails::{TailFollower, apply_lookup};
@@ -54,8 +54,8 @@ pub(super) enum AwaitingTails {
     },
     /// Adds streams to the subscription.
     Add { streams: BTreeSet<StreamName>, reply: Reply<(), TooManyStreams> },
-    /// Deletes the subscription, unless it has a backlog.
-    DeleteIfIdle { reply: Reply<(), Backlog> },
+    /// Deletes the subscription, unless it has a backlog or workers.
+    DeleteIfIdle { has_waited: bool, reply: Reply<(), NotIdle> },
 }
 
 impl PendingReply {
@@ -98,7 +98,7 @@ impl AwaitingTails {
             Self::Load => {}
             Self::Create { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
             Self::Add { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
-            Self::DeleteIfIdle { reply } => reply.send(Err(Refusal::Unavailable(why))),
+            Self::DeleteIfIdle { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
         }
     }
 }
@@ -131,12 +131,14 @@ pub(super) fn apply(
         Request::Seek { request, reply } => {
             PendingReply::new(reply, tracker.seek(&request, now).map_err(Refusal::Rejected))
         }
-        // A stream may confirm an append before the subscription hears of it.
-        Request::DeleteIfIdle { reply } if tracker.backlog(now).is_empty() => {
+        Request::DeleteIfIdle { has_waited, reply } => {
+            if let Err(busy) = check_idle(tracker, has_waited, now) {
+                return NextStep::Decide(PendingReply::rejected(reply, busy));
+            }
+            // A stream may confirm an append before the subscription hears of it.
             tails.refresh(context, tracker);
-            return NextStep::AwaitTails(AwaitingTails::DeleteIfIdle { reply });
+            return NextStep::AwaitTails(AwaitingTails::DeleteIfIdle { has_waited, reply });
         }
-        Request::DeleteIfIdle { reply } => return delete_if_idle(tracker, reply, now),
         Request::Delete { reply } => return NextStep::Delete(PendingReply::new(reply, Ok(()))),
         Request::AddStreams { streams, reply } => {
             if let Err(too_many) = tails.follow_added(context, &streams) {
@@ -214,14 +216,27 @@ pub(super) fn add_streams(tracker: &mut Tracker, streams: BTreeSet<StreamName>, 
 
 pub(super) fn delete_if_idle(
     tracker: &Tracker,
-    reply: Reply<(), Backlog>,
+    has_waited: bool,
+    reply: Reply<(), NotIdle>,
     now: Timestamp,
 ) -> NextStep {
+    match check_idle(tracker, has_waited, now) {
+        Ok(()) => NextStep::Delete(PendingReply::new(reply, Ok(()))),
+        Err(busy) => NextStep::Decide(PendingReply::rejected(reply, busy)),
+    }
+}
+
+fn check_idle(tracker: &Tracker, has_waited: bool, now: Timestamp) -> Result<(), NotIdle> {
     let backlog = tracker.backlog(now);
-    if backlog.is_empty() {
-        NextStep::Delete(PendingReply::new(reply, Ok(())))
+    let wait = tracker.workers_known_in(now);
+    if !backlog.is_empty() {
+        Err(NotIdle::Pending(backlog))
+    } else if backlog.workers > 0 {
+        Err(NotIdle::Workers(backlog.workers))
+    } else if !wait.is_zero() && !has_waited {
+        Err(NotIdle::UnknownWorkers(wait))
     } else {
-        NextStep::Decide(PendingReply::rejected(reply, backlog))
+        Ok(())
     }
 }
 

@@ -8,10 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::{Pattern, PatternTrie, Seen, SubscriptionId};
 
-use super::tail_updates::{Published, TailUpdate, TailUpdates};
+use super::tail_updates::{Incarnation, Published, TailUpdate, TailUpdates};
 use crate::stream::{Hooks, View};
 use crate::trace_parent::TraceContext;
 
@@ -153,7 +152,7 @@ pub(crate) struct MatchedSubscriptions {
     stream: StreamName,
     /// The version of the index at the last match.
     version: u64,
-    incarnation: Option<(StreamId, Epochs)>,
+    incarnation: Option<Incarnation>,
     /// The last published tail, which an end reports again.
     position: u64,
     updates: Vec<(Arc<TailUpdates>, Arc<TailUpdate>)>,
@@ -211,8 +210,12 @@ impl Hooks for MatchedSubscriptions {
             return;
         }
         // Within a run, the epochs of an incarnation do not change.
-        if self.incarnation.as_ref().map(|(id, _)| *id) != live.map(|live| live.id) {
-            self.incarnation = live.map(|live| (live.id, live.epochs.clone()));
+        if self.incarnation.as_ref().map(|known| known.life) != live.map(|live| live.id) {
+            self.incarnation = live.map(|live| Incarnation {
+                life: live.id,
+                epochs: live.epochs.clone(),
+                is_json: live.config.content_type.is_json(),
+            });
             self.version = 0;
         }
         self.match_again();

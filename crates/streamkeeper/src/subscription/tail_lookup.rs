@@ -90,6 +90,7 @@ async fn tails(
                 position: state.tail,
                 epochs: Some(state.epochs),
                 appended_at: state.appended_at,
+                is_json: state.config.content_type.is_json(),
             }
         });
         Ok(Some((name, tail)))

@@ -29,7 +29,7 @@ const UPDATES_BEFORE_MESSAGE: usize = 1024;
 pub(crate) struct TailUpdate {
     stream: StreamName,
     /// `None` if the stream does not exist.
-    incarnation: Option<(StreamId, Epochs)>,
+    incarnation: Option<Incarnation>,
     position: AtomicU64,
     /// The time of the first append that the subscription has not taken, in milliseconds.
     appended_at: AtomicI64,
@@ -39,6 +39,14 @@ pub(crate) struct TailUpdate {
     is_finished: AtomicBool,
     /// Whether the update is in the queue.
     queued: AtomicBool,
+}
+
+/// The properties of an incarnation that do not change while its actor runs.
+#[derive(Debug, Clone)]
+pub(crate) struct Incarnation {
+    pub(crate) life: StreamId,
+    pub(crate) epochs: Epochs,
+    pub(crate) is_json: bool,
 }
 
 /// The state of an incarnation.
@@ -77,7 +85,7 @@ struct Pending {
 }
 
 impl TailUpdate {
-    pub(crate) fn new(stream: &StreamName, incarnation: Option<(StreamId, Epochs)>) -> Arc<Self> {
+    pub(crate) fn new(stream: &StreamName, incarnation: Option<Incarnation>) -> Arc<Self> {
         Arc::new(Self {
             stream: stream.clone(),
             incarnation,
@@ -100,8 +108,9 @@ impl TailUpdate {
         let seen = match self.incarnation.clone() {
             None => [Some(Seen::Absent), None],
             Some(_) if has_ended && self.is_finished.swap(true, Ordering::AcqRel) => [None, None],
-            Some((life, epochs)) => {
-                let tail = Seen::At(Tail { life, position, epochs: Some(epochs), appended_at });
+            Some(Incarnation { life, epochs, is_json }) => {
+                let epochs = Some(epochs);
+                let tail = Seen::At(Tail { life, position, epochs, appended_at, is_json });
                 let end = has_ended.then_some(Seen::Gone(life));
                 [(shows_last_tail || !has_ended).then_some(tail), end]
             }

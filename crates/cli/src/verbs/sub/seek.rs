@@ -50,8 +50,9 @@ struct Next {
 impl Selection {
     pub(super) async fn retry(self) -> Result<(), Failure> {
         let cursor = self.cursor().await?;
-        cursor.move_to(&cursor.offset).await.map_err(|failure| cursor.failed_retry(failure))?;
-        let Cursor { path, offset, .. } = &cursor;
+        let Cursor { subscription, path, offset, .. } = &cursor;
+        let retried = subscription.seek(path, offset, offset).await;
+        retried.map_err(|error| cursor.failed_retry(cursor.explain(error)))?;
         match self.connection.output {
             Format::Text => note(format_args!("retrying: {path} at {offset}")),
             Format::Json => {
@@ -64,18 +65,29 @@ impl Selection {
         Ok(())
     }
 
-    pub(super) async fn skip(self) -> Result<(), Failure> {
+    pub(super) async fn skip(self, force: bool) -> Result<(), Failure> {
         let cursor = self.cursor().await?;
         let Next { message, end } = cursor.next().await.map_err(unchanged)?;
+        let Cursor { subscription, path, offset, .. } = &cursor;
+        if !force {
+            // A script that keeps the output must not take a refused message for a skipped one.
+            let checked = subscription.check_seek(path, offset, &end).await;
+            checked.map_err(|error| unchanged(cursor.explain(error)))?;
+        }
         // A cursor cannot move back, so it passes only what has been printed.
         match &message {
             Some(message) => {
-                print(&cursor.path, message, self.connection.output).map_err(not_printed)?;
+                print(path, message, self.connection.output).map_err(not_printed)?;
             }
             None => note("there is no message to print, because the next data was trimmed"),
         }
-        cursor.move_to(&end).await.map_err(|failure| cursor.failed_skip(failure))?;
-        note(format_args!("skipped: {} from {} to {end}", cursor.path, cursor.offset));
+        let skipped = if force {
+            subscription.force_seek(path, offset, &end).await
+        } else {
+            subscription.seek(path, offset, &end).await
+        };
+        skipped.map_err(|error| cursor.failed_skip(cursor.explain(error)))?;
+        note(format_args!("skipped: {path} from {offset} to {end}"));
         Ok(())
     }
 
@@ -126,18 +138,17 @@ impl Cursor {
         }
     }
 
-    async fn move_to(&self, to: &StreamOffset) -> Result<(), Failure> {
+    fn explain(&self, error: SubscriptionError) -> Failure {
         let Self { subscription, path, offset, .. } = self;
-        let reason = match subscription.seek(path, offset, to).await {
-            Ok(()) => return Ok(()),
-            Err(SubscriptionError::Conflict { code: Some(code), .. }) if code == "cursor_moved" => {
+        let reason = match error {
+            SubscriptionError::Conflict { code: Some(code), .. } if code == "cursor_moved" => {
                 format!("{path}: the cursor has moved from {offset} meanwhile")
             }
-            Err(SubscriptionError::Conflict { detail, .. }) => format!("{path}: {detail}"),
-            Err(SubscriptionError::NoPendingWork { .. }) => format!("{path} is no longer pending"),
-            Err(error) => return Err(error.into()),
+            SubscriptionError::Conflict { detail, .. } => format!("{path}: {detail}"),
+            SubscriptionError::NoPendingWork { .. } => format!("{path} is no longer pending"),
+            error => return error.into(),
         };
-        Err(refused(subscription.id(), reason))
+        refused(subscription.id(), reason)
     }
 
     /// A retry leaves the cursor where it is, so `--at` cannot prevent a second one.

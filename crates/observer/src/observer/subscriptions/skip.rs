@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use maud::{Html, html};
-use streamkeeper::protocol::subscription::{BacklogQuery, SubscriptionId};
+use streamkeeper::protocol::subscription::{BacklogQuery, SeekRequest, SubscriptionId};
 use streamkeeper::{Offset, ReadError, ReadFrom, StreamName, Streamkeeper};
 
 use super::refusal;
@@ -76,32 +76,48 @@ pub(super) async fn content(
         Some(_) => read(state, name, from).await,
         None => Err("the subscription has moved past it meanwhile".to_owned()),
     };
+    let checked = match &message {
+        Ok(message) => check(state, id, name, from, message.end).await,
+        Err(reason) => Err(reason.clone()),
+    };
     Ok(html! {
         // Its visitor decides about this very message, and each read would renew a TTL.
         section data-still {
             h1 { "Skip a message of " (name) "?" }
-            @match &message {
-                Ok(message) => {
-                    p {
-                        "The subscription " strong { (id) } " will not deliver it again, and continues with the next one. "
-                        "The stream keeps the message, and other subscriptions still receive it."
-                    }
-                    @match &message.text {
-                        Some(text) => pre.quoted { (text) },
-                        None => p.notice { "The message is no longer stored. The subscription continues with the next one that is." },
-                    }
-                    @if let Some(error) = pending.and_then(|pending| pending.error.as_ref()) {
-                        p { "Last error: " samp.bad { (error) } }
-                    }
-                    (form(buttons, id, name, from, message.end))
+            @match &checked {
+                Ok(()) => p {
+                    "The subscription " strong { (id) } " will not deliver it again, and continues with the next one. "
+                    "The stream keeps the message, and other subscriptions still receive it."
                 },
-                Err(reason) => {
-                    p.notice { "The message cannot be skipped: " (reason) "." }
-                    p { a href="?" { "Back to " (id) } }
-                },
+                Err(reason) => p.notice { "The message cannot be skipped: " (reason) "." },
+            }
+            @if let Ok(message) = &message {
+                @match &message.text {
+                    Some(text) => pre.quoted { (text) },
+                    None => p.notice { "The message is no longer stored. The subscription continues with the next one that is." },
+                }
+                @if let Some(error) = pending.and_then(|pending| pending.error.as_ref()) {
+                    p { "Last error: " samp.bad { (error) } }
+                }
+            }
+            @match (&message, &checked) {
+                (Ok(message), Ok(())) => (form(buttons, id, name, from, message.end)),
+                _ => p { a href="?" { "Back to " (id) } },
             }
         }
     })
+}
+
+/// Returns the reason why the subscription would refuse the skip now.
+async fn check(
+    state: &ObserverState,
+    id: &SubscriptionId,
+    name: &StreamName,
+    from: Offset,
+    to: Offset,
+) -> Result<(), String> {
+    let request = SeekRequest { stream: name.clone(), from, to, force: false, dry_run: true };
+    state.keeper.subscriptions().seek(id, request).await.map_err(|error| error.to_string())
 }
 
 /// Reads a message, on whichever node has the stream. Otherwise returns the reason.

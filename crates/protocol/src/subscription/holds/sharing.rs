@@ -7,12 +7,14 @@ use super::errors::HandlerErrors;
 use super::grants::{GrantRound, next_hold};
 use super::queue::Queue;
 use super::responses::response;
+use super::skips::SkipEvidence;
 use super::workers::Workers;
 use super::{HoldResult, Outcome, Subject, WorkRejection, WorkRequest, WorkResponse};
 use crate::subscription::ack::check_offset;
 use crate::subscription::ledger::Ledger;
 use crate::subscription::{
-    InvalidAck, Phase, SubscriptionEvent, SubscriptionId, SubscriptionState,
+    InvalidAck, Phase, SeekRequest, SubscriptionEvent, SubscriptionId, SubscriptionState,
+    UnsafeSkip,
 };
 use crate::{Offset, StreamName, Timestamp};
 
@@ -31,6 +33,7 @@ pub(in crate::subscription) struct Sharing {
     /// Acknowledgements beyond the known tail, each with the time at which it counts as a failure.
     early: BTreeMap<StreamName, (Offset, Timestamp)>,
     errors: HandlerErrors,
+    skips: SkipEvidence,
 }
 
 impl Sharing {
@@ -40,6 +43,7 @@ impl Sharing {
             workers: Workers::load(state),
             early: BTreeMap::new(),
             errors: HandlerErrors::default(),
+            skips: SkipEvidence::default(),
         }
     }
 
@@ -101,19 +105,28 @@ impl Sharing {
         if !ledger.state().failing.contains_key(stream) {
             self.errors.remove(stream);
         }
+        self.skips.update(ledger.state(), stream);
         self.queue.update(ledger, stream);
     }
 
-    /// Ends the hold or the pause of a stream. The caller must put it into the queue again.
-    pub(in crate::subscription) fn revoke_turn(
-        &mut self,
-        ledger: &mut Ledger,
-        stream: &StreamName,
-    ) {
+    /// Checks that a skip passes over the message that blocks its stream.
+    pub(in crate::subscription) fn check_skip(
+        &self,
+        ledger: &Ledger,
+        skip: &SeekRequest,
+    ) -> Result<(), UnsafeSkip> {
+        self.skips.check(ledger, &self.workers, &skip.stream, skip.to)
+    }
+
+    /// Ends the hold or the pause of a stream. The caller must set its cursor, and then put it into
+    /// the queue again.
+    pub(in crate::subscription) fn revoke_turn(&mut self, ledger: &mut Ledger, seek: &SeekRequest) {
+        let stream = &seek.stream;
         if ledger.state().holds.contains_key(stream) {
             self.give_back(ledger, stream);
         }
         self.queue.leave(stream);
+        self.skips.note_seek(stream, seek.from, seek.to);
     }
 
     /// Whether a worker of the protocol could begin now.
@@ -126,6 +139,14 @@ impl Sharing {
     /// The number of workers that hold a stream or ask for one.
     pub(in crate::subscription) fn living_workers(&self) -> usize {
         self.workers.iter().filter(|(_, worker)| worker.is_living()).count()
+    }
+
+    pub(in crate::subscription) fn expect_unknown_workers(&mut self) {
+        self.workers.expect_unknown();
+    }
+
+    pub(in crate::subscription) fn workers_known_in(&self, now: Timestamp) -> Duration {
+        self.workers.complete_in(now)
     }
 
     pub(in crate::subscription) fn error_of(&self, stream: &StreamName) -> Option<&str> {
@@ -181,9 +202,9 @@ impl Sharing {
 
     fn expire_workers(&mut self, ledger: &mut Ledger, now: Timestamp) {
         for worker in self.workers.take_expired(now) {
-            for stream in worker.holds().values() {
+            for (fence, stream) in worker.holds() {
                 let retry_at = now.plus(worker.pause(ledger.state().failures_of(stream)));
-                self.fail_hold(ledger, stream, true, retry_at);
+                self.fail_hold(ledger, stream, true, retry_at, worker.has_alone(*fence));
                 self.errors.remove(stream);
             }
         }
@@ -245,10 +266,11 @@ impl Sharing {
         let Some(hold) = ledger.state().holds.get(stream) else { return };
         let Some(worker) = self.workers.get(&hold.worker) else { return };
         let retry_at = now.plus(worker.pause(ledger.state().failures_of(stream)));
+        let is_alone = worker.has_alone(hold.fence);
         if hold.subject == Subject::Batch {
             self.errors.record(stream, error);
         }
-        self.fail_hold(ledger, stream, false, retry_at);
+        self.fail_hold(ledger, stream, false, retry_at, is_alone);
     }
 
     /// Only a failure at the current cursor counts.
@@ -258,8 +280,12 @@ impl Sharing {
         stream: &StreamName,
         expired: bool,
         retry_at: Timestamp,
+        is_alone: bool,
     ) {
         if ledger.state().holds.get(stream).is_some_and(|hold| hold.subject == Subject::Batch) {
+            if is_alone {
+                self.skips.note_failure_alone(stream);
+            }
             let failed =
                 SubscriptionEvent::StreamFailed { stream: stream.clone(), expired, retry_at };
             self.end_hold(ledger, stream, failed);

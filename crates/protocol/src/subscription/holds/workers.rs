@@ -26,6 +26,13 @@ const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
 /// The time up to which pauses double.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
+/// The time in which a worker repeats a request whose connection has broken.
+const RETURN_AFTER_CLOSE: Duration = Duration::from_secs(2);
+
+/// The time in which a worker finds its subscription again after an outage. Ours pause for at most
+/// 10 s between their attempts.
+const RETURN_AFTER_OUTAGE: Duration = Duration::from_secs(11);
+
 /// Number of fences for each millisecond of the clock.
 const FENCES_PER_MILLI: u64 = 1_000;
 
@@ -48,6 +55,10 @@ pub(super) struct Worker {
     wants_work: bool,
     /// Whether the worker may not know that a hold has ended.
     has_news: bool,
+    /// Whether its last request has asked for batches of one message.
+    is_single: bool,
+    /// The last fence that was granted while it did not.
+    last_large_fence: u64,
 }
 
 /// A request that has no response yet.
@@ -72,6 +83,10 @@ pub(super) struct Rank {
 pub(super) struct Workers {
     all: BTreeMap<String, Worker>,
     tickets: u64,
+    /// The time until which a living worker without holds may be missing.
+    complete_at: Timestamp,
+    /// The time by which the next decision postpones `complete_at`.
+    absence: Duration,
 }
 
 impl Workers {
@@ -109,6 +124,7 @@ impl Workers {
         }
         worker.seq = request.seq;
         worker.wants_work = request.capacity > 0;
+        worker.is_single = request.page_size == Some(1);
         worker.first_pause = request.retry_pause.unwrap_or(DEFAULT_PAUSE);
         worker.expires_at = Some(now.plus(worker.lease));
         worker.last_fence = worker.last_fence.max(request.after);
@@ -127,7 +143,24 @@ impl Workers {
         if let Some(worker) = self.all.get_mut(id) {
             worker.request = None;
             worker.wants_work = false;
+            self.absence = self.absence.max(RETURN_AFTER_CLOSE);
         }
+    }
+
+    /// Notes that workers without holds are unknown after a restart, until they ask again.
+    pub(super) fn expect_unknown(&mut self) {
+        self.absence = RETURN_AFTER_OUTAGE;
+    }
+
+    /// The time after which each living worker will have shown itself.
+    pub(super) fn complete_in(&self, now: Timestamp) -> Duration {
+        // The clock may have been set back.
+        self.complete_at.since(now).clamp(self.absence, RETURN_AFTER_OUTAGE)
+    }
+
+    /// Whether the batch of a hold has only one message.
+    pub(super) fn has_alone(&self, hold: &Hold) -> bool {
+        self.get(&hold.worker).is_some_and(|worker| worker.has_alone(hold.fence))
     }
 
     pub(super) fn get(&self, id: &str) -> Option<&Worker> {
@@ -138,6 +171,9 @@ impl Workers {
     pub(super) fn hold(&mut self, stream: &StreamName, hold: &Hold, is_suspect: bool) {
         if let Some(worker) = self.all.get_mut(&hold.worker) {
             worker.hold(hold.fence, stream, is_suspect);
+            if !worker.is_single {
+                worker.last_large_fence = hold.fence;
+            }
         }
     }
 
@@ -154,6 +190,10 @@ impl Workers {
 
     /// Removes the workers whose leases have ended, and starts those of restored ones.
     pub(super) fn take_expired(&mut self, now: Timestamp) -> Vec<Worker> {
+        if !self.absence.is_zero() {
+            self.complete_at = now.plus(self.complete_in(now));
+            self.absence = Duration::ZERO;
+        }
         let is_expired = |_: &String, worker: &mut Worker| {
             let expires_at = *worker.expires_at.get_or_insert(now.plus(worker.lease));
             // An open request is overdue by now, and receives its response first.
@@ -198,6 +238,8 @@ impl Worker {
             request: None,
             wants_work: false,
             has_news: true,
+            is_single: false,
+            last_large_fence: 0,
         }
     }
 
@@ -216,6 +258,11 @@ impl Worker {
     /// Whether the worker counts in the backlog. The lease of a stopped one still runs for a while.
     pub(super) fn is_living(&self) -> bool {
         self.wants_work || !self.holds.is_empty()
+    }
+
+    /// Whether the batch with this fence has only one message.
+    pub(super) fn has_alone(&self, fence: u64) -> bool {
+        self.is_single && fence > self.last_large_fence
     }
 
     /// The worker's rank for the next grant; `None` if it asks for no more.

@@ -20,6 +20,7 @@ fn see(tracker: &mut Tracker, number: usize) {
         position: 9,
         epochs: None,
         appended_at: Timestamp::default(),
+        is_json: true,
     };
     tracker.see(&name(&format!("e/{number:06}")), Seen::At(tail));
 }

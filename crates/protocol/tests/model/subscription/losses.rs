@@ -24,7 +24,7 @@ fn seen(found: Option<u64>, position: u64) -> Seen {
         state.tail = found;
         state.enter(Run::new(1));
     }
-    Seen::At(Tail { life, position, epochs: Some(state.epochs), appended_at: AT })
+    Seen::At(Tail { life, position, epochs: Some(state.epochs), appended_at: AT, is_json: true })
 }
 
 /// Processes the pending work, and returns its range.

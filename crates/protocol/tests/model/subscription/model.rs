@@ -61,6 +61,7 @@ impl SubscriptionModel {
                 position: *position,
                 epochs: None,
                 appended_at: Timestamp::default(),
+                is_json: true,
             };
             model.streams.insert(name(stream), tail);
         }
@@ -92,6 +93,7 @@ impl SubscriptionModel {
             position: 0,
             epochs: None,
             appended_at: Timestamp::default(),
+            is_json: true,
         });
         tail.position += bytes;
         let seen = Seen::At(tail.clone());

@@ -5,7 +5,8 @@ use streamkeeper_protocol::subscription::{
 };
 
 use super::{DeleteSubscriptionError, SeekError, SubscriptionError, Subscriptions};
-use crate::subscription::message::{Refusal, Request};
+use crate::runtime::timers;
+use crate::subscription::message::{NotIdle, Refusal, Request};
 
 impl Subscriptions {
     /// Returns the summary of the work that a subscription has not processed yet. Its cost does not
@@ -48,21 +49,37 @@ impl Subscriptions {
     /// claim or a webhook, and a webhook's backoff.
     ///
     /// To skip one message, read it at the stream's `acked_offset`, and pass the next offset as `to`.
+    /// Without `force`, that message must be JSON, and must have failed alone or be alone with a
+    /// handler.
     pub async fn seek(&self, id: &SubscriptionId, request: SeekRequest) -> Result<(), SeekError> {
         Ok(self.ask(id, false, |reply| Request::Seek { request: request.clone(), reply }).await?)
     }
 
     /// Like [`delete`](Self::delete), but only if the subscription has acknowledged every append
-    /// that was confirmed before this call.
+    /// that was confirmed before this call, and has no living worker. A worker that is restarted
+    /// would create the subscription again, and repeat its work.
+    ///
+    /// Idle workers are unknown after a start of the subscription in this system, until they ask
+    /// again. So the call waits until 11 s after that start, or 2 s after a worker's broken connection.
     pub async fn delete_if_idle(
         &self,
         id: &SubscriptionId,
     ) -> Result<bool, DeleteSubscriptionError> {
-        match self.ask(id, false, |reply| Request::DeleteIfIdle { reply }).await {
-            Ok(()) => Ok(true),
-            Err(Refusal::NotFound) => Ok(false),
-            Err(Refusal::Rejected(backlog)) => Err(DeleteSubscriptionError::Pending(backlog)),
-            Err(Refusal::Unavailable(why)) => Err(why.into()),
+        let mut has_waited = false;
+        loop {
+            let request = move |reply| Request::DeleteIfIdle { has_waited, reply };
+            let busy = match self.ask(id, false, request).await {
+                Ok(()) => return Ok(true),
+                Err(Refusal::NotFound) => return Ok(false),
+                Err(Refusal::Unavailable(why)) => return Err(why.into()),
+                Err(Refusal::Rejected(busy)) => busy,
+            };
+            match busy {
+                NotIdle::Pending(backlog) => return Err(DeleteSubscriptionError::Pending(backlog)),
+                NotIdle::Workers(count) => return Err(DeleteSubscriptionError::Workers(count)),
+                NotIdle::UnknownWorkers(wait) => timers::sleep(wait).await,
+            }
+            has_waited = true;
         }
     }
 }

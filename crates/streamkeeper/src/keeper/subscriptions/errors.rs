@@ -128,6 +128,12 @@ pub enum DeleteSubscriptionError {
         .0.bytes
     )]
     Pending(Backlog),
+    /// The subscription has this number of living workers, and remains.
+    #[error(
+        "the subscription was not deleted, because it has living workers ({0}); stop them first, \
+         because a worker that is restarted would create it again, and could repeat all its work"
+    )]
+    Workers(usize),
     /// The subscription is unavailable.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),

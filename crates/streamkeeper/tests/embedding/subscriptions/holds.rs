@@ -10,7 +10,7 @@ use streamkeeper::protocol::stream::StreamId;
 use streamkeeper::protocol::subscription::{
     HoldResult, MAX_LINKED_STREAMS, NewSubscription, Outcome, Seen, Tail, WorkRequest, WorkResponse,
 };
-use streamkeeper::{CreateRequest, Timestamp, WorkError};
+use streamkeeper::{CreateRequest, DeleteSubscriptionError, Timestamp, WorkError};
 use streamkeeper_testkit::until;
 use streamkeeper_testkit_embedded::faulty::Fault;
 use tokio::time::sleep;
@@ -94,6 +94,23 @@ async fn a_waiting_worker_receives_the_stream_of_a_dead_one_after_its_lease_and_
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_restart_a_deletion_waits_for_idle_workers_to_return() {
+    let mut system = SubscriptionSystem::new().await;
+    subscribe(&system).await;
+    let id = subscription("s");
+    system.kill().await;
+    let subscriptions = system.keeper.subscriptions();
+    let returns = async {
+        sleep(Duration::from_secs(10)).await;
+        work(&system, request("w", 1)).await.unwrap();
+    };
+    let (refused, ()) = tokio::join!(subscriptions.delete_if_idle(&id), returns);
+    assert_eq!(refused, Err(DeleteSubscriptionError::Workers(1)));
+    system.kill().await;
+    assert_eq!(system.keeper.subscriptions().delete_if_idle(&id).await, Ok(true));
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_pending_data_that_expires_during_a_downtime_is_reported() {
     let mut system = SubscriptionSystem::new().await;
     subscribe(&system).await;
@@ -115,7 +132,8 @@ async fn overtaken_news_of_another_system_neither_ends_a_link_nor_moves_its_curs
     system.create("e/a", "1").await;
     system.subscribe("s").await;
     let life = StreamId::new(Uuid::from_u128(1));
-    let earlier = Tail { life, position: 9, epochs: None, appended_at: Timestamp::default() };
+    let earlier =
+        Tail { life, position: 9, epochs: None, appended_at: Timestamp::default(), is_json: true };
     for seen in [Seen::Absent, Seen::At(earlier), Seen::Gone(life)] {
         system.keeper.subscriptions().tell(&name("e/a"), seen, None);
         assert_eq!(work(&system, request("w", 1)).await.unwrap().granted, []);

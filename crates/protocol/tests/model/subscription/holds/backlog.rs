@@ -33,7 +33,8 @@ impl Server {
         from: Offset,
         to: Offset,
     ) -> Result<(), SeekRejection> {
-        let sought = self.tracker.seek(&SeekRequest { stream: name(stream), from, to }, self.at());
+        let request = SeekRequest { stream: name(stream), from, to, force: true, dry_run: false };
+        let sought = self.tracker.seek(&request, self.at());
         self.settle();
         sought
     }
@@ -155,6 +156,23 @@ fn workers_that_have_stopped_left_or_expired_do_not_count() {
     assert_eq!(server.backlog().workers, 2);
     server.pass(LEASE);
     assert_eq!(server.backlog().workers, 0);
+}
+
+#[test]
+fn idle_workers_are_unknown_for_a_while_after_a_restart_or_a_broken_connection() {
+    let known_in = |server: &Server| server.tracker.workers_known_in(server.at()).as_millis();
+    let mut server = Server::new();
+    server.take("w", 1);
+    assert_eq!(known_in(&server), 0);
+    server.tracker.close_request("w");
+    assert_eq!(known_in(&server), 2_000);
+    server.restart();
+    server.pass(10_000);
+    assert_eq!(known_in(&server), 1_000);
+    server.now -= 3_600_000;
+    assert_eq!(known_in(&server), 11_000);
+    server.now += 3_601_000;
+    assert_eq!(known_in(&server), 0);
 }
 
 #[test]

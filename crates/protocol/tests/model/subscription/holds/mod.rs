@@ -4,4 +4,5 @@ mod backlog;
 mod fleet;
 mod rules;
 mod server;
+mod skips;
 mod stored;

@@ -65,7 +65,8 @@ impl Server {
         let life =
             StreamId::new(Uuid::from_u128(((0x0190_0000_0000 + self.lives) << 16 | 0x7000) << 64));
         let appended_at = self.at();
-        let new = Tail { life, position: 0, epochs: Some(Epochs::of(life)), appended_at };
+        let new =
+            Tail { life, position: 0, epochs: Some(Epochs::of(life)), appended_at, is_json: true };
         let tail = self.streams.entry(name(stream)).or_insert(new);
         tail.position += messages;
         tail.appended_at = appended_at;
