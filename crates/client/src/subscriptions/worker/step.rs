@@ -143,7 +143,7 @@ fn has_no_messages(ReadPage { batch, json }: &ReadPage) -> bool {
 async fn read_page(surroundings: &Surroundings, grant: &Grant) -> Result<ReadPage, ReadError> {
     let stream = surroundings.subscription.stream(&grant.stream);
     let stream = stream.with_parameter(PAGE_SIZE, surroundings.page_size.to_string());
-    let read = stream.read_page(&grant.offset).await;
+    let read = stream.with_parameter("whole-lines", "true").read_page(&grant.offset).await;
     if let Err(ReadError::Request(error)) = &read {
         // Other streams would meet the same limit.
         if let Some(pause) = retry_after(error) {

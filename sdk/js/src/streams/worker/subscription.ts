@@ -87,7 +87,10 @@ export class Subscription {
       const parameters = new URLSearchParams()
       reader.prepare(parameters, 0)
       const isPage = parameters.get("offset") === grant.offset
-      if (isPage) parameters.set("page-size", `${pageSize}`)
+      if (isPage) {
+        parameters.set("page-size", `${pageSize}`)
+        parameters.set("whole-lines", "true")
+      }
       const query = Object.fromEntries(parameters)
       const reply = await this.#send(url, { method: "GET", query, signal })
       try {

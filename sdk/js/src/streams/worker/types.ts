@@ -133,7 +133,10 @@ export interface WorkOptions extends Pick<
    * request in each batch.
    */
   single?: boolean | "request"
-  /** The most bytes in a batch, unless its only message is larger. The default is 65,536. */
+  /**
+   * The most bytes in a batch, unless its only message is larger. Text continues to the end of its
+   * last line, for up to 1 MiB. The default is 65,536.
+   */
   pageSize?: number
   /**
    * Milliseconds after which the streams of this worker go to another one, if it has gone silent.

@@ -40,6 +40,20 @@ trial("a character that two appends split arrives with the second one", async (s
   await site.finish(worker)
 })
 
+eachWay("text arrives in whole lines, wherever its appends are cut", async (site, via) => {
+  await site.subscribe()
+  const lines = range(12).map((n) => `${n}: ${"€".repeat(n)}\n`)
+  const bytes = Buffer.from(lines.join(""))
+  const type = { "content-type": "text/plain" }
+  for (let at = 0; at < bytes.length; at += 17)
+    await site.send(at ? "POST" : "PUT", "a", bytes.subarray(at, at + 17), type)
+  const worker = await site.start({ via, pageSize: 20 })
+  await site.finish(worker)
+  const texts = worker.all("begin").map(({ text }) => text)
+  assert.equal(texts.join(""), lines.join(""))
+  assert.ok(texts.length > 1 && texts.every((text) => text.endsWith("\n")), JSON.stringify(texts))
+})
+
 trial("a handler that expects text fails on a charset that arrives as bytes", async (site) => {
   const worker = await site.start()
   const type = { "content-type": "text/plain; charset=utf-16le" }

@@ -136,8 +136,8 @@ def work(
         single: Passes one message in each batch. It fails each stream that is not JSON, because
             writers join their appends of text or bytes. `"request"` accepts such streams, and
             passes the data of one whole request.
-        page_size: The most bytes in a batch, unless its only message is larger. The default is
-            65,536.
+        page_size: The most bytes in a batch, unless its only message is larger. Text continues
+            to the end of its last line, for up to 1 MiB. The default is 65,536.
         lease: Seconds after which the streams of this worker go to another one, if it has gone
             silent. It is from 1 to 600. The default is the subscription's.
         exclusive: Runs handlers only while no other worker of the subscription does.

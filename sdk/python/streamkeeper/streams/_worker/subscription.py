@@ -133,12 +133,12 @@ class SubscriptionClient:
         """Reads the page at the offset of a grant."""
         url = url_of(self._base, grant.stream)
         reader = OneStream(grant.offset, waits_for_stream=False)
-        query = httpx.QueryParams({"page-size": self._page_size})
+        query = httpx.QueryParams({"page-size": self._page_size, "whole-lines": "true"})
         # Text that begins inside a character takes further requests.
         while True:
             plan = reader.prepare(query, 0)
             is_page = plan.query["offset"] == grant.offset
-            asked = plan.query if is_page else plan.query.remove("page-size")
+            asked = plan.query if is_page else plan.query.remove("page-size").remove("whole-lines")
             try:
                 reply = await self._send(Request("GET", f"{url}?{asked}"))
                 with _parsing(f"GET {url}"):
