@@ -7,11 +7,10 @@ export type Data = Pick<Batch<any>, "messages" | "text" | "bytes"> & { json?: st
 
 export type Kind = Batch["kind"]
 
-export const KINDS = ["messages", "text", "bytes"]
-const MEMBERS = [...KINDS, "json"]
-
 export const NO_BYTES = new Uint8Array()
 const utf8 = new TextDecoder()
+
+export const JSON_TYPE = /^application\/json\s*(;|$)/i
 
 /** The server accepts UTF-8 in a stream of ASCII. */
 export const UTF_8 = /^(utf-?8|(us-)?ascii)$/i
@@ -32,19 +31,35 @@ export const isEmpty = ({ messages, text, bytes }: Data) =>
   !messages.length && !text && !bytes.length
 
 /**
- * Makes each of these members throw that a batch lacks, because an empty value would hide the data.
- * They are not enumerable, so the batch can be printed and copied.
+ * The prototype of batches, in which each member of another kind throws. An empty value would hide the
+ * data. Printing and copying ignore these members.
  *
- * @param cause names the stream's type
+ * @param type describes that of the stream
  */
-export function refusing<Whole>(batch: { kind: Kind }, members: string[], cause: string) {
-  for (const member of members) {
-    const get = () => {
-      throw new TypeError(`${cause}, so its data is in \`${batch.kind}\`, not in \`${member}\``)
-    }
-    if (!(member in batch)) Object.defineProperty(batch, member, { get })
+export function refusalsOf(kind: Kind, type: string): object {
+  const refusals = {}
+  for (const member of ["messages", "json", "text", "bytes"]) {
+    if (member === kind || (member === "json" && kind === "messages")) continue
+    Object.defineProperty(refusals, member, {
+      get() {
+        const cause = `${this.stream ?? "the stream"} has ${type}`
+        throw new TypeError(`${cause}, so its data is in \`${kind}\`, not in \`${member}\``)
+      },
+    })
   }
-  return batch as Whole
+  return refusals
+}
+
+/** By kind and type. A worker decodes each batch anew, and a prototype costs more than a batch. */
+const prototypes: Map<string, object> = new Map()
+
+const MAX_PROTOTYPES = 100
+
+function prototypeOf(kind: Kind, type: string) {
+  const key = kind + type
+  if (prototypes.size > MAX_PROTOTYPES) prototypes.clear()
+  if (!prototypes.has(key)) prototypes.set(key, refusalsOf(kind, `the type ${type}`))
+  return prototypes.get(key) as object
 }
 
 /** Returns a decoder that keeps a byte order mark, or nothing if the text is delivered as bytes. */
@@ -102,25 +117,28 @@ const parseMessages = (json: string) =>
 export class Content {
   isJson
   kind: Kind
-  #cause
+  #prototype
   #decoder: TextDecoder | undefined
   #isRaw
 
   /** @param isRaw whether all data is delivered as bytes */
   constructor(type: string, isRaw?: boolean) {
     this.#isRaw = isRaw
-    this.isJson = /^application\/json\s*(;|$)/i.test(type)
+    this.isJson = JSON_TYPE.test(type)
     const isText = !isRaw && /^text\//i.test(type)
     if (isText) this.#decoder = textDecoder(/charset="?([^";\s]+)/i.exec(type)?.[1])
     this.kind = this.#decoder ? "text" : this.isJson && !isRaw ? "messages" : "bytes"
-    this.#cause = `the stream has the type ${type}`
+    this.#prototype = prototypeOf(this.kind, type)
   }
 
   batchOf(data: Data, offset: string, upToDate: boolean) {
     const { kind } = this
-    const json = kind === "messages" && { json: data.json ?? "[]" }
-    const batch = { kind, [kind]: data[kind], ...json, offset, upToDate }
-    return refusing<Batch<any>>(batch, MEMBERS, this.#cause)
+    const { messages, json = "[]" } = data
+    const batch =
+      kind === "messages"
+        ? { kind, messages, json, offset, upToDate }
+        : { kind, [kind]: data[kind], offset, upToDate }
+    return Object.setPrototypeOf(batch, this.#prototype) as Batch<any>
   }
 
   beginsInsideCharacter(bytes: Uint8Array) {

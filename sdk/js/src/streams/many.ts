@@ -5,12 +5,11 @@ import { Failure } from "../core/failure.ts"
 import { join } from "../core/text.ts"
 import {
   Content,
-  KINDS,
   NO_BYTES,
   UTF_8,
   fromBase64,
   markBlanks,
-  refusing,
+  refusalsOf,
   wholeLength,
   withoutBlanks,
   type Kind,
@@ -30,10 +29,10 @@ type SentUpdate = Pick<Update<any>, "stream" | "offset" | "status"> & {
 const JUMPS = ["trimmed", "replaced", "deleted"]
 
 /** An event does not name the type of a stream, but the form of its data shows this much. */
-const TYPES = {
-  messages: "the type application/json",
-  text: "a type text/*",
-  bytes: "a binary type",
+const PROTOTYPES = {
+  messages: refusalsOf("messages", "the type application/json"),
+  text: refusalsOf("text", "a type text/*"),
+  bytes: refusalsOf("bytes", "a binary type"),
 }
 
 /** The member for the data of an update, if it has any. */
@@ -173,7 +172,7 @@ export class ManyStreams {
     const data = { messages, text, bytes }
     if (!kind) return { stream, kind: "messages", ...data, offset, status }
     const own = { stream, kind, [kind]: data[kind], ...(base64 && { bytes }), offset, status }
-    return refusing(own, KINDS, `${stream} has ${TYPES[kind]}`)
+    return Object.setPrototypeOf(own, PROTOTYPES[kind])
   }
 
   /** Text that is not whole UTF-8 arrives as bytes with a `charset`. */

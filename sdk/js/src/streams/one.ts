@@ -101,7 +101,8 @@ export class OneStream {
     if (!this.#content?.isJson && !headers.has("stream-sse-data-encoding")) throw new Detour()
   }
 
-  takePage(headers: Reply["headers"], bytes: Uint8Array): Batch<any> | undefined {
+  /** @param json the body of a JSON stream in place of `bytes`, if it is text already */
+  takePage(headers: Reply["headers"], bytes: Uint8Array, json?: string): Batch<any> | undefined {
     if (this.#mode === "sse") throw new Detour()
     this.#checkFilter(headers)
     const content = (this.#content ??= new Content(headers.get("content-type") ?? "", this.#isRaw))
@@ -116,7 +117,7 @@ export class OneStream {
       isUpToDate: headers.get("stream-up-to-date") === "true",
       isClosed: headers.get("stream-closed") === "true",
     }
-    const data = this.#decode(content, bytes, position)
+    const data = json ? content.fromArrays([json]) : this.#decode(content, bytes, position)
     const hasData = content.isJson ? !isEmpty(data) : bytes.length > 0
     // The server names the start of a page only if it has read from the beginning.
     const isFromEarlier = headers.has("stream-earliest-offset") && this.offset !== "-1"

@@ -123,7 +123,7 @@ export class Step {
     this.hasBegun = true
     const began = performance.now()
     const call = () => handler(this.stream, batch, context)
-    if (isGenerator(await inContext(() => this.#appends.collect(call))))
+    if (isGenerator(await this.#appends.collect(inContext, call)))
       throw new TypeError("`handler` has returned a generator, whose code has not run")
     this.#hasEnded = true
     const untilStored = this.#appends.end()

@@ -7,6 +7,7 @@ import type { Reply, ReplyHeaders } from "../../core/reply.ts"
 import { attempt, type Init } from "../../core/request.ts"
 import { ENDLESS, retry } from "../../core/retry.ts"
 import { toJson } from "../../core/text.ts"
+import { JSON_TYPE, NO_BYTES } from "../content.ts"
 import { Detour, explained, type StreamFailure } from "../error.ts"
 import { OneStream } from "../one.ts"
 import type { Report } from "../status.ts"
@@ -19,7 +20,7 @@ import type { Grant, Page, WorkRequest, WorkResponse } from "./wire.ts"
 type Progress = { batch: Batch | undefined; offset: string }
 
 const SUBSCRIPTION_URL = /^(.+?)\/__ds\/subscriptions\/[^/?#]+$/
-const JSON_TYPE = { "content-type": "application/json" }
+const JSON_HEADERS = { "content-type": "application/json" }
 
 /** The server answers a tenant as it answers a wrong path, and no retry cures either. */
 const NO_SUBSCRIPTIONS =
@@ -50,14 +51,14 @@ export class Subscription {
   async create(configuration: Configuration, signal: AbortSignal, onRetry: Report) {
     const { pattern, streams, lease, from = "empty" } = configuration
     const body = JSON.stringify({ type: "pull-wake", pattern, streams, from, lease_ttl_ms: lease })
-    const init = { method: "PUT", headers: JSON_TYPE, body, result: "id", signal }
+    const init = { method: "PUT", headers: JSON_HEADERS, body, result: "id", signal }
     await retry(ENDLESS, () => this.#send(this.#url, init), { signal, onRetry })
   }
 
   /** Returns nothing if the server has ended the request without an answer. */
   async work(request: WorkRequest, limitMs: number, signal: AbortSignal) {
     const url = `${this.#url}/work`
-    const init = { method: "POST", headers: JSON_TYPE, body: toJson(request), result: "held" }
+    const init = { method: "POST", headers: JSON_HEADERS, body: toJson(request), result: "held" }
     const reply = await this.#send(url, { ...init, limitMs, signal })
     if (reply instanceof Failure) return reply
     if (reply.status === 204) return undefined
@@ -70,7 +71,9 @@ export class Subscription {
     if (!page) return undefined
     const reader = new OneStream({ offset })
     try {
-      const batch = reader.takePage(headersOf(page), utf8.encode(page.body))
+      const batch = JSON_TYPE.test(page.content_type)
+        ? reader.takePage(headersOf(page), NO_BYTES, page.body)
+        : reader.takePage(headersOf(page), utf8.encode(page.body))
       return { batch, offset: reader.offset }
     } catch {
       // `read` looks back for the beginning of a character, and describes any other problem.

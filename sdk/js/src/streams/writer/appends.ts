@@ -2,7 +2,8 @@
 // those messages. `append` only queues them, and a crash after the acknowledgement would lose them.
 
 import type { AsyncLocalStorage } from "node:async_hooks"
-import { Storage } from "../../core/context.ts"
+import { Storage, type InContext } from "../../core/context.ts"
+import { isNode } from "../../core/runtime.ts"
 
 /** Waits until one writer has stored so many messages. Rejects if it fails before. */
 type UntilStored = (messages: number, signal: AbortSignal) => Promise<void>
@@ -19,8 +20,11 @@ export class Appends {
   #needed: Map<UntilStored, number> | undefined
 
   /** Runs a handler, and notes the appends in its context until `end`. */
-  collect<Result>(run: () => Result) {
-    return Storage ? (current ??= new Storage()).run(this, run) : run()
+  collect(inContext: InContext, run: () => unknown) {
+    if (!Storage) return run()
+    const storage = (current ??= new Storage())
+    // In Node.js, `run` copies the context a second time to restore it, which `inContext` does anyway.
+    return inContext(() => (isNode ? (storage.enterWith(this), run()) : storage.run(this, run)))
   }
 
   note(writer: UntilStored, messages: number) {

@@ -5,7 +5,7 @@
 // are closed, so the turn after it lasts until the writers have caught up.
 //
 // The application's tests may replace timers and clocks, even before this module is loaded. So a turn
-// does not wait for a clock, and in Node.js it uses no timer either.
+// does not wait for a clock, and in Node.js it relies on no timer either.
 
 import { host } from "../../core/host.ts"
 import { canShare, isNode, soon } from "../../core/runtime.ts"
@@ -46,35 +46,42 @@ export function noteTurn() {
   stepTimer.unref?.()
 }
 
-/** Calls a function after a millisecond. In Node.js, that keeps no program alive. */
-function afterPause(run: () => void) {
-  if (!isNode) return void timers.set(run, 1)
-  const { value } = Atomics.waitAsync(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1)
-  void Promise.resolve(value).then(run)
+/** Unlike a timer, a message is never faked, and is not delayed in a hidden page. */
+async function nextMessage(earliest?: unknown) {
+  // The open port keeps the program alive.
+  const { port1, port2 } = new MessageChannel()
+  const received = new Promise((resolve) => port1.addEventListener("message", resolve))
+  port1.start()
+  await earliest
+  port2.postMessage(0)
+  await received
+  port1.close()
 }
 
-function nextTask(hasPause = false) {
-  return new Promise<void>((resolve) => {
-    if (!isNode && (host.setImmediate || !globalThis.MessageChannel))
-      return hasPause ? afterPause(resolve) : void soon(resolve)
-    // Unlike a timer, a message is not delayed in a hidden page. The open port keeps a program alive.
-    const { port1, port2 } = new MessageChannel()
-    port1.addEventListener("message", () => resolve(port1.close()))
-    port1.start()
-    const post = () => port2.postMessage(0)
-    return hasPause ? afterPause(post) : post()
-  })
+/** Whether `soon` is known to work. It costs a tenth of a message. */
+let trustsSoon = !isNode && Boolean(host.setImmediate || !globalThis.MessageChannel)
+
+/** One task receives the last response, and the next sends the next append. */
+async function twoTasks() {
+  let hasRun = false
+  if (isNode && !trustsSoon) soon(() => (hasRun = true))
+  for (let task = 0; task < 2; task++)
+    await (trustsSoon ? new Promise<void>((resolve) => soon(resolve)) : nextMessage())
+  trustsSoon ||= hasRun
+}
+
+function millisecond() {
+  if (!isNode) return new Promise((resolve) => timers.set(resolve, 1))
+  return nextMessage(Atomics.waitAsync(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1).value)
 }
 
 async function takeTurn() {
   const isLong = stepTimer !== undefined && stepMs() > LONG_STEP_MS
   const limitMs = isLong ? Math.min(SHARE_OF_STEP * stepMs(), LONGEST_TURN_MS) : 0
   const deadline = performance.now() + limitMs
-  // One task receives the last response, and the next sends the next append.
-  await nextTask()
-  await nextTask()
+  await twoTasks()
   for (let ms = 0; ms < limitMs && busyWriters.size && performance.now() < deadline; ms++)
-    await nextTask(true)
+    await millisecond()
   currentTurn = undefined
   noteTurn()
 }
