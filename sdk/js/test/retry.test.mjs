@@ -18,7 +18,7 @@ after(() => Program.endAll())
 const outage = (details) => new Failure("unavailable", "down", details)
 
 test("pauses double up to 4 s, or up to 1 s if the time is limited", (context) => {
-  context.mock.method(Math, "random", () => 1)
+  context.mock.method(crypto, "getRandomValues", () => [2 ** 32])
   function pauses(policy) {
     const retries = new Retries(policy)
     return Array.from({ length: 7 }, () => retries.after(outage()))

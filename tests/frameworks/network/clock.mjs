@@ -34,7 +34,11 @@ export function install() {
   performance.now = () => now
   // Pauses between attempts are random, and a seed must repeat its histories.
   const below = randomOf("pauses", 0)
-  crypto.getRandomValues = (words) => Object.assign(words, words.map(() => below(2 ** 32)))
+  crypto.getRandomValues = (words) =>
+    Object.assign(
+      words,
+      words.map(() => below(2 ** 32)),
+    )
   globalThis.setTimeout = (run, ms) => schedule({ run }, ms)
   globalThis.setInterval = (run, ms) => schedule({ run, periodMs: ms }, ms)
   globalThis.clearTimeout = globalThis.clearInterval = cancel
