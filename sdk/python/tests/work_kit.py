@@ -1,6 +1,7 @@
 """Shared by the tests of `work`."""
 
 import asyncio
+import json
 import os
 import subprocess
 import sys
@@ -52,6 +53,14 @@ class Jobs:
                 yield process
             finally:
                 process.kill()
+
+
+def work_requests(gateway):
+    return [json.loads(it.body) for it in gateway.requests if it.path.endswith("/work")]
+
+
+def results_in(gateway):
+    return [result for request in work_requests(gateway) for result in request["results"]]
 
 
 def work_as(form, url, handler, **options):

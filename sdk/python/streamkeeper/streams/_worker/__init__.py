@@ -9,5 +9,5 @@ One request at a time returns results, asks for further holds, and extends the l
    grant contains it, calls the handler, and waits for what the handler has appended.
 
 No handler starts without a hold. Only a step that has finished before any abort is acknowledged,
-and a hold is returned only when its handler has ended.
+and a hold is returned only when its handler has ended, or has outlived its time limit by a lease.
 """

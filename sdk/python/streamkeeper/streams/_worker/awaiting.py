@@ -94,6 +94,7 @@ class _Tasks:
             error = raised
         except asyncio.CancelledError as cause:
             error = RuntimeError(f"the handler has raised {cause!r}")
+            error.__traceback__ = cause.__traceback__
         except (SystemExit, KeyboardInterrupt):
             # The task has ended the event loop with it.
             self._run.stop(at_once=True)

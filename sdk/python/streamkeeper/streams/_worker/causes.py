@@ -1,4 +1,4 @@
-"""Finds out what has caused a handler's exception."""
+"""Finds out what has caused a handler's exception, and describes it."""
 
 from __future__ import annotations
 
@@ -15,6 +15,11 @@ _MAX_CAUSES = 8
 def text_of(error: BaseException) -> str:
     """The types and messages of an exception and its causes."""
     return "; caused by ".join(map(_own_text, islice(_chain(error), _MAX_CAUSES)))
+
+
+def shortened(text: str, size: int) -> str:
+    """The beginning of a text that has at most so many bytes, as valid Unicode."""
+    return text[:size].encode(errors="replace")[:size].decode(errors="ignore")
 
 
 def is_from_signal(error: BaseException) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import inspect
+import math
 import ssl
 import threading
 from collections.abc import Callable, Coroutine
@@ -38,6 +39,7 @@ def work(  # type: ignore[overload-overlap]
     lease: float | None = ...,
     exclusive: bool = ...,
     name: str = ...,
+    timeout: float | None = ...,
     grace: float = ...,
     stop: threading.Event | asyncio.Event | None = ...,
     retry_pause: float = ...,
@@ -61,6 +63,7 @@ def work(
     lease: float | None = ...,
     exclusive: bool = ...,
     name: str = ...,
+    timeout: float | None = ...,
     grace: float = ...,
     stop: threading.Event | None = ...,
     retry_pause: float = ...,
@@ -83,6 +86,7 @@ def work(
     lease: float | None = None,
     exclusive: bool = False,
     name: str = "worker",
+    timeout: float | None = None,
     grace: float = 0,
     stop: threading.Event | asyncio.Event | None = None,
     retry_pause: float = 1.0,
@@ -112,10 +116,10 @@ def work(
     interpreter lock for that long. Each call of a function receives a copy of this call's context
     variables.
 
-    A handler is *aborted* when the worker loses its hold on the stream, or `grace` after a stop.
-    That cancels an `async def` handler, and sets `batch.lost`. The batch is then not acknowledged,
-    even if the handler returns. A stopped worker waits for its handlers. Then it acknowledges the
-    finished batches and returns the rest, for which it waits at most 5 s.
+    A handler is *aborted* when the worker loses its hold on the stream, after `timeout`, or `grace`
+    after a stop. That cancels an `async def` handler, and sets `batch.lost`. The batch is then not
+    acknowledged, even if the handler returns. A stopped worker waits for its handlers. Then it
+    acknowledges the finished batches and returns the rest, for which it waits at most 5 s.
 
     A handler that outlives its abort by a lease is logged. If such handlers fill all slots, or are
     all that a stopped worker waits for, this call raises a `RuntimeError`. Let that end the
@@ -142,6 +146,10 @@ def work(
             silent. It is from 1 to 600. The default is the subscription's.
         exclusive: Runs handlers only while no other worker of the subscription does.
         name: The name that the server shows for this worker, with random digits.
+        timeout: Seconds after which a handler is aborted, and its batch fails with a
+            `TimeoutError`. They include the wait for its output. The worker keeps the stream until
+            the handler has ended, but at most for one more lease. A plain handler is not
+            interrupted, so it must watch `batch.lost`. By default, there is no limit.
         grace: Seconds for which running handlers may continue after a stop. They must then obey
             only their abort, and not `stop`: a handler that returns earlier counts as finished.
         stop: Stops the worker when it is set. It takes no new work, and the call then returns.
@@ -174,6 +182,8 @@ def work(
         raise ValueError("`single` and `page_size` exclude each other")
     if lease is not None and not 1 <= lease <= 600:
         raise ValueError("`lease` must be seconds from 1 to 600")
+    if timeout is not None and not timeout > 0:
+        raise ValueError("`timeout` must be seconds above 0")
     if not grace >= 0:
         raise ValueError("`grace` must be seconds, at least 0")
     if not retry_pause > 0:
@@ -188,6 +198,7 @@ def work(
         lease=lease,
         exclusive=bool(exclusive),
         name=str(name),
+        timeout=timeout or math.inf,
         grace=grace,
         retry_pause=min(retry_pause, _LONGEST_RETRY_PAUSE_SECONDS),
         is_stopped=stop.is_set if stop else lambda: False,

@@ -30,6 +30,9 @@ class Holds:
 
     def __init__(self, settings: Settings) -> None:
         self._concurrency = settings.concurrency
+        self._timeout = settings.timeout
+        self._timeout_at = 0.0
+        """No handler reaches its time limit before this time."""
         self.queue: deque[Step] = deque()
         """The steps that wait for a slot. Any thread may take the first one, and must end it."""
         self.lease = settings.lease or _DEFAULT_LEASE_SECONDS
@@ -48,7 +51,7 @@ class Holds:
         self._steps: dict[int, Step] = {}
         """The queued and the running steps, by fence."""
         self._lost: set[int] = set()
-        """The fences of steps that still run although their hold has ended."""
+        """The fences of steps that still run although their hold has ended, or has a result."""
         self._aborted: dict[int, Step] = {}
         """The steps that still run although they are aborted, unless they are stuck."""
         self.stuck: dict[int, Step] = {}
@@ -103,7 +106,7 @@ class Holds:
         self.valid_until = valid_until
         self.answered = self.sent
         is_leaving = self.is_stopping and not self._request["capacity"]
-        self.is_released = is_leaving and answer.held <= self.stuck.keys()
+        self.is_released = is_leaving and answer.held <= self.stuck.keys() - self._results.keys()
         self._forget_ended(answer.held)
         for grant in answer.granted:
             if grant.fence > self._after:
@@ -168,11 +171,36 @@ class Holds:
                 return due_at
             self._withdraw(step)
 
+    def abort_slow(self, now: float) -> float:
+        """Aborts the handlers that have reached the time limit. The result is the earliest time at
+        which another one can.
+        """
+        if now < self._timeout_at:
+            return self._timeout_at
+        self._timeout_at = now + self._timeout
+        for step in list(self._steps.values()):
+            if step.began_at is None or step.is_aborted or step.has_ended:
+                continue
+            if (due_at := step.began_at + self._timeout) > now:
+                self._timeout_at = min(self._timeout_at, due_at)
+            else:
+                message = f"the handler has exceeded its `timeout` of {self._timeout:g} s"
+                step.timeout_error = TimeoutError(message)
+                self._abort(step)
+        return self._timeout_at
+
     def find_stuck(self, now: float) -> list[Step]:
-        """Returns the steps that have become stuck since the last call."""
+        """Returns the steps that have become stuck since the last call. Those that have exceeded
+        the time limit fail now, so that their streams can continue.
+        """
         found = [step for step in self._aborted.values() if now >= step.aborted_at + self.lease]
         for step in found:
-            self.stuck[step.grant.fence] = self._aborted.pop(step.grant.fence)
+            fence = step.grant.fence
+            self.stuck[fence] = self._aborted.pop(fence)
+            if step.timeout_error and fence not in self._lost:
+                step.fail(step.timeout_error)
+                self._results[fence] = step.result
+                self._lost.add(fence)
             self.hurry()
         return found
 

@@ -214,7 +214,8 @@ class Run:
         if now >= self._abort_at:
             holds.abort_all()
             return math.inf
-        return min(self._abort_at, holds.valid_until, holds.return_overdue(now))
+        timeout_at = holds.abort_slow(now)
+        return min(self._abort_at, holds.valid_until, holds.return_overdue(now), timeout_at)
 
     def _reason_for_expiry(self) -> str:
         blocked = self._blocked - self._blocked_before_lease

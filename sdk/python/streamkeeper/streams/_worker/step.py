@@ -10,6 +10,9 @@ from typing import Any, NamedTuple
 
 from .._writer.appends import Appends
 from .._writer.fenced import FencedWriters
+from .causes import shortened, text_of
+
+_MAX_ERROR_BYTES = 256
 
 Result = dict[str, Any]
 """A member of `results` in a request."""
@@ -46,8 +49,10 @@ class Step:
         """The time that the handler has taken, if it has succeeded."""
         self.is_aborted = False
         self.aborted_at = math.inf
+        self.timeout_error: TimeoutError | None = None
+        """Set before the abort, if the time limit is its reason."""
         self.appends = Appends()
-        self._has_ended = False
+        self.has_ended = False
         self._on_abort: list[Callable[[], object]] = []
         # Most steps need neither, and each would cost a tenth of a quick step. Threads that create
         # one at the same time all use the first.
@@ -68,7 +73,7 @@ class Step:
     def adopt(self, writers: FencedWriters) -> FencedWriters:
         """Returns the writers of this step, which end with it."""
         self._writers.append(writers)
-        if self.is_aborted or self._has_ended:
+        if self.is_aborted or self.has_ended:
             self._writers[0].abandon()
         return self._writers[0]
 
@@ -82,6 +87,9 @@ class Step:
 
     def decide(self, **members: str) -> None:
         self.result = {"fence": self.grant.fence, **members}
+
+    def fail(self, error: Exception) -> None:
+        self.decide(error=shortened(text_of(error), _MAX_ERROR_BYTES))
 
     def on_abort(self, callback: Callable[[], object]) -> None:
         """Calls the function at the abort, or now if that has happened. It may be called twice."""
@@ -99,7 +107,7 @@ class Step:
             callback()
 
     def end(self) -> None:
-        self._has_ended = True
+        self.has_ended = True
         self.appends.end()
         # They refer to this step, and to its task. Counting references now frees both.
         self._on_abort = []

@@ -12,15 +12,14 @@ from typing import Any, NamedTuple
 from ..._client.failure import Failure
 from .._errors import earliest_offset_of, stream_error
 from .._writer.appends import current_appends, until_stored
-from .causes import is_from_signal, text_of
+from .causes import is_from_signal
 from .outputs import Outputs
 from .run import Run
 from .step import Step
-from .subscription import Page, SubscriptionClient, shortened, unpack
+from .subscription import Page, SubscriptionClient, unpack
 from .values import Failed, Settings, Skipped, WorkBatch, work_batch
 
 _LONGEST_PAUSE_SECONDS = 60.0
-_MAX_ERROR_BYTES = 256
 
 _NOT_JSON = (
     "`single` needs a JSON stream, because writers join appends of text or bytes into one message. "
@@ -115,9 +114,15 @@ class Steps:
         """
         try:
             step.end()
-            if self._run.is_aborted(step):
+            # In this order, an abort by the time limit is never taken for another one.
+            is_aborted = self._run.is_aborted(step)
+            if step.timeout_error:
+                # The traceback shows where the handler was waiting.
+                traceback = error.__traceback__ if error is not None else None
+                self._fail(step, step.timeout_error.with_traceback(traceback))
+            elif is_aborted:
                 return
-            if error is not None:
+            elif error is not None:
                 self._fail(step, error)
             elif has_finished and step.began_at is not None:
                 step.decide(offset=step.offset)
@@ -127,7 +132,7 @@ class Steps:
 
     def _fail(self, step: Step, error: Exception) -> None:
         grant = step.grant
-        step.decide(error=shortened(text_of(error), _MAX_ERROR_BYTES))
+        step.fail(error)
         first = self._settings.retry_pause
         longest = max(first, _LONGEST_PAUSE_SECONDS)
         pause = min(first * 2 ** min(grant.attempt - 1, 32), longest)

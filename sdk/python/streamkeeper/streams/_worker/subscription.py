@@ -20,6 +20,7 @@ from ..._client.responses import LIMIT_SECONDS, Reply, Request
 from .._errors import Detour, about_stream
 from .._one import OneStream
 from .._types import Batch
+from .causes import shortened
 from .names import url_of
 from .step import Grant
 from .values import Settings, Subscription
@@ -75,11 +76,6 @@ def unpack(grant: Grant) -> Page | None:
     except Exception:
         # `read` looks back for the beginning of a character, and describes any other problem.
         return None
-
-
-def shortened(text: str, size: int) -> str:
-    """The beginning of a text that has at most so many bytes, as valid Unicode."""
-    return text[:size].encode(errors="replace")[:size].decode(errors="ignore")
 
 
 def base_of(url: str) -> str:

@@ -62,9 +62,10 @@ class WorkBatch(Batch):
 
     @property
     def lost(self) -> threading.Event:
-        """Set when the worker loses its hold on the stream, or `grace` after it was stopped. The
-        batch is then delivered again, even if the handler returns. A thread cannot be cancelled,
-        so a plain handler checks `lost.is_set()`, or sleeps with `lost.wait(seconds)`.
+        """Set when the worker loses its hold on the stream, after its `timeout`, or `grace` after
+        it was stopped. The batch is then delivered again, even if the handler returns. A thread
+        cannot be cancelled, so a plain handler checks `lost.is_set()`, or sleeps with
+        `lost.wait(seconds)`.
         """
         attempt: Attempt | None = getattr(self, "_attempt", None)
         return attempt.lost if attempt else threading.Event()
@@ -181,7 +182,7 @@ class Failed:
     """The name of the stream."""
 
     error: Exception
-    """The exception of the handler, or a `StreamError`."""
+    """The exception of the handler, a `StreamError`, or a `TimeoutError` after `timeout`."""
 
     failures: int
     """The number of failures at this offset in all workers, from 1."""
@@ -203,6 +204,7 @@ class Settings:
     lease: float | None
     exclusive: bool
     name: str
+    timeout: float
     grace: float
     retry_pause: float
     is_stopped: Callable[[], bool]
