@@ -41,6 +41,11 @@ export class Holds {
     return !this.#held.size && !this.#running.size
   }
 
+  /** Whether the server lists no hold. Handlers may still run. */
+  get holdsNothing() {
+    return !this.#held.size
+  }
+
   /** The time at which `returnOverdue` has something to do. */
   get nextDueAt() {
     return this.#waiting.values().next().value?.dueAt
@@ -52,8 +57,9 @@ export class Holds {
 
   /** The members of the next request. */
   report() {
-    // The server does not count a handler that has lost its hold, but it still occupies a slot.
-    const lost = [...this.#running].filter((fence) => !this.#held.has(fence)).length
+    // The server does not count a handler whose hold has ended, but it still occupies a slot.
+    const isLost = (fence: number) => !this.#held.has(fence) || this.#fresh.has(fence)
+    const lost = [...this.#running].filter(isLost).length
     const wanted = this.#isClosed ? 0 : this.#slots + this.#ahead - lost
     return {
       after: this.#after,
@@ -100,6 +106,11 @@ export class Holds {
     this.#running.delete(result.fence)
     this.#fresh.set(result.fence, result)
     this.#ahead = handlerMs <= QUICK_MS ? Math.min(this.#ahead + 1, MAX_AHEAD) : this.#ahead >> 1
+  }
+
+  /** Ends a hold whose handler still runs, and keeps its slot occupied until `finish`. */
+  release(result: Result) {
+    this.#fresh.set(result.fence, result)
   }
 
   /** Returns the holds that have waited too long for a slot. */

@@ -10,7 +10,8 @@
 // * `step.ts` reads one page and calls the handler. `outputs.ts` has its fenced writers, and
 //   `../writer/appends.ts` knows what it has appended with other writers.
 //
-// No handler starts without a valid hold, and a hold is returned only after its handler has ended.
+// No handler starts without a valid hold. A hold is returned only after its handler has ended, or has
+// outlived its `timeout` by a lease.
 // Data is acknowledged only after its handler has finished without an abort and its output is
 // durable, or after it was reported as skipped.
 

@@ -10,6 +10,7 @@ import { deferred, sleep } from "../../core/time.ts"
 import { streamErrorOf, type StreamFailure } from "../error.ts"
 import { Holds } from "./holds.ts"
 import type { Settings } from "./settings.ts"
+import type { Step } from "./step.ts"
 import { Steps } from "./steps.ts"
 import type { Subscription } from "./subscription.ts"
 import { LEASE_MS, MAX_ITEMS, MAX_WORKER_BYTES, shortened, type WorkRequest } from "./wire.ts"
@@ -20,14 +21,13 @@ const STOP_MS = 5000
 /** The share of a lease after which handlers are aborted. The rest leaves them time to end. */
 const USABLE_SHARE = 0.9
 
-const LONGEST_TIMER_MS = 2 ** 31 - 1
-
 function newId(name: string) {
   const suffix = `.${randomDigits(16, 16)}`
   return shortened(name, MAX_WORKER_BYTES - suffix.length) + suffix
 }
 
-function stuckError(streams: string[]) {
+function stuckError(steps: Set<Step>) {
+  const streams = Array.from(steps, ({ stream }) => stream)
   const others = streams.length > 1 ? ` and ${streams.length - 1} more` : ""
   return new Error(
     `The worker cannot continue, because the handler of ${streams[0]}${others} did not end within ` +
@@ -56,8 +56,10 @@ export class Run {
   #stopTimer: ReturnType<typeof setTimeout> | undefined
   /** Ends all requests. */
   #ended = new AbortController()
-  /** Set if the worker has ended although handlers still run. */
-  #stuckError: Error | undefined
+  /** Stops the worker in order. It follows the application's signal. */
+  #stopper = new AbortController()
+  /** The error that `work` throws after its stop. */
+  #failure: { error: unknown } | undefined
 
   constructor(subscription: Subscription, settings: Settings) {
     this.#subscription = subscription
@@ -71,29 +73,42 @@ export class Run {
 
   async untilStopped() {
     const { signal, create, report } = this.#settings
+    const onAbort = () => this.#stopper.abort(signal.reason)
     try {
       if (create) await this.#subscription.create(create, signal, report)
       signal.throwIfAborted()
-      signal.addEventListener("abort", this.#stop)
+      signal.addEventListener("abort", onAbort)
+      this.#stopper.signal.addEventListener("abort", this.#stop)
       while (!this.#isDone) await this.#exchange()
     } catch (thrown) {
       const error = streamErrorOf(thrown)
-      const wasStopped = signal.aborted || this.#ended.signal.aborted
+      const wasStopped = signal.aborted || this.#isStopped
       await this.#abandon(error)
       if (!wasStopped) throw error
     } finally {
-      signal.removeEventListener("abort", this.#stop)
+      signal.removeEventListener("abort", onAbort)
+      this.#stopper.signal.removeEventListener("abort", this.#stop)
       clearTimeout(this.#graceTimer)
       clearTimeout(this.#stopTimer)
       this.#steps.clearTimers()
       this.#ended.abort()
     }
-    if (this.#stuckError) throw this.#stuckError
+    if (this.#failure) throw this.#failure.error
+    if (this.#steps.stuck.size) throw stuckError(this.#steps.stuck)
+  }
+
+  get #isStopped() {
+    return this.#stopper.signal.aborted
+  }
+
+  /** Whether the worker holds nothing, and runs no handler that is worth waiting for. */
+  get #hasNoWork() {
+    return this.#holds.holdsNothing && this.#steps.isIdle
   }
 
   /** A stop is urgent, so the last answered request has asked for nothing. */
   get #isDone() {
-    const isSettled = this.#settings.signal.aborted && !this.#isUrgent && this.#holds.isEmpty
+    const isSettled = this.#isStopped && !this.#isUrgent && this.#hasNoWork
     return isSettled || this.#ended.signal.aborted
   }
 
@@ -158,12 +173,12 @@ export class Run {
 
   /** Throws a failure that is final. */
   async #pauseAfter(failure: StreamFailure) {
-    const { signal, report } = this.#settings
+    const { signal } = this.#stopper
     if (isControlFlow(failure.cause)) throw failure.cause
     const usualMs = this.#retries.after(failure)
-    const hasNothingToReturn = signal.aborted && this.#holds.isEmpty
+    const hasNothingToReturn = signal.aborted && this.#hasNoWork
     if (usualMs === undefined || hasNothingToReturn || this.#ended.signal.aborted) throw failure
-    report(failure)
+    this.#settings.report(failure)
     const isInHurry = !this.#holds.isEmpty && failure.status !== 429
     const pauseMs = isInHurry ? Math.min(usualMs, this.#leaseMs / 20, 1000) : usualMs
     await sleep(pauseMs, signal.aborted ? this.#ended.signal : signal)
@@ -191,25 +206,31 @@ export class Run {
     if (!this.#steps.isIdle) return
     this.#idle.resolve()
     if (this.#ended.signal.aborted) return
-    const { signal, concurrency } = this.#settings
-    if (this.#steps.stuck.size >= concurrency) this.#giveUp()
-    else if (signal.aborted) this.#stopTimer ??= setTimeout(() => this.#giveUp(), STOP_MS)
+    const { stuck } = this.#steps
+    const isFull = stuck.size >= this.#settings.concurrency
+    if (isFull) this.#stopWith(stuckError(stuck))
+    // The server should still learn of a handler that has exceeded its time limit.
+    if (isFull && !this.#holds.hasNews) this.#giveUp()
+    else if (this.#isStopped) this.#stopTimer ??= setTimeout(() => this.#giveUp(), STOP_MS)
+  }
+
+  #stopWith(error: unknown) {
+    this.#failure ??= { error }
+    this.#stopper.abort()
   }
 
   /** Waits no longer for the server, or for stuck handlers. Only the end of the process ends those. */
   #giveUp() {
-    const streams = Array.from(this.#steps.stuck, ({ stream }) => stream)
-    if (streams.length) this.#stuckError = stuckError(streams)
-    this.#holds.close()
     this.#ended.abort()
   }
 
   #stop = bound(() => {
-    const { signal, grace } = this.#settings
+    const { signal } = this.#stopper
+    const { grace } = this.#settings
     const abort = () => this.#steps.abortAll(signal.reason)
     this.#holds.close()
     this.#steps.abortUnbegun(signal.reason)
-    if (grace) this.#graceTimer = setTimeout(abort, Math.min(grace, LONGEST_TIMER_MS))
+    if (grace) this.#graceTimer = setTimeout(abort, grace)
     else abort()
     this.#hurry()
     this.#onChange()

@@ -12,6 +12,8 @@ export type Settings = ReturnType<typeof settingsOf>
 
 const PAGE_BYTES = 1 << 16
 
+const LONGEST_TIMER_MS = 2 ** 31 - 1
+
 const WAKE_STREAM_REMOVED =
   "`wakeStream` is removed. Omit it: an existing subscription keeps its wake stream. To create a " +
   "subscription with one, run `streamkeeper sub create` with `--wake-stream`"
@@ -46,7 +48,7 @@ function checkSubscription(create: Subscription) {
 /** Throws a `TypeError` for a mistake that no retry can correct. */
 export function settingsOf(url: string | URL, handler: WorkHandler<any>, options: WorkOptions) {
   const { create, single, pageSize, lease, retryPause, headers, credentials, fetch } = options
-  const { concurrency = 1, grace = 0, name = "worker", onEvent = warnOfEvent } = options
+  const { concurrency = 1, grace = 0, timeout, name = "worker", onEvent = warnOfEvent } = options
   if (typeof handler !== "function") throw new TypeError("`handler` must be a function")
   if (isGenerator(handler))
     throw new TypeError("`handler` must not be a generator, because its code would never run")
@@ -57,6 +59,8 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
     throw new TypeError('`single` must be true, false or "request"')
   if (single && pageSize) throw new TypeError("`single` and `pageSize` exclude each other")
   if (!(grace >= 0)) throw new TypeError("`grace` must be milliseconds, at least 0")
+  if (timeout !== undefined && !(typeof timeout === "number" && timeout > 0))
+    throw new TypeError("`timeout` must be milliseconds above 0")
   if (lease !== undefined && !(lease >= LEASE_MS.least && lease <= LEASE_MS.most))
     throw new TypeError("`lease` must be milliseconds from 1,000 to 600,000")
   if (retryPause !== undefined && !(retryPause > 0))
@@ -72,7 +76,8 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
     single,
     exclusive: Boolean(options.exclusive),
     pageSize: single ? 1 : (pageSize ?? PAGE_BYTES),
-    grace,
+    grace: Math.min(grace, LONGEST_TIMER_MS),
+    timeout: timeout && timeout <= LONGEST_TIMER_MS ? timeout : undefined,
     lease: lease && Math.ceil(lease),
     retryPause: retryPause && Math.min(Math.ceil(retryPause), MAX_RETRY_PAUSE_MS),
     /** The credentials, which only `origin` may receive. */

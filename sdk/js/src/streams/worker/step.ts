@@ -27,6 +27,8 @@ export interface Worker {
   turn(): Promise<void> | undefined
   /** Resolves when a new request has been answered. If its hold is lost, the step is then aborted. */
   untilAnswered(signal: AbortSignal): Promise<void>
+  /** Aborts a step, and watches that its handler ends. */
+  abort(step: Step, reason: unknown): void
 }
 
 export class Step {
@@ -40,6 +42,10 @@ export class Step {
   #aborter = new AbortController()
   #isAborted = false
   #hasEnded = false
+  #timer: ReturnType<typeof setTimeout> | undefined
+  /** Set if the time limit was the first cause of the abort. */
+  #timeoutError: Error | undefined
+  #timeoutResult: Result | undefined
   #outputs: Outputs | undefined
   #appends = new Appends()
 
@@ -58,6 +64,7 @@ export class Step {
 
   abort(reason: unknown) {
     this.#isAborted = true
+    clearTimeout(this.#timer)
     // The writers end first, so that no listener of the handler can still append.
     this.#outputs?.end(reason)
     this.#aborter.abort(reason)
@@ -68,13 +75,27 @@ export class Step {
     const { fence } = this.#grant
     const outcome = await this.#advance().catch((error: unknown) => ({ error }))
     this.#hasEnded = true
+    clearTimeout(this.#timer)
     this.#appends.end()
     this.#outputs?.end(endOfAttempt())
+    const timedOut = this.reportTimeout()
+    if (timedOut) return timedOut
     // After an abort, a return proves nothing: handlers leave their loops, and the SDKs of models end
     // their streams without an exception.
     if (this.#isAborted) return this.hasBegun ? { fence, begun: true } : { fence }
     if (typeof outcome === "string") return { fence, offset: outcome }
-    return { fence, error: this.#fail(streamErrorOf(outcome.error)) }
+    return this.#fail(streamErrorOf(outcome.error))
+  }
+
+  /** If the handler has exceeded its time limit, reports that failure once, and returns its result. */
+  reportTimeout() {
+    return this.#timeoutError && (this.#timeoutResult ??= this.#fail(this.#timeoutError))
+  }
+
+  #onTimeout(limitMs: number) {
+    const message = `the handler has exceeded its \`timeout\` of ${limitMs} ms`
+    this.#timeoutError = new DOMException(message, "TimeoutError")
+    this.#worker.abort(this, this.#timeoutError)
   }
 
   /** Returns the offset up to which the stream is done. */
@@ -111,7 +132,7 @@ export class Step {
   async #handle(batch: WorkBatch) {
     for (let turn; (turn = this.#worker.turn());) await turn
     if (this.#isAborted) return
-    const { handler, single, inContext } = this.#worker.settings
+    const { handler, single, timeout, inContext } = this.#worker.settings
     if (single === true && batch.kind !== "messages") throw new TypeError(NOT_JSON)
     const aborter = this.#aborter
     const context: WorkContext = {
@@ -121,6 +142,7 @@ export class Step {
       openWriter: (name, options) => this.#openWriter(batch, name, options),
     }
     this.hasBegun = true
+    if (timeout) this.#timer = setTimeout(() => this.#onTimeout(timeout), timeout)
     const began = performance.now()
     const call = () => handler(this.stream, batch, context)
     if (isGenerator(await this.#appends.collect(inContext, call)))
@@ -152,13 +174,13 @@ export class Step {
     return offset
   }
 
-  /** Reports a failure, and returns its text for the server. */
-  #fail(error: unknown) {
-    const { stream, attempt } = this.#grant
+  /** Reports a failure, and returns its result. */
+  #fail(error: unknown): Result {
+    const { fence, stream, attempt } = this.#grant
     const { onEvent, retryPause } = this.#worker.settings
     const pause = pauseAfter(attempt, retryPause)
     onEvent({ type: "failed", stream, error, failures: attempt, pause })
-    return shortened(textOf(error), MAX_ERROR_BYTES)
+    return { fence, error: shortened(textOf(error), MAX_ERROR_BYTES) }
   }
 }
 

@@ -29,9 +29,13 @@ export class Steps {
   #nextTurn: Promise<void> | undefined
 
   /** @param onChange called when a step has ended or is stuck, or a hold may have a new result */
-  constructor(holds: Holds, worker: Omit<Worker, "turn">, onChange: () => void) {
+  constructor(holds: Holds, worker: Omit<Worker, "turn" | "abort">, onChange: () => void) {
     this.#holds = holds
-    this.#worker = { ...worker, turn: () => this.#turn() }
+    this.#worker = {
+      ...worker,
+      turn: () => this.#turn(),
+      abort: (step, reason) => this.#abort(step, reason),
+    }
     this.#onChange = onChange
   }
 
@@ -71,6 +75,8 @@ export class Steps {
 
   #onStuck(step: Step) {
     this.stuck.add(step)
+    const timedOut = step.reportTimeout()
+    if (timedOut) this.#holds.release(timedOut)
     console.warn(
       `The handler of ${step.stream} still runs ${this.#lease.ms} ms after its abort, and occupies ` +
         "a slot. Pass its `signal` to each call that it awaits",

@@ -43,8 +43,8 @@ export interface OutputWriter<Message = unknown> extends Writer<Message> {
 /** The third argument of a handler. It belongs to one attempt at one batch. */
 export interface WorkContext {
   /**
-   * Aborted when the worker loses its hold on the stream, or `grace` after it was stopped. The batch
-   * is then delivered again, even if the handler returns.
+   * Aborted when the worker loses its hold on the stream, at the `timeout`, or `grace` after the
+   * worker was stopped. The batch is then delivered again, even if the handler returns.
    */
   signal: AbortSignal
   /**
@@ -147,6 +147,15 @@ export interface WorkOptions extends Pick<
   exclusive?: boolean
   /** The name that the server shows for this worker, with random digits. The default is `"worker"`. */
   name?: string
+  /**
+   * Milliseconds after which a handler is aborted with a `TimeoutError`, which counts as a failure of
+   * its batch. The time includes the wait for the messages that the handler has appended. By default,
+   * there is no limit.
+   *
+   * The worker keeps the stream until that handler has ended, but at most for one more lease. A
+   * handler that ignores its `signal` for longer may run beside the next attempt.
+   */
+  timeout?: number
   /** Milliseconds for which running handlers may continue after a stop. The default is 0. */
   grace?: number
   /**
