@@ -165,7 +165,8 @@ impl Worker {
         self
     }
 
-    /// Maximum bytes of a batch, unless one message is larger. Default: 64 KiB.
+    /// Maximum bytes of a batch, unless one message is larger. Text continues to the end of its last
+    /// line, for up to 1 MiB. Default: 64 KiB.
     pub fn page_size(mut self, bytes: usize) -> Self {
         self.page_size = bytes.max(1);
         self

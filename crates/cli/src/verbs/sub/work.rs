@@ -65,7 +65,8 @@ pub(super) struct Work {
         default_missing_value = "message"
     )]
     single: Option<Single>,
-    /// Maximum size of a batch, unless one message is larger. Default: 64KiB
+    /// Maximum size of a batch, unless one message is larger. Text continues to the end of its last
+    /// line, for up to 1MiB. Default: 64KiB
     #[arg(long, value_name = "SIZE", conflicts_with = "single")]
     page_size: Option<ByteSize>,
     /// Time for which running commands may continue after Ctrl-C or SIGTERM
