@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import dataclasses
+import inspect
 import os
 import pickle
 import pprint
@@ -261,6 +262,8 @@ def test_only_the_member_that_fits_the_type_can_be_read(server, url, name, type,
                 named = "" if value is update else re.escape(type)
                 with pytest.raises(TypeError, match=f"{named}.* is in `{kind}`, not in `{wrong}`"):
                     getattr(each, wrong)
+        assert dict(inspect.getmembers(value))[kind] == data
+    assert batch.__match_args__ == ("offset", "up_to_date")
 
 
 def test_an_update_without_data_has_no_kind(server, name):

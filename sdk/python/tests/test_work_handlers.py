@@ -165,6 +165,16 @@ def test_an_exit_call_fails_only_its_stream(jobs, form):
     assert jobs.pending() == jobs.names[:1]
 
 
+def test_a_cancellation_inside_a_plain_handler_fails_only_its_stream(jobs):
+    async def handle(stream, batch, _):
+        if stream == jobs.names[0]:
+            raise asyncio.CancelledError
+
+    [error] = run_once("sync", jobs.url, handle, count=2)
+    assert "the handler was cancelled" in text_of(error)
+    assert jobs.pending() == jobs.names[:1]
+
+
 def ignores_its_arguments(number, frame):
     del number, frame
     sys.exit()
@@ -207,6 +217,7 @@ def test_a_handler_that_outlives_the_loss_of_its_hold_fails_the_worker(server, j
         with pytest.raises(RuntimeError, match="cannot continue"):
             asyncio.run(work(url, handle, lease=1, on_status=bool))
     assert "still runs 1 s after its abort" in caplog.text
+    assert "the worker cannot continue" in caplog.text
 
 
 def test_a_lease_that_a_blocked_program_has_lost_is_reported_as_that(jobs):

@@ -134,14 +134,29 @@ async def leave_block(url, way, before_end):
         before_end()
         if way == "time limit":
             await writer.flush(timeout=0)
+        if way == "asyncio.timeout":
+            async with asyncio.timeout(0):
+                await writer.flush()
+        if way == "task group":
+            async with asyncio.TaskGroup() as group:
+                group.create_task(writer.flush(timeout=0))
         asyncio.current_task().cancel()
         if way == "cancellation":
             await asyncio.Event().wait()
 
 
-@pytest.mark.parametrize("way", ["time limit", "cancellation", "cancellation of the end"])
+INTERRUPTIONS = {
+    "time limit": TimeoutError,
+    "asyncio.timeout": TimeoutError,
+    "task group": ExceptionGroup,
+    "cancellation": asyncio.CancelledError,
+    "cancellation of the end": asyncio.CancelledError,
+}
+
+
+@pytest.mark.parametrize("way", INTERRUPTIONS)
 def test_an_interrupted_block_waits_for_a_limited_time(outage, url, way, monkeypatch, caplog):
-    error = TimeoutError if way == "time limit" else asyncio.CancelledError
+    error = INTERRUPTIONS[way]
     with monkeypatch.context() as patch, pytest.raises(error):
         patch.setattr("streamkeeper.streams._writer.block.EXIT_SECONDS", 0.01)
         asyncio.run(leave_block(f"{outage.url}lost", way, lambda: None))
@@ -149,6 +164,49 @@ def test_an_interrupted_block_waits_for_a_limited_time(outage, url, way, monkeyp
     with pytest.raises(error):
         asyncio.run(leave_block(outage.url, way, threading.Timer(0.1, outage.is_over.set).start))
     assert stored(url)[0] == [1]
+
+
+def test_blocks_that_one_interruption_leaves_share_their_limit(outage, monkeypatch):
+    limits = []
+
+    def give_up_at_once(sender, seconds, reason):
+        limits.append(seconds)
+        clock.monotonic = lambda: 24.5
+        background().call_soon_threadsafe(sender.give_up, reason)
+
+    clock = SimpleNamespace(monotonic=lambda: 0)
+    monkeypatch.setattr("streamkeeper.streams._writer.block.time", clock)
+    monkeypatch.setattr("streamkeeper.streams._writer.sender.Sender.give_up_after", give_up_at_once)
+    with (
+        pytest.raises(KeyboardInterrupt),
+        open_writer(outage.url, on_status=bool) as outer,
+        open_writer(outage.url, on_status=bool) as inner,
+    ):
+        outer.append(1)
+        inner.append(2)
+        raise KeyboardInterrupt
+    assert limits == [25, 1]
+
+
+@pytest.mark.parametrize("patience", [0, 60])
+def test_appends_that_never_wait_open_a_writer_of_an_event_loop(url, patience, monkeypatch):
+    monkeypatch.setattr("streamkeeper.streams._writer.writer._OPENING_SECONDS", patience)
+    refused = []
+
+    def is_queued():
+        try:
+            writer.append(1, timeout=0)
+        except TimeoutError as error:
+            return refused.append(error)
+        return True
+
+    async def lifespan():
+        return open_writer(url)
+
+    writer = asyncio.run(lifespan())
+    until(is_queued, "an open writer")
+    writer.detach()
+    assert (stored(url)[0], bool(refused)) == ([1], not patience)
 
 
 def test_a_block_whose_every_wait_is_cancelled_still_stores_its_queue(outage, url):

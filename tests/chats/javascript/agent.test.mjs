@@ -39,6 +39,7 @@ const FAILURES = {
   "an error event": sending([...BEGINNING, { type: "error", error: new Error("overloaded") }]),
   "a broken connection": sending(broken()),
   "an error as the finish reason": sending([...BEGINNING, finish("error")]),
+  "an interruption as the finish reason": sending([...BEGINNING, finish("interrupted")]),
   "a response without any event": sending([]),
   "a response that ends before its finish": sending(BEGINNING),
 }

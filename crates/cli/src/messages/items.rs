@@ -165,12 +165,7 @@ pub(crate) fn is_json_lines(content_type: &str) -> bool {
 
 /// Whether a content type is text, which has lines.
 pub(crate) fn has_lines(content_type: &str) -> bool {
-    let lower = content_type.to_ascii_lowercase();
-    // A line end has two or four bytes there.
-    let is_wide = ["utf-16", "utf-32", "ucs-"].iter().any(|charset| lower.contains(charset));
-    let is_text =
-        |parsed: ContentType| parsed.essence().starts_with("text/") || parsed.is_json_lines();
-    !is_wide && ContentType::parse(content_type).is_ok_and(is_text)
+    ContentType::parse(content_type).is_ok_and(|parsed| parsed.has_lines())
 }
 
 /// Adds a line end to a text that has none.

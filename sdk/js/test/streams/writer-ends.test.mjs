@@ -172,6 +172,21 @@ test("`append` does not hang under fake timers, even if they precede the import"
   }
 })
 
+test("a full queue is sent under fake timers that precede the import", async () => {
+  const code = `const { mock } = await import("node:test")
+    mock.timers.enable()
+    const { openWriter } = await import("${import.meta.resolve("streamkeeper/streams")}")
+    const writer = await openWriter("${server.url}/v1/stream/${randomUUID()}")
+    for (let call = 0; call < 6; call++) await writer.append("x".repeat(1 << 20))
+    await writer.close()
+    console.log(writer.count)`
+  const words = ["--input-type=module", "-e", code]
+  assert.equal(
+    (await promisify(execFile)(process.execPath, words, { timeout: 30_000 })).stdout,
+    "6\n",
+  )
+})
+
 test("an `append` that waits for room needs no timer", async () => {
   const url = `${server.url}/v1/stream/${randomUUID()}`
   const code = `const { mock } = await import("node:test")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import builtins
 from dataclasses import dataclass, field, fields
-from typing import Any, Literal
+from typing import Any, Literal, get_args
 
 from ._errors import StreamError
 
@@ -20,8 +20,8 @@ class Data:
     because an empty one would hide the data. They are no fields, so a copy reads none of them.
     """
 
-    _members: Members
-    _content_type: str
+    _members: Members = field(kw_only=True)
+    _content_type: str = field(kw_only=True)
 
     def __init__(
         self,
@@ -80,6 +80,11 @@ class Data:
         if self.kind == "bytes" and self._content_type.lower().startswith("text/"):
             message += ". Only UTF-8 and single-byte charsets are decoded"
         raise TypeError(message)
+
+    def __dir__(self) -> list[str]:
+        """Omits the members that raise, because debuggers and mocks read all of these."""
+        refused = set(get_args(Kind)) - self._members.keys() if self._members else set()
+        return [name for name in super().__dir__() if name not in refused]
 
     def __repr__(self) -> str:
         public = {it.name: getattr(self, it.name) for it in fields(self) if it.name[0] != "_"}

@@ -8,7 +8,7 @@
 // does not wait for a clock, and in Node.js it relies on no timer either.
 
 import { host } from "../../core/host.ts"
-import { canShare, isNode, soon } from "../../core/runtime.ts"
+import { canShare, isNode, nextMessage, soon } from "../../core/runtime.ts"
 import { onAbort } from "./waiters.ts"
 
 /** Time after a turn in which `append` resolves at once. */
@@ -46,28 +46,11 @@ export function noteTurn() {
   stepTimer.unref?.()
 }
 
-/** Unlike a timer, a message is never faked, and is not delayed in a hidden page. */
-async function nextMessage(earliest?: unknown) {
-  // The open port keeps the program alive.
-  const { port1, port2 } = new MessageChannel()
-  const received = new Promise((resolve) => port1.addEventListener("message", resolve))
-  port1.start()
-  await earliest
-  port2.postMessage(0)
-  await received
-  port1.close()
-}
-
-/** Whether `soon` is known to work. It costs a tenth of a message. */
-let trustsSoon = !isNode && Boolean(host.setImmediate || !globalThis.MessageChannel)
+const usesSoon = Boolean(host.setImmediate || !globalThis.MessageChannel)
 
 /** One task receives the last response, and the next sends the next append. */
 async function twoTasks() {
-  let hasRun = false
-  if (isNode && !trustsSoon) soon(() => (hasRun = true))
-  for (let task = 0; task < 2; task++)
-    await (trustsSoon ? new Promise<void>((resolve) => soon(resolve)) : nextMessage())
-  trustsSoon ||= hasRun
+  for (let task = 0; task < 2; task++) await (usesSoon ? new Promise<void>(soon) : nextMessage())
 }
 
 function millisecond() {

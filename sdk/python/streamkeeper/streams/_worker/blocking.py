@@ -184,6 +184,9 @@ class _Threads:
         except SystemExit as exit:
             steps.check_exit(exit)
             raise
+        except asyncio.CancelledError as cancellation:
+            # It comes from the handler's own event loop, and is no `Exception`.
+            raise RuntimeError("the handler was cancelled") from cancellation
         if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=False)):
             self._run.stop(mistake)
             return False

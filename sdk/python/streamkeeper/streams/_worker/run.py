@@ -237,6 +237,8 @@ class Run:
             f"the worker cannot continue, because the handler of {first!r}{more} did not end "
             "within a lease after its abort. End the process"
         )
+        # The caller may never report the error: `asyncio.run` first waits for the stuck task.
+        logger.error("%s", message)
         self.stop(RuntimeError(message), at_once=True)
 
     def _send(self, now: float) -> None:

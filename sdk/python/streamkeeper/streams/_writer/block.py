@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import time
+
 from ..._client.exit import EXIT_SECONDS
 from .sender import Sender
 
 _GIVEN_UP = "the server has not answered before the end of an interrupted `with` block"
+
+_LEAST_SECONDS = 1.0
+"""For an outer block whose time the inner ones have used up. Its server may be healthy."""
 
 
 class BlockEnd:
@@ -20,7 +25,7 @@ class BlockEnd:
         self.is_limited = False
         is_first = sender.end(closes=closes and error is None)
         is_stop = error is not None and not isinstance(error, Exception)
-        if is_stop or (has_timed_out and (isinstance(error, TimeoutError) or not is_first)):
+        if is_stop or (has_timed_out and (_is_timeout(error) or not is_first)):
             self._limit(EXIT_SECONDS)
 
     def interrupt(self, interruption: BaseException) -> None:
@@ -46,5 +51,17 @@ class BlockEnd:
 
     def _limit(self, seconds: float) -> None:
         self.is_limited = True
-        if not self._sender.is_settled:
-            self._sender.give_up_after(seconds, _GIVEN_UP)
+        if self._sender.is_settled:
+            return
+        if self._error is not None:
+            # All blocks that one exception leaves share its limit.
+            now = time.monotonic()
+            deadline = vars(self._error).setdefault("_streamkeeper_deadline", now + seconds)
+            seconds = max(deadline - now, min(seconds, _LEAST_SECONDS))
+        self._sender.give_up_after(seconds, _GIVEN_UP)
+
+
+def _is_timeout(error: BaseException | None) -> bool:
+    if isinstance(error, BaseExceptionGroup):
+        return error.subgroup(TimeoutError) is not None
+    return isinstance(error, TimeoutError)

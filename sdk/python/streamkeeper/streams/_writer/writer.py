@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import time
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import suppress
 from functools import partial
@@ -25,6 +26,9 @@ from .unconfirmed import is_exiting, watch
 _Wait = Callable[[], Coroutine[Any, Any, None]]
 
 _CANNOT_WAIT = "a writer cannot wait in `__del__`: end it earlier, as in a `with` block"
+
+_OPENING_SECONDS = 1.0
+"""The time after a first `append` in which calls wait for the opening despite a `timeout`."""
 
 
 class Writer:
@@ -53,6 +57,8 @@ class Writer:
         self._settings = settings
         self._opened: Sender | None = None
         self._opening = asyncio.Lock()
+        self._lasting_open: asyncio.Task[Sender] | None = None
+        self._patient_until: float | None = None
         self._claiming: asyncio.Task[Claim] | None = None
         self._abort_reason: str | None = None
         self._has_timed_out = False
@@ -80,12 +86,16 @@ class Writer:
         Raises:
             TypeError: If the message does not fit the stream's type. NaN causes a `ValueError`.
                 Such a call does not count, and the writer continues.
-            TimeoutError: If the queue has no room within `timeout`. This message is then not
-                queued, and does not count.
+            TimeoutError: If the queue has no room within `timeout`, or the writer is not open by
+                then. This message is then not queued, and does not count. A writer from inside an
+                event loop opens at its first call, which may take a second despite a `timeout`.
         """
         deadline = None if timeout is None else deadline_of(timeout)
         sender = self._opened
         if sender is None or sender.is_inherited:
+            if sender is None and deadline is not None:
+                self._patient_until = self._patient_until or time.monotonic() + _OPENING_SECONDS
+                call(within(max(deadline, self._patient_until), self._open_despite_timeout))
             sender = self._sender(deadline)
         data = sender.encode(message)
         if timeout is not None and sender.is_full and can_wait():
@@ -225,6 +235,11 @@ class Writer:
                 if self._abort_reason:
                     sender.abort(self._abort_reason)
             return self._opened
+
+    async def _open_despite_timeout(self) -> Sender:
+        """Otherwise calls with `timeout=0` would each cancel the opening."""
+        self._lasting_open = self._lasting_open or spawn(self._open(), None)
+        return await asyncio.shield(self._lasting_open)
 
     async def _claim(self) -> Claim:
         if not self._abort_reason:
@@ -384,7 +399,8 @@ class AsyncWriter:
         try:
             if not sender.is_settled:
                 await run_in(background(), within(deadline, work, sender))
-        except TimeoutError:
+        except (TimeoutError, asyncio.CancelledError):
+            # `asyncio.timeout` turns the cancellation into a `TimeoutError`.
             self._writer._has_timed_out = True
             raise
         sender.check()
@@ -401,6 +417,9 @@ class AsyncWriter:
         try:
             sender.call_at(position, wake)
             await is_stored
+        except asyncio.CancelledError:
+            self._writer._has_timed_out = True
+            raise
         finally:
             sender.flushes.end(wake)
 
