@@ -324,6 +324,6 @@ export class Trial {
     const { length } = messages
     assert.ok(least <= length && length <= most, `the stream has ${length} messages`)
     const found = response.headers.has("stream-closed") ? "closed" : "open"
-    assert.equal(response.ok ? found : "missing", state)
+    assert.match(response.ok ? found : "missing", new RegExp(`^(${state})$`))
   }
 }
