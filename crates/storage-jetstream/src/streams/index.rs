@@ -11,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::stream::{Record, StreamId, StreamState};
-use streamkeeper_storage::codec::{encode_state, without_producers};
+use streamkeeper_protocol::stream::{Producers, Record, StreamId, StreamState};
+use streamkeeper_storage::codec::encode_state;
 
 use crate::format::checkpoint::Entry;
 use crate::streams::journaled::Journaled;
@@ -65,8 +65,9 @@ impl IncarnationState {
         match &self.state {
             _ if self.journaled.is_some() => None,
             Some(state) => {
-                let outline = without_producers(&encode_state(state)).ok();
-                outline.filter(|outline| outline.len() <= MAX_OUTLINE_BYTES).map(Arc::from)
+                let outline = StreamState { producers: Producers::default(), ..(**state).clone() };
+                let outline = encode_state(&outline);
+                (outline.len() <= MAX_OUTLINE_BYTES).then(|| outline.into())
             }
             None => self.outline.clone(),
         }

@@ -149,7 +149,10 @@ impl Staged {
         };
         let written = earlier.size() + self.size();
         let is_trimmed = |state: &StreamState| state.kept() >= state.tail;
-        let is_garbage = journaled.is_some() && self.state.as_ref().is_some_and(is_trimmed);
+        // A large state, such as one with many keys, would cost far more than the purge frees.
+        let is_garbage = journaled.is_some()
+            && held.credit <= SMALL_BYTES
+            && self.state.as_ref().is_some_and(is_trimmed);
         // A state is written once it is no larger than the data written since the last one.
         let is_state_due = held.credit <= written || is_garbage;
         let state = self.state.as_ref().filter(|_| is_state_due).map(encode_state);
