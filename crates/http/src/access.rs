@@ -191,7 +191,8 @@ pub struct Access<'a> {
     pub caller: &'a Caller,
     /// Whether a denial fails no request, as when it only omits an entry from a listing.
     pub is_filter: bool,
-    /// The producer of an append. Set only for [`Authorizer::reserve`].
+    /// The producer of an append, or the one that stands for its idempotency key. Set only for
+    /// [`Authorizer::reserve`].
     pub producer: Option<&'a Producer>,
 }
 

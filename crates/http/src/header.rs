@@ -30,6 +30,7 @@ headers! {
         STREAM_FORK_SUB_OFFSET = name::STREAM_FORK_SUB_OFFSET,
         STREAM_ERASE = name::STREAM_ERASE,
         STREAM_BATCH = name::STREAM_BATCH,
+        IDEMPOTENCY_KEY = name::IDEMPOTENCY_KEY,
     }
     in_responses {
         // In every response, so that clients can distinguish it from that of a proxy.
@@ -70,6 +71,7 @@ headers! {
         PRODUCER_NOTE = name::PRODUCER_NOTE,
         PRODUCER_EXPECTED_SEQ = name::PRODUCER_EXPECTED_SEQ,
         PRODUCER_RECEIVED_SEQ = name::PRODUCER_RECEIVED_SEQ,
+        IDEMPOTENT_REPLAYED = name::IDEMPOTENT_REPLAYED,
     }
 }
 
@@ -84,7 +86,7 @@ pub(crate) fn is_known(header: &HeaderName) -> bool {
 /// announced in separate headers.
 const EXTENSIONS: &str = "retention, max-bytes, if-match, metadata, content-encoding, long-poll-timeout, \
     last-event-id, time-offsets, relative-offsets, page-size, message-offsets, fork-url, holds, \
-    listing";
+    idempotency-key, listing";
 
 /// The value of [`STREAM_EXTENSIONS`].
 pub(crate) fn extensions(options: &HttpConfig) -> HeaderValue {
@@ -92,6 +94,17 @@ pub(crate) fn extensions(options: &HttpConfig) -> HeaderValue {
         const { HeaderValue::from_static(EXTENSIONS) }
     } else {
         HeaderValue::from_static(EXTENSIONS.trim_end_matches(", listing"))
+    }
+}
+
+/// Removes `idempotency-key` from the extensions of a response if `is_ignored` returns true. It is
+/// called only for a response that lists extensions.
+pub fn withdraw_idempotency_keys(headers: &mut HeaderMap, is_ignored: impl FnOnce() -> bool) {
+    if let Some(extensions) = headers.get_mut(STREAM_EXTENSIONS)
+        && is_ignored()
+    {
+        *extensions =
+            value(extensions.to_str().unwrap_or_default().replace(", idempotency-key", ""));
     }
 }
 

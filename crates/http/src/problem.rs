@@ -401,6 +401,7 @@ impl From<AppendRejection> for Problem {
             AppendRejection::Empty => Self::invalid("empty_body", detail),
             AppendRejection::NoteWithoutProducer => Self::invalid("invalid_note", detail),
             AppendRejection::InvalidClaim => Self::invalid("invalid_claim", detail),
+            AppendRejection::MisusedKey => Self::invalid("invalid_idempotency_key", detail),
             AppendRejection::MissingContentType => Self::invalid("missing_content_type", detail),
             AppendRejection::Closed { next_offset } => Self::conflict("stream_closed", detail)
                 .with(header::STREAM_CLOSED, true)

@@ -6,6 +6,7 @@ pub(crate) mod condition;
 pub(crate) mod control_route;
 pub(crate) mod cors;
 pub(crate) mod host;
+pub(crate) mod idempotency_key;
 pub(crate) mod lease;
 pub(crate) mod live_end;
 pub(crate) mod name_prefix;

@@ -9,11 +9,12 @@ use crate::program::Program;
 use crate::{HttpConfig, StreamService};
 
 pub use crate::config::cache_bytes;
-pub use crate::header::add_vary;
+pub use crate::header::{add_vary, withdraw_idempotency_keys};
 pub use crate::read::live::LiveReaderLimits;
 pub use crate::read::page::{FileCopy, FilePage, PagePiece, PagePieces};
 pub use crate::request::cors::CorsPolicy;
 pub use crate::request::host::proxy::{FromNode, refuse_proxied};
+pub use crate::request::idempotency_key::has_idempotency_key;
 pub use crate::request::live_end::LiveEnd;
 pub use crate::request::operation::{Closure, Operation};
 pub use crate::request_context::{RequestContext, RequestId};

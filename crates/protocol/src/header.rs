@@ -4,6 +4,7 @@
 
 mod decimal;
 mod expires_at;
+mod idempotency_key;
 mod if_match;
 mod note;
 mod producer;
@@ -14,6 +15,7 @@ mod sub_offset;
 mod ttl;
 
 pub use expires_at::{InvalidExpiresAt, expires_at};
+pub use idempotency_key::{IdempotencyKey, InvalidIdempotencyKey, MAX_IDEMPOTENCY_KEY_BYTES};
 pub use if_match::{IfMatch, InvalidIfMatch, MAX_IF_MATCH_TAGS};
 pub use note::{InvalidProducerNote, MAX_PRODUCER_NOTE_BYTES, ProducerNote};
 pub use producer::{

@@ -34,7 +34,9 @@ pub use content_type::{ContentType, InvalidContentType, MAX_CONTENT_TYPE_BYTES};
 pub use cursor::Cursor;
 pub use etag::ETag;
 pub use filter::{Filter, InvalidFilter, MAX_CONDITIONS, MAX_FILTER_BYTES, MAX_PATH_NAMES};
-pub use header::{IfMatch, MaxAge, Producer, ProducerId, ProducerNote, StreamSeq, SubOffset, Ttl};
+pub use header::{
+    IdempotencyKey, IfMatch, MaxAge, Producer, ProducerId, ProducerNote, StreamSeq, SubOffset, Ttl,
+};
 pub use json::Fold;
 pub use name::{InvalidName, MAX_NAME_BYTES, RESERVED_SEGMENT, StreamName};
 pub use offset::{InvalidOffset, Offset, ReadFrom};

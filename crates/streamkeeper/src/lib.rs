@@ -190,8 +190,8 @@ pub use streamkeeper_protocol::stream::{
     Expiry, InvalidRulePrefix, Limits, Retention, RetentionRule, StreamId,
 };
 pub use streamkeeper_protocol::{
-    ContentType, IfMatch, InvalidName, InvalidPrefix, MaxAge, Offset, Prefix, Producer, ReadFrom,
-    StreamName, Timestamp, Ttl,
+    ContentType, IdempotencyKey, IfMatch, InvalidName, InvalidPrefix, MaxAge, Offset, Prefix,
+    Producer, ReadFrom, StreamName, Timestamp, Ttl,
 };
 #[doc(inline)]
 pub use streamkeeper_scheduling::shutdown_signal;

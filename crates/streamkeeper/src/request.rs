@@ -257,6 +257,13 @@ impl AppendRequest {
         Self { producer: Some(producer), ..self }
     }
 
+    /// Appends only if the stream does not remember an append with this key. Otherwise the outcome
+    /// is [`AppendOutcome::Duplicate`], whatever the messages are. The key replaces a producer, and
+    /// the request needs messages.
+    pub fn idempotency_key(self, key: crate::IdempotencyKey) -> Self {
+        self.producer(key.producer())
+    }
+
     /// Stores a text with the producer, atomically with the append. The producer's next
     /// [claim](crate::Streamkeeper::claim_producer) returns it. The request needs no messages.
     /// An append with messages and without a note removes the note.
@@ -362,7 +369,7 @@ pub enum AppendOutcome {
     Appended,
     /// The stream was closed, by this request or earlier.
     Closed,
-    /// The producer has sent this append before.
+    /// The producer has sent this append before, or an earlier append had its idempotency key.
     Duplicate,
 }
 

@@ -110,6 +110,18 @@ async fn a_duplicate_waits_for_the_append_that_it_repeats() {
 }
 
 #[tokio::test]
+async fn a_repeated_key_waits_for_the_append_that_it_repeats() {
+    let (server, stream) = start().await;
+    let request = stream.post("once").header("Idempotency-Key", "event");
+    let first = held(&server, &stream, request.clone(), 1).await;
+    let mut second = in_background(stream.address, request).await;
+    unanswered(&server, &mut second).await;
+    server.storage.complete(&stream.path);
+    answer(first).await.expect(204);
+    assert_eq!(answer(second).await.expect(204).header("idempotent-replayed"), Some("true"));
+}
+
+#[tokio::test]
 async fn a_refusal_waits_for_what_it_was_decided_upon() {
     let (server, stream) = start().await;
     let close = held(&server, &stream, stream.post_close(), 1).await;

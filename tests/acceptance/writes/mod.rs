@@ -4,6 +4,7 @@ mod batch_equivalence;
 mod batches;
 mod claims;
 mod content_encoding;
+mod idempotency_keys;
 mod json_fidelity;
 mod live_appends;
 mod live_batches;

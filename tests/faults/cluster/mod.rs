@@ -19,6 +19,7 @@ mod flags;
 mod fork_storm;
 mod forks;
 mod holds;
+mod idempotency_keys;
 mod keys;
 pub(crate) mod kit;
 mod large_move;

@@ -169,6 +169,7 @@ pub(super) fn all() -> Vec<Row> {
         ],
         Operation::Append { closure: Closure::None, is_live: false } => [
             append.with(&[JSON], MESSAGE),
+            append.with(&[JSON, ("idempotency-key", "event")], MESSAGE).repeated(204),
             Row { status: 200, ..append }.with(PRODUCER, MESSAGE).repeated(204),
         ],
         Operation::Append { closure: Closure::None, is_live: true } => [

@@ -189,16 +189,19 @@ impl Run {
         }
     }
 
-    /// Draws an append, and applies it to the model.
-    fn draw_append(&mut self, id: Id) -> Drawn {
+    /// Draws an append, and applies it to the model. The entry of a batch has no key.
+    fn draw_append(&mut self, id: Id, key: Option<&'static str>) -> Drawn {
         let stream = self.model.streams[id].clone();
-        let mut append = Append { closes: self.chance(5), ..Append::default() };
+        let mut append = Append { closes: self.chance(5), key, ..Append::default() };
         let mut post = request("POST", &stream.name);
         let mut entry = json!({ "stream": stream.name, "close": append.closes });
         if append.closes {
             post = post.header("Stream-Closed", "true");
         }
-        if self.chance(30) {
+        if let Some(key) = key {
+            post = post.header("Idempotency-Key", key);
+        }
+        if key.is_none() && self.chance(30) {
             let name = self.pick(["p", "q"]);
             let (epoch, seq) = stream.producers.get(name).map_or((1, 0), |&(epoch, seq)| {
                 let next = (epoch, seq + 1);
@@ -237,8 +240,13 @@ impl Run {
     }
 
     async fn append(&mut self, id: Id) {
-        let Drawn { post, outcome, offset, .. } = self.draw_append(id);
+        let key = self.pick([None, None, None, Some("k"), Some("k"), Some("l")]);
+        let is_repeat = key.is_some_and(|key| self.model.streams[id].keys.contains(key));
+        let Drawn { post, outcome, offset, .. } = self.draw_append(id, key);
         let response = expect(self.server.write(&post).await, outcome);
+        assert_eq!(response.header("idempotent-replayed"), is_repeat.then_some("true"));
+        let end = self.model.offset(id, self.model.streams[id].end());
+        let offset = offset.or(is_repeat.then_some(end));
         if let Some(offset) = offset {
             assert_eq!(response.next_offset(), offset);
         }
@@ -246,7 +254,7 @@ impl Run {
 
     /// Sends some appends in one request, which also asks for the state of all streams.
     async fn append_in_batch(&mut self, id: Id) {
-        let appends = (0..self.random.random_range(1..4)).map(|_| self.draw_append(id));
+        let appends = (0..self.random.random_range(1..4)).map(|_| self.draw_append(id, None));
         let mut all: Vec<_> = appends.map(|one| (one.entry, one.outcome, one.offset)).collect();
         for id in self.model.readable() {
             let stream = &self.model.streams[id];

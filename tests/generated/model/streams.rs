@@ -2,7 +2,7 @@
 //!
 //! All positions are message numbers. A fork shares the messages that it inherits.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use streamkeeper_testkit::OffsetToken;
@@ -47,6 +47,7 @@ pub(super) struct Stream {
     pub(super) is_deleted: bool,
     /// The epoch and the sequence number of each producer.
     pub(super) producers: HashMap<&'static str, (u64, u64)>,
+    pub(super) keys: HashSet<&'static str>,
     pub(super) seq: Option<u64>,
 }
 
@@ -54,6 +55,7 @@ pub(super) struct Stream {
 #[derive(Debug, Default)]
 pub(super) struct Append {
     pub(super) producer: Option<(&'static str, u64, u64)>,
+    pub(super) key: Option<&'static str>,
     /// The number of messages that `If-Match` expects.
     pub(super) if_match: Option<usize>,
     pub(super) seq: Option<u64>,
@@ -89,6 +91,7 @@ impl Stream {
             is_closed: false,
             is_deleted: false,
             producers: HashMap::new(),
+            keys: HashSet::new(),
             seq: None,
         }
     }
@@ -189,6 +192,9 @@ impl Model {
         messages: Vec<Message>,
     ) -> Result<u16, Refusal> {
         let stream = &mut self.streams[id];
+        if append.key.is_some_and(|key| stream.keys.contains(key)) {
+            return Ok(204);
+        }
         if let Some((name, epoch, seq)) = append.producer {
             match stream.producers.get(name) {
                 Some(last) if epoch < last.0 => return Err((403, "stale_epoch")),
@@ -206,6 +212,7 @@ impl Model {
             return Err((409, "seq_regression"));
         }
         stream.producers.extend(append.producer.map(|(name, epoch, seq)| (name, (epoch, seq))));
+        stream.keys.extend(append.key);
         stream.seq = stream.seq.max(append.seq);
         stream.is_closed = append.closes;
         for message in messages {

@@ -27,6 +27,8 @@ pub(crate) enum Body {
     Json,
     /// 100 bytes of text from an idempotent producer, with one producer per stream.
     Producer,
+    /// 100 bytes of text with a new `Idempotency-Key`.
+    Key,
 }
 
 /// Each connection appends to its own share of the streams, one after the other. If there are fewer
@@ -55,7 +57,7 @@ pub(super) async fn measure(
     let mut workers = JoinSet::new();
     for (index, connection) in opened.into_iter().enumerate() {
         let own = (index..streams.max(connections)).step_by(connections);
-        let appends = own.map(|i| Append::new(i % streams, body)).collect();
+        let appends = own.map(|i| Append::new(i, i % streams, body)).collect();
         workers.spawn(worker(connection, appends, meter.clone()));
     }
     meter.measure(server.pid(), workers).await
@@ -79,7 +81,7 @@ async fn worker(
     Ok(())
 }
 
-/// The requests to one stream: identical bytes, except for a producer's sequence number.
+/// The requests to one stream: identical bytes, except for the number of a producer or a key.
 struct Append {
     request: Vec<u8>,
     /// The position of the sequence number, and the bytes after it.
@@ -93,7 +95,7 @@ struct Sequence {
 }
 
 impl Append {
-    fn new(stream: usize, body: Body) -> Self {
+    fn new(index: usize, stream: usize, body: Body) -> Self {
         let whole = match body {
             Body::Text | Body::Large | Body::Json => {
                 let request = setup::append(stream, body.content_type(), &body.bytes());
@@ -107,6 +109,11 @@ impl Append {
                     ("producer-epoch", "0"),
                     ("producer-seq", MARK),
                 ];
+                request("POST", &setup::path(stream), &headers, &body.bytes())
+            }
+            Body::Key => {
+                let key = format!("{index}-{MARK}");
+                let headers = [setup::TEXT, ("idempotency-key", &key)];
                 request("POST", &setup::path(stream), &headers, &body.bytes())
             }
         };
@@ -135,14 +142,14 @@ impl Body {
     /// Returns the content type of the streams.
     pub(crate) fn content_type(self) -> (&'static str, &'static str) {
         match self {
-            Self::Text | Self::Large | Self::Producer => setup::TEXT,
+            Self::Text | Self::Large | Self::Producer | Self::Key => setup::TEXT,
             Self::Json => setup::JSON,
         }
     }
 
     fn bytes(self) -> Vec<u8> {
         match self {
-            Self::Text | Self::Producer => setup::MESSAGE.to_vec(),
+            Self::Text | Self::Producer | Self::Key => setup::MESSAGE.to_vec(),
             Self::Large => vec![b'x'; LARGE_BYTES],
             Self::Json => setup::json_array(JSON_MESSAGES),
         }
@@ -155,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_producer_counts_its_requests() {
-        let mut append = Append::new(7, Body::Producer);
+        let mut append = Append::new(0, 7, Body::Producer);
         for sequence in 0..11 {
             let request = String::from_utf8(append.next().to_vec()).unwrap();
             assert!(request.contains(&format!("producer-seq: {sequence}\r\n")), "{request}");
@@ -165,7 +172,7 @@ mod tests {
 
     #[test]
     fn others_repeat_theirs() {
-        let mut append = Append::new(7, Body::Text);
+        let mut append = Append::new(0, 7, Body::Text);
         assert_eq!(append.next().to_vec(), append.next());
     }
 }

@@ -20,6 +20,7 @@ pub(crate) const ALL: &[Scenario] = &[
     reload("reload-live", "the same as reload, and each stream has an SSE reader", false, true),
     append("append-64x64", "64 connections over 64 streams, 100-byte appends", 64, 64, Body::Text),
     append("append-64x1", "64 connections over 1 stream, 100-byte appends", 64, 1, Body::Text),
+    append("keys-64x1", "the same, each with a new idempotency key", 64, 1, Body::Key),
     append(
         "append-512x10k",
         "512 connections over 10,000 streams, 100-byte appends",

@@ -31,6 +31,9 @@ pub struct Member {
     pub start: u64,
     /// The number of the heartbeat since the start.
     pub beat: u64,
+    /// Whether it applies `Idempotency-Key`. Releases up to 0.3.0 ignore that header.
+    #[serde(default)]
+    pub idempotency_keys: bool,
 }
 
 /// The members, each with the time of its last new heartbeat.
@@ -107,6 +110,11 @@ impl Roster {
         live.map(|(node, (member, _))| (node.as_str(), member))
     }
 
+    /// The live members that ignore `Idempotency-Key`.
+    pub(crate) fn ignoring_keys(&self, now: Instant) -> impl Iterator<Item = &str> {
+        self.live(now).filter(|(_, member)| !member.idempotency_keys).map(|(node, _)| node)
+    }
+
     /// The names of all members, even of silent ones.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &str> {
         self.members.keys().map(String::as_str)
@@ -154,7 +162,14 @@ mod tests {
 
     fn member(shards: &[(u32, u64)]) -> Member {
         let shards = shards.iter().copied().collect();
-        Member { url: "http://x".to_owned(), shards, leaving: false, start: 1, beat: 1 }
+        Member {
+            url: "http://x".to_owned(),
+            shards,
+            leaving: false,
+            start: 1,
+            beat: 1,
+            idempotency_keys: true,
+        }
     }
 
     #[test]

@@ -82,7 +82,14 @@ pub(crate) struct State {
 impl State {
     pub(crate) fn new(name: &str, url: &str, lease: Duration, start: u64) -> Self {
         let url = url.to_owned();
-        let member = Member { url, shards: BTreeMap::new(), leaving: false, start, beat: 0 };
+        let member = Member {
+            url,
+            shards: BTreeMap::new(),
+            leaving: false,
+            start,
+            beat: 0,
+            idempotency_keys: true,
+        };
         Self {
             name: name.to_owned(),
             lease,
@@ -278,7 +285,14 @@ mod tests {
 
     fn other(shards: &[(u32, u64)]) -> Option<Member> {
         let shards = shards.iter().copied().collect();
-        Some(Member { url: "http://b".to_owned(), shards, leaving: false, start: 2, beat: 1 })
+        Some(Member {
+            url: "http://b".to_owned(),
+            shards,
+            leaving: false,
+            start: 2,
+            beat: 1,
+            idempotency_keys: true,
+        })
     }
 
     #[test]

@@ -47,6 +47,17 @@ impl Cluster {
         request: Request<Body>,
         arrival: Arrival,
     ) -> Response {
+        let mut response = self.route_request(streams, request, arrival).await;
+        self.node.correct_extensions(&mut response);
+        response
+    }
+
+    async fn route_request(
+        &self,
+        streams: &StreamService,
+        request: Request<Body>,
+        arrival: Arrival,
+    ) -> Response {
         let (mut parts, body) = request.into_parts();
         let binding = Binding::take(&mut parts, &arrival);
         let operation = Operation::of(&parts.method, &parts.uri, &parts.headers);
@@ -130,6 +141,9 @@ impl Cluster {
                 // paused, so it tries again.
                 sleep(RETRY_PAUSE).await;
                 continue;
+            }
+            if self.node.would_lose_key(&parts, &owner.node) {
+                return refuse(streams, parts, body, Problem::owner_ignores_keys()).await;
             }
             if redirects && may_follow(streams, &parts).await {
                 return redirect(streams, &owner, parts, body).await;

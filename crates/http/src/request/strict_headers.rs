@@ -35,7 +35,7 @@ pub(crate) fn check(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 fn is_singular(name: &HeaderName) -> bool {
-    is_of_protocol(name) || *name == CONTENT_TYPE
+    is_of_protocol(name) || *name == CONTENT_TYPE || *name == header::IDEMPOTENCY_KEY
 }
 
 /// Whether a header belongs to the protocol or its extensions.

@@ -176,6 +176,12 @@ impl Problem {
         Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "too_many_hops", detail)
     }
 
+    /// 503: the owner of the stream would ignore the request's idempotency key.
+    pub fn owner_ignores_keys() -> Self {
+        let detail = "the node that serves this stream is too old for Idempotency-Key, and nothing was written. Upgrade all nodes";
+        Self::unavailable(StatusCode::SERVICE_UNAVAILABLE, "no_owner", detail)
+    }
+
     /// 503: the node cannot open a connection to the owner of the stream.
     pub fn no_descriptor() -> Self {
         let detail =

@@ -7,6 +7,7 @@ use streamkeeper_protocol::batch_request::BATCH_PATH;
 use crate::api::AccessKind;
 use crate::request::authorization::Authorization;
 use crate::request::control_route::ControlRoute;
+use crate::request::idempotency_key;
 use crate::request::query::Query;
 use crate::request::target::{Destination, ErasureScope, Target};
 use crate::write::erase;
@@ -33,7 +34,9 @@ pub(super) fn classify(api: &Api, target: &mut Target) -> Result<Destination, Pr
     target.operation = Operation::of(&request.method, &request.uri, &request.headers);
     target.authorization.is_confined = api.kind == AccessKind::Confined;
     target.prefix = api.names.of(request, target.authorization.name_prefix())?;
-    destination(api, target)
+    let destination = destination(api, target)?;
+    idempotency_key::check(target.operation, target.headers())?;
+    Ok(destination)
 }
 
 fn destination(api: &Api, target: &mut Target) -> Result<Destination, Problem> {

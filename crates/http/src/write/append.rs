@@ -77,7 +77,7 @@ impl ParsedAppend {
     ) -> impl Future<Output = Result<SubmittedAppend<'a>, Problem>> + use<'a, 'r> {
         let sent = Sent {
             incarnation: self.incarnation.is_some(),
-            producer: self.request.producer.is_some(),
+            producer: self.request.producer.as_ref().is_some_and(|producer| !producer.id.is_key()),
             body: !self.request.body.is_empty(),
         };
         let submitted = api.keeper.submit_append(name, self.request, self.incarnation, self.permit);
@@ -128,6 +128,11 @@ impl AcceptedAppend {
     /// The incarnation to report. A producer that may only append has no other way to learn it.
     pub(crate) fn unknown_incarnation(&self) -> Option<StreamId> {
         (self.sent.producer && !self.sent.incarnation).then_some(self.appended.id)
+    }
+
+    /// Whether an earlier append had the same idempotency key.
+    pub(crate) fn is_replayed(&self) -> bool {
+        self.appended.outcome == AppendOutcome::Duplicate && !self.sent.producer
     }
 
     /// 200 for new data of a producer, otherwise 204 (section 5.2.1).

@@ -3,8 +3,11 @@
 use super::claim::{ClaimDecision, decide_claim};
 use super::size_limit::check_size;
 use super::{MAX_PRODUCERS, ProducerState, Record, SizeLimitReached, StreamId, StreamState};
+use crate::header::MAX_PRODUCER_NUMBER;
 use crate::offset::MAX_POSITION;
-use crate::{Batch, ContentType, IfMatch, Offset, Producer, ProducerNote, StreamSeq, Timestamp};
+use crate::{
+    Batch, ContentType, IfMatch, Offset, Producer, ProducerId, ProducerNote, StreamSeq, Timestamp,
+};
 
 /// A request to append messages, to close the stream, or both at once.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -13,9 +16,10 @@ pub struct Append {
     pub content_type: Option<ContentType>,
     /// The messages; `None` for a request that only closes the stream.
     pub batch: Option<Batch>,
-    /// Our extension: the expected tail of the stream. Cannot be combined with a producer.
+    /// Our extension: the expected tail of the stream. Cannot be combined with a producer,
+    /// but with a key.
     pub if_match: Option<IfMatch>,
-    /// The idempotent producer.
+    /// The idempotent producer, which may stand for an [idempotency key](crate::IdempotencyKey).
     pub producer: Option<Producer>,
     /// Our extension: the text to store with the producer. An append with messages and without a
     /// note removes the producer's note.
@@ -38,6 +42,8 @@ pub enum AppendDecision {
         /// The stored state of the producer.
         producer: ProducerState,
     },
+    /// An earlier append had this idempotency key; nothing to write.
+    RepeatedKey,
     /// A request that only closes a stream, which is closed already; nothing to write.
     AlreadyClosed,
     /// The request is a claim.
@@ -66,6 +72,12 @@ pub enum AppendRejection {
          Stream-Seq"
     )]
     InvalidClaim,
+    /// A request with an idempotency key has no messages, or uses the key's id as a producer.
+    #[error(
+        "an append with Idempotency-Key needs a body, and takes no Producer-* header. Producer ids of the form \
+         sk-key-HASH are reserved for such keys. Nothing was written"
+    )]
+    MisusedKey,
     /// The request has messages but no content type.
     #[error("an append needs a Content-Type")]
     MissingContentType,
@@ -139,9 +151,9 @@ pub(super) enum ProducerCheck {
 
 /// Decides an append.
 ///
-/// Precedence: duplicates and stale epochs of producers, then closure, then the producer's
-/// sequence, then the content type, then `If-Match`, then `Stream-Seq` (section 5.2, error
-/// precedence).
+/// Precedence: repeated keys, duplicates and stale epochs of producers, then closure, then the
+/// producer's sequence, then the content type, then `If-Match`, then `Stream-Seq` (section 5.2,
+/// error precedence).
 pub fn decide_append(
     state: Option<&StreamState>,
     append: Append,
@@ -157,10 +169,15 @@ pub fn decide_unexpired_append(
     append: Append,
     now: Timestamp,
 ) -> Result<AppendDecision, AppendRejection> {
+    let key = key_of(&append)?;
     let state = state.ok_or(AppendRejection::NotFound)?;
     if state.soft_deleted {
         return Err(AppendRejection::Gone);
     }
+    if key.is_some_and(|key| state.producers.get(key).is_some()) {
+        return Ok(AppendDecision::RepeatedKey);
+    }
+    let has_key = key.is_some();
     if append.claim {
         return decide_claim(state, append, now).map(AppendDecision::Claim);
     }
@@ -171,8 +188,8 @@ pub fn decide_unexpired_append(
         return Err(AppendRejection::Empty);
     }
     let producer = match (&append.producer, &append.if_match) {
-        (Some(producer), None) => check_producer(state, producer, now),
-        // The request has both: it is rejected below.
+        (Some(producer), None) if !has_key => check_producer(state, producer, now),
+        // A key is new here, and a producer with `If-Match` is rejected below.
         _ => Ok(ProducerCheck::Fresh),
     };
     match producer {
@@ -196,12 +213,28 @@ pub fn decide_unexpired_append(
     check_seq(state, &append)?;
     check_room(state, &append)?;
     check_size(state.config.size_limit, state.stored_bytes(), append.batch.as_ref())?;
-    let Append { batch, producer, mut note, seq, close: closes, .. } = append;
+    let Append { batch, mut producer, mut note, seq, close: closes, .. } = append;
+    if has_key && let Some(key) = &mut producer {
+        // The stream forgets its keys in the order of this number.
+        key.seq = state.tail.min(MAX_PRODUCER_NUMBER);
+    }
     if let (Some(producer), None, None) = (&producer, &batch, &note) {
         // The note still describes all messages of the producer.
         note = state.producers.note(&producer.id).cloned();
     }
     Ok(AppendDecision::Write(Record::Appended { batch, producer, note, seq, closes, at: now }))
+}
+
+/// The id that stands for the idempotency key of an append, if it has one.
+fn key_of(append: &Append) -> Result<Option<&ProducerId>, AppendRejection> {
+    let Some(key) = append.producer.as_ref().filter(|producer| producer.id.is_key()) else {
+        return Ok(None);
+    };
+    let acts_as_producer = key.epoch != 0 || key.seq != 0 || append.claim || append.note.is_some();
+    if acts_as_producer || append.batch.is_none() {
+        return Err(AppendRejection::MisusedKey);
+    }
+    Ok(Some(&key.id))
 }
 
 pub(super) fn check_producer(
@@ -260,7 +293,7 @@ fn check_content_type(state: &StreamState, append: &Append) -> Result<(), Append
 
 fn check_if_match(state: &StreamState, append: &Append) -> Result<(), AppendRejection> {
     let Some(if_match) = &append.if_match else { return Ok(()) };
-    if append.producer.is_some() {
+    if append.producer.as_ref().is_some_and(|producer| !producer.id.is_key()) {
         return Err(AppendRejection::IfMatchWithProducer);
     }
     let next_offset = state.next_offset();

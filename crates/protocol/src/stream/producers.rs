@@ -14,7 +14,8 @@ use crate::{Producer, ProducerId, ProducerNote, Timestamp};
 
 /// Maximum number of producers of a stream. Beyond it, an append of a new producer is rejected with
 /// [`TooManyProducers`](super::AppendRejection::TooManyProducers). Known producers can still append.
-/// The limit does not apply to ids that Streamkeeper invents, such as [`ProducerId::temporary`].
+/// The limit does not apply to ids that Streamkeeper invents, such as [`ProducerId::temporary`],
+/// nor to [idempotency keys](crate::IdempotencyKey).
 ///
 /// A producer takes about 70 bytes of memory plus its id and note, while the stream's task runs.
 pub const MAX_PRODUCERS: usize = 500_000;
@@ -66,11 +67,11 @@ impl Known {
             && let Some(Entry { state, seen, .. }) = previous
             && let Some(kind) = Kind::of(id, state.epoch)
         {
-            invented.remove(kind, kind.last_use(state, seen), id.clone());
+            invented.remove(kind, id, state, seen);
         }
         if let Some(kind) = Kind::of(id, state.epoch) {
             let invented = self.invented.get_or_insert_default();
-            invented.insert(kind, kind.last_use(state, seen), id.clone());
+            invented.insert(kind, id, state, seen);
         }
     }
 }
@@ -111,6 +112,11 @@ impl Producers {
     /// Number of the producers whose ids users have chosen. [`MAX_PRODUCERS`] limits it.
     pub fn chosen_count(&self) -> usize {
         self.len() - self.invented().map_or(0, UseOrder::len)
+    }
+
+    /// Number of the producers that stand for idempotency keys.
+    pub fn key_count(&self) -> usize {
+        self.invented().map_or(0, |invented| invented.count(Kind::Key))
     }
 
     fn invented(&self) -> Option<&UseOrder> {
@@ -177,9 +183,11 @@ impl Producers {
         u64::try_from(now.as_millis()).unwrap_or(0).max(forgotten.unwrap_or(0))
     }
 
-    /// The ids of all producers, except for invented ones that are idle and may be forgotten.
+    /// The ids of all producers, except for keys, and for invented ones that are idle and may be
+    /// forgotten.
     pub fn in_use(&self, now: Timestamp) -> impl Iterator<Item = &ProducerId> {
         self.by_id().filter_map(move |(id, state, seen)| match Kind::of(id, state.epoch) {
+            Some(Kind::Key) => None,
             Some(kind) if kind.is_idle(kind.last_use(state, seen), now) => None,
             _ => Some(id),
         })

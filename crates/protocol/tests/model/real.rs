@@ -236,6 +236,7 @@ impl Real {
                 self.streams[stream].as_mut().unwrap().touch(now);
                 return words("closed already");
             }
+            Ok(AppendDecision::RepeatedKey) => panic!("no command has a key"),
             Ok(AppendDecision::Claim(claim)) => panic!("no command claims: {claim:?}"),
             Err(rejection) => rejection,
         };

@@ -23,7 +23,8 @@ pub(super) struct Document {
 /// Whether the document must name a header. It leaves out those that any HTTP server has.
 fn is_described(header: &str) -> bool {
     let header = header.to_lowercase();
-    let starts = ["stream-", "producer-", "if-", "last-event-id", "range", "etag", "location"];
+    let starts =
+        ["stream-", "producer-", "idempoten", "if-", "last-event-id", "range", "etag", "location"];
     starts.iter().any(|start| header.starts_with(start))
 }
 

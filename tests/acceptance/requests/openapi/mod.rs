@@ -65,6 +65,9 @@ impl Tour {
                 [TEXT, ("Producer-Id", "p"), ("Producer-Epoch", epoch), ("Producer-Seq", seq)];
             self.ask("POST a", &producer, "three", status).await;
         }
+        for _ in 0..2 {
+            self.ask("POST a", &[TEXT, ("Idempotency-Key", "event")], "once", 204).await;
+        }
         let fork = [
             ("Stream-Forked-From", "/v1/stream/a"),
             ("Stream-Fork-Offset", tail.1),

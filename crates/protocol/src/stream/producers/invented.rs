@@ -7,6 +7,9 @@
 //! The epoch of a *temporary* producer is the server's time at which it began. So the epochs of all
 //! forgotten ones are at most the last use of the oldest that remains, and the stream can refuse
 //! their retries without storing anything about them.
+//!
+//! An [idempotency key](crate::IdempotencyKey) is a producer that appends once. Its stored sequence
+//! number is the position of that append, which orders the keys whatever the clock does.
 
 use std::time::Duration;
 
@@ -24,6 +27,7 @@ pub(super) const MAX_EPOCH_LEAD: u64 = 365 * 24 * 60 * 60 * 1000;
 
 const TEMPORARY_PREFIX: &str = "sk-temporary-";
 const SUBSCRIPTION_PREFIX: &str = "sk-subscription-";
+const KEY_PREFIX: &str = "sk-key-";
 /// Stored streams have such producers of `streamkeeper append`, always with epoch 0.
 const COMMAND_PREFIX: &str = "cli-";
 
@@ -42,6 +46,17 @@ impl ProducerId {
     pub fn of_subscription(incarnation: StreamId) -> Self {
         Self::trusted(&format!("{SUBSCRIPTION_PREFIX}{incarnation}"))
     }
+
+    /// The id that stands for an idempotency key with this hash.
+    pub(crate) fn of_key(hash: u128) -> Self {
+        Self::trusted(&format!("{KEY_PREFIX}{hash:032x}"))
+    }
+
+    /// Whether the id stands for an [idempotency key](crate::IdempotencyKey).
+    #[doc(hidden)]
+    pub fn is_key(&self) -> bool {
+        has_form(self, KEY_PREFIX, 32)
+    }
 }
 
 /// The kind of an invented producer.
@@ -51,13 +66,18 @@ pub(super) enum Kind {
     Temporary,
     /// Its epoch is no time. Once forgotten, it looks like a new producer, so it is kept longer.
     Undated,
+    /// It stands for an idempotency key. Once forgotten, the key is new again.
+    Key,
 }
 
 impl Kind {
-    const ALL: [Self; 2] = [Self::Temporary, Self::Undated];
+    const ALL: [Self; 3] = [Self::Temporary, Self::Undated, Self::Key];
 
     /// The kind of a producer; `None` if a user has chosen its id.
     pub(super) fn of(id: &ProducerId, epoch: u64) -> Option<Self> {
+        if id.is_key() {
+            return Some(Self::Key);
+        }
         if has_form(id, TEMPORARY_PREFIX, 16) {
             return Some(Self::Temporary);
         }
@@ -69,14 +89,14 @@ impl Kind {
     fn max_idle(self) -> Duration {
         match self {
             Self::Temporary => Duration::from_secs(60 * 60),
-            Self::Undated => Duration::from_secs(7 * 24 * 60 * 60),
+            Self::Undated | Self::Key => Duration::from_secs(7 * 24 * 60 * 60),
         }
     }
 
     /// Number of producers beyond which the oldest is forgotten although it is not idle.
     fn max_count(self) -> usize {
         match self {
-            Self::Temporary => 100_000,
+            Self::Temporary | Self::Key => 100_000,
             Self::Undated => super::MAX_PRODUCERS,
         }
     }
@@ -88,7 +108,7 @@ impl Kind {
             Self::Temporary => {
                 seen.max(Timestamp::from_millis(i64::try_from(state.epoch).unwrap_or(i64::MAX)))
             }
-            Self::Undated => seen,
+            Self::Undated | Self::Key => seen,
         }
     }
 
@@ -103,21 +123,53 @@ fn has_form(id: &ProducerId, prefix: &str, digits: usize) -> bool {
     rest.len() == digits && rest.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
+/// The last use of an invented producer. The order of the fields is that of forgetting.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Use {
+    /// The position of a key's append; 0 for the other kinds.
+    position: u64,
+    time: Timestamp,
+    id: ProducerId,
+}
+
+impl Use {
+    fn new(kind: Kind, id: &ProducerId, state: ProducerState, seen: Timestamp) -> Self {
+        let position = if kind == Kind::Key { state.last_seq } else { 0 };
+        Self { position, time: kind.last_use(state, seen), id: id.clone() }
+    }
+}
+
 /// The invented producers of a stream, for each kind in the order of their last use.
 #[derive(Debug, Clone, Default)]
-pub(super) struct UseOrder([SharedMap<(Timestamp, ProducerId), ()>; Kind::ALL.len()]);
+pub(super) struct UseOrder([SharedMap<Use, ()>; Kind::ALL.len()]);
 
 impl UseOrder {
     pub(super) fn len(&self) -> usize {
         self.0.iter().map(SharedMap::len).sum()
     }
 
-    pub(super) fn insert(&mut self, kind: Kind, last_use: Timestamp, id: ProducerId) {
-        self.0[kind as usize].insert((last_use, id), ());
+    pub(super) fn count(&self, kind: Kind) -> usize {
+        self.0[kind as usize].len()
     }
 
-    pub(super) fn remove(&mut self, kind: Kind, last_use: Timestamp, id: ProducerId) {
-        self.0[kind as usize].remove(&(last_use, id));
+    pub(super) fn insert(
+        &mut self,
+        kind: Kind,
+        id: &ProducerId,
+        state: ProducerState,
+        seen: Timestamp,
+    ) {
+        self.0[kind as usize].insert(Use::new(kind, id, state, seen), ());
+    }
+
+    pub(super) fn remove(
+        &mut self,
+        kind: Kind,
+        id: &ProducerId,
+        state: ProducerState,
+        seen: Timestamp,
+    ) {
+        self.0[kind as usize].remove(&Use::new(kind, id, state, seen));
     }
 
     /// Removes and returns a producer that is to be forgotten.
@@ -126,11 +178,11 @@ impl UseOrder {
             let producers = &mut self.0[kind as usize];
             if producers.len() > ALWAYS_KEPT
                 && let Some(oldest) = producers.first_key()
-                && (kind.is_idle(oldest.0, now) || producers.len() > kind.max_count())
+                && (kind.is_idle(oldest.time, now) || producers.len() > kind.max_count())
             {
                 let oldest = oldest.clone();
                 producers.remove(&oldest);
-                return Some(oldest.1);
+                return Some(oldest.id);
             }
         }
         None
@@ -143,6 +195,6 @@ impl UseOrder {
         if producers.len() < ALWAYS_KEPT {
             return None;
         }
-        producers.first_key().map(|(last_use, _)| last_use.as_millis().unsigned_abs())
+        producers.first_key().map(|oldest| oldest.time.as_millis().unsigned_abs())
     }
 }

@@ -214,3 +214,38 @@ fn no_writer_can_use_up_the_epochs_of_others() {
         assert!(stream.run(KEPT..KEPT + 1, 1)[0].epoch <= MAX_PRODUCER_NUMBER, "{lead}");
     }
 }
+
+fn key(number: u64) -> Producer {
+    // Scattered like hashes, which would take most of the time.
+    let hash = u128::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+    Producer { id: ProducerId::of_key(hash), epoch: 0, seq: 0 }
+}
+
+#[test]
+fn a_key_is_remembered_for_a_week_and_counts_towards_no_limit() {
+    let mut stream = Stream::new();
+    assert!((0..2 * KEPT).all(|number| stream.append(&key(number)) == Reply::Written));
+    let producers = &stream.state.producers;
+    assert_eq!(producers.chosen_count(), 0);
+    assert_eq!(producers.in_use(Timestamp::from_millis(stream.now)).count(), 0);
+    stream.now += 7 * DAY - 1;
+    stream.append(&named("first", 0));
+    assert_eq!(stream.append(&key(0)), Reply::Duplicate);
+    stream.now += 1;
+    stream.append(&named("second", 0));
+    assert_eq!(stream.state.producers.key_count(), ALWAYS_KEPT);
+    assert_eq!(stream.append(&key(KEPT)), Reply::Duplicate);
+    assert_eq!(stream.append(&key(KEPT - 1)), Reply::Written);
+}
+
+#[test]
+fn exactly_the_newest_keys_remain_and_displace_no_producer_while_the_clock_stands_still() {
+    let mut stream = Stream::new();
+    let temporary = stream.run(0..2 * KEPT, 0);
+    assert!((0..100_100).all(|number| stream.append(&key(number)) == Reply::Written));
+    for number in 0..200 {
+        assert_eq!(stream.state.producers.get(&key(number).id).is_some(), number >= 100);
+    }
+    assert_eq!(stream.state.producers.key_count(), 100_000);
+    assert!(temporary.iter().all(|producer| stream.append(producer) == Reply::Duplicate));
+}

@@ -228,7 +228,10 @@ fn needed(access: Access<'_>, bytes: usize) -> Option<(&str, Usage)> {
             let id = SubscriptionId::from_path(access.request.uri.path().rsplit('/').next()?);
             more.subscriptions.insert(key(&id.ok()?));
         }
-        _ => more.producers.extend(access.producer.map(|one| key(&(name, &one.id)))),
+        _ => {
+            let producer = access.producer.filter(|one| !one.id.is_key());
+            more.producers.extend(producer.map(|one| key(&(name, &one.id))));
+        }
     }
     Some((name, more))
 }

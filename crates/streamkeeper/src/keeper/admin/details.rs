@@ -17,7 +17,7 @@ pub const MAX_DETAILS: usize = 100;
 pub struct StreamDetails {
     /// The time at which it expires unless it is used again; `None` if it does not expire.
     pub expires_at: Option<Timestamp>,
-    /// The number of idempotent producers it remembers.
+    /// The number of idempotent producers it remembers, without idempotency keys.
     pub producer_count: usize,
     /// The most recent producers, latest first, at most [`MAX_DETAILS`].
     pub producers: Vec<ProducerInfo>,
@@ -82,11 +82,12 @@ impl Streamkeeper {
         let state = attached.load_unsupervised(name).await?.ok_or(ReadError::NotFound)?;
         // Not every access is recorded, so the stored time may be older.
         let used = live.access.latest().max(state.touched_at);
-        let producers = state.producers.iter().rev().take(MAX_DETAILS);
+        let producers =
+            state.producers.iter().rev().filter(|(id, ..)| !id.is_key()).take(MAX_DETAILS);
         let forks = state.forks.keys().take(MAX_DETAILS);
         Ok(StreamDetails {
             expires_at: rules.limits(name, &state.config).expiry.deadline(used),
-            producer_count: state.producers.len(),
+            producer_count: state.producers.len() - state.producers.key_count(),
             producers: producers
                 .map(|(id, known, last_seen)| ProducerInfo {
                     id: id.as_str().to_owned(),

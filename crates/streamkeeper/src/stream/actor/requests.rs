@@ -124,6 +124,10 @@ impl StreamActor {
                 let answer = Ok(self.unchanged(AppendOutcome::Duplicate, Some(producer)));
                 self.answer_unchanged(PendingReply::Append { reply, answer, permits })
             }
+            Ok(AppendDecision::RepeatedKey) => {
+                let answer = Ok(self.unchanged(AppendOutcome::Duplicate, None));
+                self.answer_unchanged(PendingReply::Append { reply, answer, permits })
+            }
             Ok(AppendDecision::AlreadyClosed) => {
                 let answer = Ok(self.unchanged(AppendOutcome::Closed, None));
                 self.answer_unchanged(PendingReply::Append { reply, answer, permits })
@@ -246,6 +250,7 @@ impl StreamActor {
             Record::Appended { closes, producer, .. } => (*closes, producer.as_ref()),
             _ => (false, None),
         };
+        let producer = producer.filter(|producer| !producer.id.is_key());
         let added = record.batch().map(|batch| batch.size());
         let next_offset = state.map(|state| state.epochs.offset(state.tail + added.unwrap_or(0)));
         Appended {
