@@ -19,10 +19,13 @@ from ._functions import follow, follow_many
 from ._types import Batch, Status, Update, Updates
 from ._worker.function import work
 from ._worker.values import Failed, Skipped, Subscription, WorkBatch
+from ._writer.append import append
 from ._writer.function import open_writer
+from ._writer.once import Appended
 from ._writer.writer import AsyncWriter, Writer
 
 __all__ = [
+    "Appended",
     "AsyncWriter",
     "Batch",
     "Failed",
@@ -36,6 +39,7 @@ __all__ = [
     "Updates",
     "WorkBatch",
     "Writer",
+    "append",
     "follow",
     "follow_many",
     "open_writer",

@@ -11,4 +11,6 @@ application: `functions` finds another place for that.
 
 A queue needs an owner that waits for it: a `with` block, whose end is in `block`, or a worker. Any
 other `append` waits itself. `unconfirmed` handles the messages of calls that have stopped waiting.
+
+The function in `append` needs no writer: `once` sends its message directly through a `link`.
 """

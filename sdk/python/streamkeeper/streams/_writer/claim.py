@@ -15,6 +15,11 @@ from .notes import Progress, format_note, parse_note
 _NO_CLAIMS = 400
 """The status with which a server without claims refuses the empty append."""
 
+FORGOTTEN = (
+    "the stream has forgotten this writer during an outage, so its last append may or may not be "
+    "stored"
+)
+
 Kind = Literal["claimed", "temporary", "guessed"]
 """The origin of an epoch. It is guessed on a server without claims."""
 

@@ -12,7 +12,7 @@ from .claim import Settings
 from .link import Link
 from .writer import Writer
 
-_HEADER_VALUE = re.compile(r"[!-~]([ -~]*[!-~])?")
+HEADER_VALUE = re.compile(r"[!-~]([ -~]*[!-~])?")
 """Text that a header carries unchanged."""
 
 _LONGEST_REQUEST_SECONDS = 1e6
@@ -108,13 +108,13 @@ def prepare(
     trust_env: bool = False,
 ) -> tuple[Link, Settings]:
     """Checks the arguments of `open_writer`."""
-    if name is not None and not _HEADER_VALUE.fullmatch(name):
+    if name is not None and not HEADER_VALUE.fullmatch(name):
         raise ValueError("`name` must be printable ASCII, without spaces at its ends")
     if type(replay) is not bool and replay != "unchecked":
         raise ValueError('`replay` must be True, False or "unchecked"')
     if replay and not name:
         raise ValueError("`replay` needs a `name`, whose appends are counted")
-    if not _HEADER_VALUE.fullmatch(content_type):
+    if not HEADER_VALUE.fullmatch(content_type):
         raise ValueError('`content_type` must be a type such as "text/plain"')
     if ttl is not None and not (type(ttl) is int and ttl > 0):
         raise ValueError("`ttl` must be a whole number of seconds above 0")

@@ -14,7 +14,7 @@ from .unconfirmed import CUT_OFF, exit_limit, is_exiting
 
 T = TypeVar("T")
 
-_TOO_LATE = "the writer's server has not answered within `timeout`"
+_TOO_LATE = "the server has not answered within `timeout`"
 
 
 def deadline_of(timeout: float | None) -> float | None:

@@ -6,7 +6,7 @@ import contextvars
 import math
 import ssl
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
 from ..._client.credentials import Credentials, Target, parse_url
@@ -89,16 +89,31 @@ class Link:
         """Repeats a request until it succeeds, or the server sends a status of `accept`. Raises
         any other refusal as a `Failure`.
         """
+        return await self.repeat(lambda target: self.attempt(target, method, headers, body, accept))
 
-        async def send() -> Reply:
-            url, access = await self.renew(self.limit)
-            request = Request(
-                method, url, headers, body, accept, limit=self.limit, is_endless=True, is_bulk=True
-            )
-            return await attempt(access, request)
+    async def attempt(
+        self,
+        target: Target,
+        method: str,
+        headers: Mapping[str, str],
+        body: bytes = b"",
+        accept: Collection[int] = (),
+    ) -> Reply:
+        """Sends a request once, for `repeat`."""
+        url, access = target
+        request = Request(
+            method, url, headers, body, accept, limit=self.limit, is_endless=True, is_bulk=True
+        )
+        return await attempt(access, request)
+
+    async def repeat(self, send: Callable[[Target], Awaitable[Reply]]) -> Reply:
+        """Calls a function with the current credentials, until it returns or is refused."""
+
+        async def renew_and_send() -> Reply:
+            return await send(await self.renew(self.limit))
 
         try:
-            reply = await retry(Retries(ENDLESS), send, self._note_retry)
+            reply = await retry(Retries(ENDLESS), renew_and_send, self._note_retry)
         except Failure as failure:
             raise _for_writer(failure) from failure.__cause__
         self._status.connected()
@@ -106,16 +121,16 @@ class Link:
 
     def error(self, failure: Failure) -> StreamError:
         """The error that the application receives."""
-        return stream_error(failure, self._prefix)
+        return stream_error(failure, self.prefix)
 
     @property
-    def _prefix(self) -> str:
+    def prefix(self) -> str:
         # The query may contain a credential.
         return f"Cannot write {self.target.url.partition('?')[0] or 'the stream'}: "
 
     def _note_retry(self, failure: Failure) -> None:
         self.has_doubt |= failure.code == "unavailable" and not failure.is_rate_limit
-        self._status.retrying(failure, self._prefix)
+        self._status.retrying(failure, self.prefix)
 
     def _report(self, status: Status) -> None:
         if self._on_status:

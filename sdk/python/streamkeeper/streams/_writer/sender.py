@@ -18,7 +18,7 @@ from ..._client.producer import APPEND_BYTES, Append, Producer, Queue, size_of
 from ..._client.responses import Reply
 from ..._client.tasks import logger, spawn
 from .._errors import StreamError, StreamErrorCode
-from .claim import Claim, Settings, ask, epoch_of, guess_above
+from .claim import FORGOTTEN, Claim, Settings, ask, epoch_of, guess_above
 from .flushes import Flushes, Wake
 from .format import format_of
 from .link import CLOSE_ADVICE, FRESH_SECONDS, Link, failure_of
@@ -33,11 +33,6 @@ _REMEMBERED_SECONDS = 600.0
 """Time without an append after which a temporary producer checks its epoch. A stream may forget it
 after an hour.
 """
-
-_FORGOTTEN = (
-    "the stream has forgotten this writer during an outage, so its last append may or may not be "
-    "stored"
-)
 
 _UNKNOWN_PART = (
     "a proxy has refused an append as too large after an attempt without a response, so it is "
@@ -428,7 +423,7 @@ class Sender(Producer):
             elif error.code == "superseded" and self._may_change_epoch:
                 self._change_epoch(reply)
             elif error.code == "superseded" and self._claim.kind == "temporary":
-                raise error.restated(message=_FORGOTTEN)
+                raise error.restated(message=FORGOTTEN)
             else:
                 raise error
             self._queue.put_back(self._batch)
