@@ -10,6 +10,7 @@ import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { createResumableStreamContext } from "streamkeeper/resumable-stream"
 import {
   StreamError,
+  append,
   follow,
   followMany,
   openWriter,
@@ -97,6 +98,9 @@ export async function write(): Promise<number | null> {
   await writer.close()
   return writer.count
 }
+
+export const store = async (event: { id: number }): Promise<boolean> =>
+  (await append("http://localhost", event, { key: event.id, ttl: 60 })).isNew
 
 export const count = (signal: AbortSignal): Promise<void> =>
   work<{ n: number }>(

@@ -52,6 +52,11 @@ const NO_CLAIMS = 400
 /** The note with which a producer begins. The server returns it if it does not know the producer. */
 export const FIRST_NOTE = "0"
 
+/** The meaning of `stale_epoch` for a temporary producer whose earlier attempt may have arrived. */
+export const FORGOTTEN =
+  "the stream has forgotten this writer during an outage, " +
+  "so its last append may or may not be stored"
+
 /** @param bits at most 32 */
 const randomBits = (bits: number) => Math.floor(randomFraction() * 2 ** bits)
 

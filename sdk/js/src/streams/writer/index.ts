@@ -4,10 +4,13 @@
 // `sender.ts` then numbers the appends, and repeats each until the server answers; `link.ts` decides
 // what a failure means. An append carries the count of all messages so far as its note, so the next
 // claim learns exactly what is stored. `writer.ts` has the methods that the application calls.
+//
+// `once.ts` stores a single message. It needs only the link and the claim, and no queue.
 
 import type { Renewable } from "../types.ts"
+import { appendOnce } from "./once.ts"
 import { open } from "./open.ts"
-import type { Writer, WriterOptions } from "./types.ts"
+import type { AppendOptions, Appended, Writer, WriterOptions } from "./types.ts"
 
 export { StreamError } from "../error.ts"
 
@@ -33,4 +36,29 @@ export function openWriter<Message = unknown>(
   options: WriterOptions = {},
 ): Promise<Writer<Message>> {
   return open(url, options)
+}
+
+/**
+ * Stores one message, and returns once it is durable, or throws a {@link StreamError}. It creates the
+ * stream if that is missing. It leaves nothing running, so it suits a short request or a serverless
+ * function. For many messages, {@link openWriter} needs far fewer requests.
+ *
+ * ```js
+ * const url = "http://localhost:4437/v1/stream/payments"
+ * const { isNew } = await append(url, event, { key: event.id, signal: AbortSignal.timeout(5000) })
+ * ```
+ *
+ * It retries as a writer does, without a limit unless you pass a `signal`. Its own retries store the
+ * message once. With a `key`, so do other calls, from any process.
+ *
+ * It takes the same messages as {@link Writer.append}, except empty text or bytes.
+ *
+ * @throws TypeError if `url`, the message or an option is invalid.
+ */
+export function append<Message = unknown>(
+  url: string | URL,
+  message: Message,
+  options: AppendOptions = {},
+): Promise<Appended> {
+  return appendOnce(url, message, options)
 }

@@ -12,10 +12,11 @@ import { OpenWriter } from "./writer.ts"
 /** Text that a header carries unchanged. */
 const HEADER_VALUE = /^[!-~]([ -~]*[!-~])?$/
 
-const isHeaderValue = (value: unknown) => typeof value === "string" && HEADER_VALUE.test(value)
+export const isHeaderValue = (value: unknown) =>
+  typeof value === "string" && HEADER_VALUE.test(value)
 
 /** Refuses the mistakes that no retry can correct. */
-function settingsOf({ name, replay, contentType = "application/json", ttl }: WriterOptions) {
+export function settingsOf({ name, replay, contentType = "application/json", ttl }: WriterOptions) {
   if (name !== undefined && !isHeaderValue(name))
     throw new TypeError("`name` must be printable ASCII, without spaces at its ends")
   if (replay && replay !== true && replay !== "unchecked")
@@ -38,12 +39,23 @@ export async function open<Message = unknown>(
   const settings = settingsOf(options)
   const format = formatOf(settings.contentType)
   const link = new Link(url, options)
-  const forgetSignal = signal && onAbort(signal, () => link.abort(reasonOf(signal)))
-  try {
-    if (signal?.aborted) throw reasonOf(signal)
+  return abortable(link, signal, async () => {
     const claimed = await claim(link, { ...settings, fence })
     if (signal?.aborted) throw reasonOf(signal)
     return new OpenWriter(link, claimed, { format, replay, signal })
+  })
+}
+
+/** Runs requests until the signal ends them. Throws the errors that the application knows. */
+export async function abortable<Result>(
+  link: Link,
+  signal: AbortSignal | undefined,
+  run: () => Promise<Result>,
+): Promise<Result> {
+  const forgetSignal = signal && onAbort(signal, () => link.abort(reasonOf(signal)))
+  try {
+    if (signal?.aborted) throw reasonOf(signal)
+    return await run()
   } catch (error) {
     link.abort()
     throw streamErrorOf(error)

@@ -6,7 +6,16 @@ import { Producer, type Batch } from "../../core/producer.ts"
 import type { Reply } from "../../core/reply.ts"
 import { within } from "../../core/time.ts"
 import type { StreamFailure } from "../error.ts"
-import { FIRST_NOTE, ask, epochOf, guessAbove, noteFor, noteOf, type Claim } from "./claim.ts"
+import {
+  FIRST_NOTE,
+  FORGOTTEN,
+  ask,
+  epochOf,
+  guessAbove,
+  noteFor,
+  noteOf,
+  type Claim,
+} from "./claim.ts"
 import { sizeOf, type Data, type Format } from "./format.ts"
 import { FRESH_MS, type Link } from "./link.ts"
 import { digestWith } from "./replay.ts"
@@ -20,10 +29,6 @@ const CHECK_EPOCH_AFTER_MS = 10 * 60_000
 const UNKNOWN_PART =
   "a proxy has refused an append as too large after an attempt without a response, " +
   "so it is unknown how much of it is stored"
-
-const FORGOTTEN =
-  "the stream has forgotten this writer during an outage, " +
-  "so its last append may or may not be stored"
 
 interface Owner {
   /** Whether a call waits for an append. */

@@ -1,4 +1,4 @@
-// The public types of `openWriter`.
+// The public types of `openWriter` and `append`.
 
 import type { ReadOptions } from "../types.ts"
 
@@ -48,6 +48,39 @@ export interface WriterOptions extends Pick<ReadOptions, "credentials" | "fetch"
   onStatus?: ReadOptions["onStatus"]
   /** Milliseconds of silence after which a request is repeated. The default is 30,000. */
   requestTimeout?: number
+}
+
+/** The options of {@link append}. */
+export interface AppendOptions extends Omit<WriterOptions, "name" | "replay" | "signal"> {
+  /**
+   * Identifies the message, as the id of a webhook's event does. If the stream knows the key, the call
+   * succeeds and stores nothing, even if its message differs or the stream is closed. A stream
+   * remembers a key for at least a week, as long as it is among its 100,000 newest.
+   *
+   * A key is an integer, or 1 to 256 printable ASCII characters without spaces at the ends. `7` and
+   * `"7"` are the same key. If you pass `undefined` or `null`, the call throws a `TypeError`.
+   *
+   * If the server does not announce the extension `idempotency-key`, the call throws `refused` before
+   * it sends the message. The process remembers a server's announcement for a minute.
+   */
+  key?: string | number | bigint
+  /**
+   * Ends the call with the signal's `reason`, for example `AbortSignal.timeout(5000)`. The message may
+   * still be stored. Only with a `key` can you repeat the call without storing it twice.
+   */
+  signal?: AbortSignal
+}
+
+/** The result of {@link append}. */
+export interface Appended {
+  /**
+   * `false` if the stream already knew the `key`. That includes this call's own first attempt, if that
+   * was stored and its response was lost. So no call may ever see `true`: leave work that must happen
+   * to a reader of the stream. Without a `key`, it is always `true`.
+   */
+  isNew: boolean
+  /** An offset after the message. After a repeat, later messages may also precede it. */
+  offset: string
 }
 
 /** The options of a {@link Writer}'s methods. */
