@@ -212,3 +212,20 @@ fn single_passes_lines_of_text_only_as_a_whole_request() {
     let (_worker, mut output) = work_with(&server, &["--single=request"], "echo $(cat)");
     assert_eq!(next_line(&mut output), "a b");
 }
+
+#[test]
+fn a_command_that_exceeds_its_timeout_is_ended_and_fails() {
+    let server = server();
+    server.does(&["append", "in/1", "--json", "1"]);
+    let refused = server.run(&["sub", "work", "s", "--timeout=0s", "--", "true"]);
+    assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+    let script = "trap 'exit 0' TERM; sleep 600 & wait";
+    let (mut worker, output) = work_with(&server, &["--timeout=100ms"], script);
+    let mut notes = BufReader::new(worker.0.stderr.take().expect("its messages"));
+    let said = next_line(&mut notes);
+    assert!(said.contains("in/1: `sh` exceeded its --timeout of 100ms"), "{said}");
+    rig::signal(worker.0.id(), Signal::TERM).expect("it runs");
+    assert_eq!(rest(output), "");
+    let job = next_job(&server);
+    assert!(job.starts_with("[1] ") && job != "[1] 1", "{job}");
+}

@@ -96,6 +96,7 @@ pub struct Worker {
     page_size: usize,
     unit: Unit,
     grace: Duration,
+    timeout: Option<Duration>,
     lease: Option<Duration>,
     is_exclusive: bool,
     listener: Option<EventListener>,
@@ -142,6 +143,7 @@ impl Worker {
             page_size: 64 << 10,
             unit: Unit::Page,
             grace: Duration::ZERO,
+            timeout: None,
             lease: None,
             is_exclusive: false,
             listener: None,
@@ -176,6 +178,14 @@ impl Worker {
     /// meanwhile. Default: 0.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
+        self
+    }
+
+    /// Time limit of one call of the handler, including the wait for its output. After that time,
+    /// the call is dropped, and its stream fails with an error that names the limit. Tasks that the
+    /// handler has spawned continue. Default: no limit.
+    pub fn timeout(mut self, limit: Duration) -> Self {
+        self.timeout = Some(limit);
         self
     }
 

@@ -324,3 +324,22 @@ async fn a_lost_lease_names_a_blocked_program_or_the_server() {
         assert!(lost.is_some_and(|lost| lost.contains(cause)), "{blocks} of {time:?}: {events:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_that_exceeds_its_timeout_is_dropped_and_fails() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let (worker, events) = queue.reporting_worker();
+    let began = Instant::now();
+    let mut starts = Vec::new();
+    let handle = async |item: &WorkItem, _: &_| {
+        starts.push((item.attempt, began.elapsed().as_secs()));
+        sleep(SECOND * if item.attempt == 1 { 61 } else { 59 }).await;
+        Ok(())
+    };
+    worker.timeout(60 * SECOND).run_until(handle, sleep(130 * SECOND)).await;
+    assert_eq!(starts, [(1, 0), (2, 61)]);
+    let failure = "jobs/a: the handler exceeded its timeout of 60s; trying again in 1s";
+    assert_eq!(*events.lock(), [failure]);
+    assert!(queue.is_acknowledged("jobs/a").await);
+}

@@ -72,6 +72,12 @@ pub(super) struct Work {
     /// Time for which running commands may continue after Ctrl-C or SIGTERM
     #[arg(long, value_name = "TIME", default_value = "0s")]
     grace: humantime::Duration,
+    /// Time limit of one run of the command. Default: none
+    ///
+    /// After that time, the command and its child processes receive SIGTERM, and are killed 5 s
+    /// later. The run counts as a failure, whatever its exit status.
+    #[arg(long, value_name = "TIME")]
+    timeout: Option<humantime::Duration>,
     /// Time after which this worker's streams go to other workers if it is silent. Default: the
     /// subscription's
     #[arg(long, value_name = "TIME")]
@@ -104,6 +110,10 @@ impl Work {
     /// Works until Ctrl-C or SIGTERM, or until the command cannot be started.
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(()) };
+        let timeout = self.timeout.map(Duration::from);
+        if timeout == Some(Duration::ZERO) {
+            return Err(Failure::usage("--timeout must be above zero. For no limit, omit it"));
+        }
         let client = self.connection.worker_client()?;
         let subscription = client.subscription(&self.id);
         // A worker outlasts any outage, but a wrong URL must not look like one for ever.
@@ -115,7 +125,7 @@ impl Work {
         if io::stderr().is_terminal() {
             note("waiting for data; Ctrl-C ends the worker");
         }
-        let runner = CommandRunner::new(program, arguments, *self.grace)?;
+        let runner = CommandRunner::new(program, arguments, *self.grace, timeout)?;
         let handle = async |item: &WorkItem, batch: &DataBatch| runner.handle(item, batch).await;
         // The runner ends the commands, and the worker keeps their holds until they have ended.
         let worker = self.worker(&subscription).grace(Duration::MAX);

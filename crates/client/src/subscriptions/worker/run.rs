@@ -109,6 +109,7 @@ impl WorkerLoop {
             output_client: worker.subscription.client.clone(),
             page_size: settings.page_size,
             unit: worker.unit,
+            timeout: worker.timeout,
             confirmations,
         };
         Self {

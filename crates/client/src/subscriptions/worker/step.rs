@@ -1,5 +1,6 @@
 //! The work under one hold: reads the batch, calls the handler, and flushes its writers.
 
+use std::future::pending;
 use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,6 +72,7 @@ pub(super) struct Surroundings {
     pub(super) output_client: Client,
     pub(super) page_size: usize,
     pub(super) unit: Unit,
+    pub(super) timeout: Option<Duration>,
     pub(super) confirmations: Confirmations,
 }
 
@@ -98,13 +100,24 @@ impl Step {
         let ending = match Abortable::new(read(&surroundings, &mut grant), reading).await {
             Ok(Ok(batch)) => {
                 let attempt = attempt(&surroundings, &grant, batch, &mut handle);
-                Abortable::new(attempt, handling).await.unwrap_or(Ending::Unfinished)
+                tokio::select! {
+                    biased;
+                    ended = Abortable::new(attempt, handling) => ended.unwrap_or(Ending::Unfinished),
+                    failure = exceed(surroundings.timeout) => failure,
+                }
             }
             Ok(Err(ending)) => ending,
             Err(_) => Ending::NotBegun,
         };
         (handle, grant, ending)
     }
+}
+
+/// Waits for the time limit of a handler, and returns its failure.
+async fn exceed(limit: Option<Duration>) -> Ending {
+    let Some(limit) = limit else { return pending().await };
+    sleep(limit).await;
+    Ending::Failed(format!("the handler exceeded its timeout of {limit:?}").into())
 }
 
 /// Returns the batch for the handler, or the end of a step that has none.

@@ -37,6 +37,8 @@ enum End {
 pub(super) enum CommandError {
     #[error("`{program}` ended with {status}")]
     Failed { program: String, status: ExitStatus },
+    #[error("`{program}` exceeded its --timeout of {}", humantime::format_duration(*limit))]
+    TimedOut { program: String, limit: Duration },
     #[error("`{program}`: {error}")]
     Io { program: String, error: io::Error },
 }
@@ -45,6 +47,8 @@ pub(super) struct CommandRunner<'a> {
     program: &'a str,
     arguments: &'a [String],
     grace: Duration,
+    /// Applied here, because the worker's own limit would kill a command without SIGTERM.
+    timeout: Option<Duration>,
     watchdog: Watchdog,
     signal: Interruption,
     /// Set by the signal's handler itself. `signal` may complete only after the exit of a command
@@ -60,6 +64,7 @@ impl<'a> CommandRunner<'a> {
         program: &'a str,
         arguments: &'a [String],
         grace: Duration,
+        timeout: Option<Duration>,
     ) -> Result<Self, Failure> {
         let signal = shutdown_signal().boxed().shared();
         let is_signalled = Arc::new(AtomicBool::new(false));
@@ -70,6 +75,7 @@ impl<'a> CommandRunner<'a> {
             program,
             arguments,
             grace,
+            timeout,
             watchdog: Watchdog::start(),
             signal,
             is_signalled,
@@ -87,6 +93,10 @@ impl<'a> CommandRunner<'a> {
             biased;
             () = self.ended() => None,
             status = group.run(&batch.data) => Some(status.map_err(|error| self.io_error(error))?),
+            error = self.timed_out() => {
+                group.terminate().await;
+                return Err(error.into());
+            }
         };
         let Some(status) = status.filter(|status| self.is_result(*status)) else {
             group.terminate().await;
@@ -122,6 +132,13 @@ impl<'a> CommandRunner<'a> {
                 Err(Unfinished.into())
             }
         }
+    }
+
+    /// Waits for the time limit of a command.
+    async fn timed_out(&self) -> CommandError {
+        let Some(limit) = self.timeout else { return pending().await };
+        sleep(limit).await;
+        CommandError::TimedOut { program: self.program.to_owned(), limit }
     }
 
     fn io_error(&self, error: io::Error) -> CommandError {
