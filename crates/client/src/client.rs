@@ -4,6 +4,7 @@ mod builder;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use http::HeaderName;
@@ -46,6 +47,8 @@ pub(crate) struct Shared {
     pub(crate) live_timeout: Duration,
     pub(crate) max_answer_bytes: usize,
     pub(crate) random: Random,
+    /// Whether the server has announced that it applies idempotency keys.
+    pub(crate) applies_keys: Arc<AtomicBool>,
 }
 
 impl Client {
@@ -160,6 +163,7 @@ impl Client {
             live_timeout: shared.live_timeout,
             max_answer_bytes: shared.max_answer_bytes,
             random: Random::seeded(shared.random.next()),
+            applies_keys: shared.applies_keys.clone(),
         }
     }
 

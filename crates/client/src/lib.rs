@@ -18,8 +18,8 @@
 //!
 //! On an error, `is_retryable()` reports whether a retry can help, and `outcome_unknown()` whether
 //! the request may have been executed. The client retries a plain append only if it cannot have
-//! been executed, and a producer's append also after an unknown outcome. By default, it gives up
-//! after two minutes.
+//! been executed, and one with a producer or a key also after an unknown outcome. By default, it
+//! gives up after two minutes.
 //!
 //! A response that a proxy sends in the server's place, such as a 404 or a portal's page, is a
 //! [network error](RequestError::Network) with an unknown outcome. Refusals of the credential, the

@@ -6,6 +6,7 @@ mod binding;
 mod create;
 mod erase;
 pub(crate) mod filter;
+mod idempotency_key;
 mod metadata;
 mod ping;
 mod read;
@@ -181,8 +182,9 @@ impl Stream {
     /// Appends data (PROTOCOL.md section 5.2). For a JSON stream, the data is one JSON value; the
     /// items of an array become separate messages.
     ///
-    /// A failed append is only retried if it was certainly not executed, if it has a producer, or
-    /// if [`Append::repeat`] allows it. Use a [`Writer`](crate::Writer) to write exactly once.
+    /// A failed append is only retried if it was certainly not executed, if it has a producer or
+    /// an [`idempotency_key`](Append::idempotency_key), or if [`Append::repeat`] allows it. Without
+    /// a key, use a [`Writer`](crate::Writer) to write exactly once.
     pub fn append(&self, data: impl Into<Bytes>) -> Append {
         Append::new(self.clone(), data.into())
     }
@@ -200,7 +202,7 @@ impl Stream {
         let mut data = vec![b'['];
         serde_json::to_writer(&mut data, item)?;
         data.push(b']');
-        Ok(self.append(data))
+        Ok(self.append(data).of_json())
     }
 
     /// Closes the stream: later appends fail, and readers see the end of the stream. Closing a

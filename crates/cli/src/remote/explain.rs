@@ -299,6 +299,7 @@ impl From<AppendError> for Failure {
                     .with_outcome(Some(Outcome::Unchanged));
             }
             AppendError::Deleted { context } => return deleted(&context),
+            AppendError::NoIdempotencyKeys { .. } => return Self::general(error),
             AppendError::Replaced { context } => return replaced(&context),
             AppendError::Closed { context, .. } => {
                 let next = "A closed stream accepts no more data: append to another one";

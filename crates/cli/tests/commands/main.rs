@@ -8,6 +8,7 @@ mod defaults;
 mod doctor;
 mod extensions;
 mod hints;
+mod idempotency_keys;
 mod incomplete_backups;
 mod kit;
 mod leftovers;

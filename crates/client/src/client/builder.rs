@@ -249,6 +249,7 @@ impl ClientBuilder {
             live_timeout: self.live_timeout,
             max_answer_bytes: self.max_answer_bytes,
             random: self.seed.map_or_else(Random::unpredictable, Random::seeded),
+            applies_keys: Arc::default(),
         })))
     }
 }

@@ -105,6 +105,16 @@ pub enum AppendError {
         /// The failed request.
         context: RequestContext,
     },
+    /// The server would ignore the [idempotency key](crate::Append::idempotency_key), so no data
+    /// was sent.
+    #[error(
+        "{context}: nothing was written, because the server does not support idempotency keys. \
+         Upgrade it, or all nodes of its cluster, to Streamkeeper 0.4 or later"
+    )]
+    NoIdempotencyKeys {
+        /// The request that was not sent.
+        context: RequestContext,
+    },
     /// Any other error.
     #[error(transparent)]
     Request(#[from] RequestError),

@@ -8,11 +8,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::Method;
 use streamkeeper_protocol::header_name::{
-    PRODUCER_CLAIM, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_NOTE, PRODUCER_SEQ, STREAM_CLOSED,
-    STREAM_SEQ,
+    IDEMPOTENCY_KEY, IDEMPOTENT_REPLAYED, PRODUCER_CLAIM, PRODUCER_EPOCH, PRODUCER_ID,
+    PRODUCER_NOTE, PRODUCER_SEQ, STREAM_CLOSED, STREAM_SEQ,
 };
 
-use super::Stream;
+use super::{Stream, idempotency_key};
 use crate::error::BufferedResponse;
 use crate::request::{Call, Repeatable, Retries};
 use crate::{AppendError, StreamError, StreamOffset};
@@ -43,6 +43,8 @@ pub struct Append {
     pub(super) stream: Stream,
     data: Bytes,
     content_type: Option<String>,
+    /// Whether this crate has serialized the data as JSON.
+    is_json: bool,
     /// The other options, as the headers that they are sent in.
     headers: BTreeMap<&'static str, String>,
     repeat: bool,
@@ -71,8 +73,8 @@ pub struct Append {
 pub struct Appended {
     /// The end of the stream after the append, if the server reports it.
     pub next_offset: Option<StreamOffset>,
-    /// Whether the server had already received this append from the producer. Nothing was written
-    /// this time.
+    /// Whether the server had already received this append from the producer, or one with the
+    /// same idempotency key. Nothing was written this time.
     pub duplicate: bool,
     /// Whether the stream is closed.
     pub closed: bool,
@@ -80,6 +82,16 @@ pub struct Appended {
     pub producer_seq: Option<u64>,
     /// The epoch of the producer.
     pub producer_epoch: Option<u64>,
+}
+
+impl Appended {
+    /// Whether the server has not reported a [repeat](Self::duplicate).
+    ///
+    /// It is also `false` if an earlier attempt of the same call has stored the data, and its
+    /// response was lost. So do not let work that must happen depend on it.
+    pub fn is_new(&self) -> bool {
+        !self.duplicate
+    }
 }
 
 /// The facts about the attempts of an append that a writer needs besides its result.
@@ -99,6 +111,7 @@ impl Append {
             stream,
             data,
             content_type: None,
+            is_json: false,
             headers: BTreeMap::new(),
             repeat: false,
             is_endless: false,
@@ -125,6 +138,53 @@ impl Append {
     /// Identifies the producer and the append, so that the server can drop duplicates.
     pub fn producer(self, id: impl Into<String>, epoch: u64, seq: u64) -> Self {
         self.with(PRODUCER_ID, id.into()).with(PRODUCER_EPOCH, epoch).with(PRODUCER_SEQ, seq)
+    }
+
+    /// Stores the data only if the stream has no earlier append with this key, such as the id of an
+    /// event (`Idempotency-Key`). A repeat succeeds, stores nothing, and returns the end of the
+    /// stream. So the append is also retried after an unknown outcome. It is cancel safe: repeat it.
+    ///
+    /// A key has 1 to 256 printable ASCII characters. A stream remembers it for at least a week, as
+    /// long as it is among the stream's 100,000 newest.
+    ///
+    /// A missing stream is created, with the content type of this append or of the handle, or as
+    /// JSON for `append_json`. For other settings, such as a TTL, create it first.
+    ///
+    /// Before a client sends its first key, it checks that the server supports keys. Otherwise the
+    /// append fails with [`AppendError::NoIdempotencyKeys`]. A key cannot be combined with
+    /// [`producer`](Self::producer), or with `append_many`.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let server = streamkeeper_testkit_http::Setup::default().start().await;
+    /// # let client =
+    /// #     streamkeeper_client::Client::new(format!("http://{}/v1/stream", server.address))?;
+    /// let events = client.stream("events");
+    /// let first = events.append_json("paid")?.idempotency_key("evt_1").await?;
+    /// let again = events.append_json("paid")?.idempotency_key("evt_1").await?;
+    /// assert!(first.is_new() && !again.is_new());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn idempotency_key(self, key: impl ToString) -> Self {
+        self.with(IDEMPOTENCY_KEY, key)
+    }
+
+    pub(super) fn key(&self) -> Option<&str> {
+        self.headers.get(IDEMPOTENCY_KEY).map(String::as_str)
+    }
+
+    #[cfg(feature = "json")]
+    pub(super) fn of_json(self) -> Self {
+        Self { is_json: true, ..self }
+    }
+
+    /// The content type that does not depend on the stream. An append with a key needs one, because
+    /// its stream may be missing.
+    pub(super) fn own_content_type(&self) -> Option<&str> {
+        let is_json = self.is_json && self.key().is_some() && self.stream.given_type.is_none();
+        self.content_type.as_deref().or(is_json.then_some("application/json"))
     }
 
     /// Stores a note with the producer.
@@ -156,7 +216,11 @@ impl Append {
     }
 
     async fn send(self) -> Result<Appended, AppendError> {
-        self.send_recording(&mut Attempts::default()).await
+        match self.key() {
+            // Boxed, because its requests would enlarge the future of each append.
+            Some(key) => Box::pin(idempotency_key::send(&self, key)).await,
+            None => self.send_recording(&mut Attempts::default()).await,
+        }
     }
 
     /// Sends the append, and fills in `attempts`.
@@ -190,8 +254,8 @@ impl Append {
 
     /// Creates the request, without the binding of the stream.
     pub(super) async fn call(&self) -> Result<Call, AppendError> {
-        let content_type = match (&self.content_type, self.data.is_empty()) {
-            (Some(content_type), _) => content_type.as_str().into(),
+        let content_type = match (self.own_content_type(), self.data.is_empty()) {
+            (Some(content_type), _) => content_type.into(),
             (None, true) => "".into(),
             (None, false) => self.stream.content_type().await.map_err(AppendError::from)?,
         };
@@ -199,7 +263,8 @@ impl Append {
         call.body = self.data.clone();
         call.expected.is_endless = self.is_endless;
         // Closing without data is idempotent. A conditional append cannot succeed twice.
-        if !(self.headers.contains_key(PRODUCER_ID) || self.is_plain_close() || self.repeat) {
+        let is_stored_once = self.headers.contains_key(PRODUCER_ID) || self.key().is_some();
+        if !(is_stored_once || self.is_plain_close() || self.repeat) {
             call.repeatable = Repeatable::IfNotExecuted;
         }
         if !self.data.is_empty() {
@@ -236,9 +301,10 @@ impl Append {
 
 fn appended(response: &BufferedResponse, by_producer: bool) -> Appended {
     // Producers get 200 for new data and 204 for a duplicate. A close without data is always 204.
+    let is_replayed = response.header(IDEMPOTENT_REPLAYED) == Some("true");
     Appended {
         next_offset: response.next_offset(),
-        duplicate: by_producer && response.status == 204,
+        duplicate: is_replayed || (by_producer && response.status == 204),
         closed: response.closed(),
         producer_seq: response.number(PRODUCER_SEQ),
         producer_epoch: response.number(PRODUCER_EPOCH),

@@ -41,7 +41,7 @@ impl Client {
     ///
     /// The whole request has failed: with status 404 if the server has no such route, and with 413
     /// if it is too large. [`RequestError::Invalid`] if a stream belongs to another client, or has
-    /// its own headers or parameters.
+    /// its own headers or parameters, or if an append has an idempotency key.
     pub async fn append_many(
         &self,
         appends: impl IntoIterator<Item = Append>,
@@ -56,6 +56,11 @@ impl Client {
             let is_plain = stream.extra.is_empty() && stream.parameters.is_empty();
             if !is_plain || !Arc::ptr_eq(&stream.client.0, &self.0) {
                 let reason = format!("{} has another client, headers or parameters", stream.url);
+                return Err(RequestError::Invalid { context, reason });
+            }
+            if append.key().is_some() {
+                let url = &stream.url;
+                let reason = format!("the append to {url} has an idempotency key: send it alone");
                 return Err(RequestError::Invalid { context, reason });
             }
             let call = match append.call().await {

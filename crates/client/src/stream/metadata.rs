@@ -70,8 +70,13 @@ impl Metadata {
     /// Whether the server supports an extension of the protocol, such as `relative-offsets`
     /// (`Stream-Extensions`).
     pub fn has_extension(&self, name: &str) -> bool {
-        self.extensions.split(',').any(|known| known.trim() == name)
+        lists(&self.extensions, name)
     }
+}
+
+/// Whether a value of `Stream-Extensions` contains this name.
+pub(super) fn lists(extensions: &str, name: &str) -> bool {
+    extensions.split(',').any(|known| known.trim() == name)
 }
 
 impl Stream {

@@ -14,6 +14,7 @@ mod epochs;
 mod following;
 mod handler_writers;
 mod handles;
+mod idempotency_keys;
 mod kit;
 mod listing;
 mod piping;
