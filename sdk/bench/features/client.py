@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import inspect
+import itertools
 import json
 import os
 import statistics
@@ -169,6 +170,19 @@ async def awaited_async() -> None:
 
     async with streams.open_writer(f"{URL}/{NEW}") as writer:
         await one_by_one_async(store)
+    assert stored(NEW) == 2 * N
+
+
+def append_with_key() -> None:
+    keys = itertools.count()
+    one_by_one(lambda n: streams.append(f"{URL}/{NEW}", message(n), key=next(keys)))
+    assert stored(NEW) == 2 * N
+
+
+def post() -> None:
+    with httpx.Client() as client:
+        client.put(f"{URL}/{NEW}", json=[])
+        one_by_one(lambda n: client.post(f"{URL}/{NEW}", json=message(n)))
     assert stored(NEW) == 2 * N
 
 

@@ -178,6 +178,7 @@ export const GROUPS = [
   { name: "Redis", size: 4000, unit: "messages", start: sites.redis, rows: [
     ...inBothPackages("one awaited message", "awaited", ["XADD", "redis_awaited"]),
     row("one awaited message, Python with asyncio", "python_client awaited_async", ["XADD", "python_client redis_awaited_async"]),
+    row("append with a key, Python", "python_client append_with_key", ["a plain request", "python_client post"]),
     row("one awaited message, Rust", "rust_client ours $STREAM_URL $NEW $N", ["XADD on a bare socket", "rust_client redis 127.0.0.1:$REDIS_PORT $NEW $N"]),
   ] },
   { name: "Redis", size: 1000, unit: "jobs", start: sites.redis, rows:
