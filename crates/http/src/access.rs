@@ -191,6 +191,9 @@ pub struct Access<'a> {
     pub caller: &'a Caller,
     /// Whether a denial fails no request, as when it only omits an entry from a listing.
     pub is_filter: bool,
+    /// Whether the access follows [`Action::InspectSubscription`]. The request then only shows that
+    /// a subscription uses the resource, and neither links it nor appends to it.
+    pub is_inspection: bool,
     /// The producer of an append, or the one that stands for its idempotency key. Set only for
     /// [`Authorizer::reserve`].
     pub producer: Option<&'a Producer>,

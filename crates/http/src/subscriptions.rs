@@ -48,6 +48,7 @@ pub(crate) fn answer<'a>(
     body: Result<ReadBody, Problem>,
 ) -> BoxFuture<'a, Response> {
     Box::pin(async move {
+        let authorization = &*authorization.after(route.access(&request.method));
         let call =
             Call { api, route, request, authorization, subscriptions: api.keeper.subscriptions() };
         let answer = call.answer(body).await;

@@ -20,6 +20,8 @@ pub(crate) struct Authorization {
     caller: Caller,
     /// Whether its questions only select the entries of a listing, or the parts of a web page.
     pub(crate) is_filter: bool,
+    /// Whether the request only shows subscriptions.
+    is_inspection: bool,
     /// Whether the request may use only the stream in its path.
     pub(crate) is_confined: bool,
 }
@@ -71,7 +73,16 @@ impl Authorization {
     }
 
     fn new(authorizer: Arc<dyn Authorizer>, caller: Caller) -> Self {
-        Self { authorizer: Some(authorizer), caller, is_filter: false, is_confined: false }
+        Self { authorizer: Some(authorizer), caller, ..Self::default() }
+    }
+
+    /// Returns the authorization for the further questions of a request with this action.
+    pub(crate) fn after(&self, action: Action) -> Cow<'_, Self> {
+        if action == Action::InspectSubscription {
+            Cow::Owned(Self { is_inspection: true, ..self.clone() })
+        } else {
+            Cow::Borrowed(self)
+        }
     }
 
     /// Describes an access by the caller.
@@ -81,8 +92,8 @@ impl Authorization {
         resource: Resource<'a>,
         request: &'a Parts,
     ) -> Access<'a> {
-        let Self { caller, is_filter, .. } = self;
-        Access { action, resource, request, caller, is_filter: *is_filter, producer: None }
+        let Self { ref caller, is_filter, is_inspection, .. } = *self;
+        Access { action, resource, request, caller, is_filter, is_inspection, producer: None }
     }
 
     /// The prefix for the names that the caller uses.

@@ -71,8 +71,7 @@ async fn a_listing_of_subscriptions_shows_only_what_one_may_read() {
             format!(r#"{{"type":"pull-wake","pattern":"{pattern}","wake_stream":"wakes"}}"#);
         assert_eq!(send(put.body(config)).await.status(), 201);
     }
-    let backlog =
-        r#"{"streams":0,"bytes":0,"running":0,"failing":0,"workers":0,"oldest_ms":0,"full":false}"#;
+    let backlog = r#"{"streams":0,"bytes":0,"running":0,"failing":0,"workers":0,"oldest_ms":0,"full":false}"#;
     let entry = |id, pattern| {
         let rest = r#""status":"active","type":"pull-wake""#;
         format!(r#"{{"backlog":{backlog},"id":"{id}","pattern":"{pattern}",{rest}}}"#)
@@ -90,6 +89,52 @@ async fn a_listing_of_subscriptions_shows_only_what_one_may_read() {
     }
     let refused = server.send(&reader, "GET", "/v1/stream/__ds/subscriptions").await;
     assert_eq!(refused.status(), 403);
+}
+
+#[tokio::test]
+async fn an_operator_sees_backlogs_without_their_errors_and_changes_nothing() {
+    let keys = Keys::new();
+    let root = keys.valid("*:*");
+    let operator = keys.valid("admin:* subscribe,read:own/");
+    let admin = keys.valid("admin:*");
+    let partial = keys.valid("admin:in/");
+    let server = start(keys, |_| {}).await;
+    let ask = async |key: &str, method: &str, rest: &str, body: &str| {
+        let request = server.request(method, &format!("/v1/stream/{rest}")).bearer_auth(key);
+        let response =
+            send(request.header("content-type", "text/plain").body(body.to_owned())).await;
+        (response.status().as_u16(), response.text().await.expect("a body"))
+    };
+    let [root, operator, admin, partial] =
+        [&root, &operator, &admin, &partial].map(|it| it.reveal());
+    let config = r#"{"type":"pull-wake","pattern":"in/*","wake_stream":"wakes"}"#;
+    ask(&root, "PUT", "__ds/subscriptions/s", config).await;
+    ask(&root, "PUT", "in/a", "message").await;
+    let work = r#"{"worker":"w","seq":1,"capacity":1}"#;
+    let (_, holds) = ask(&root, "POST", "__ds/subscriptions/s/work", work).await;
+    let holds: serde_json::Value = serde_json::from_str(&holds).expect("holds");
+    let results = serde_json::json!([{"fence": holds["held"][0], "error": "a quote"}]);
+    let failure = format!(r#"{{"worker":"w","seq":2,"capacity":0,"results":{results}}}"#);
+    ask(&root, "POST", "__ds/subscriptions/s/work", &failure).await;
+
+    assert!(ask(&root, "GET", "__ds/subscriptions/s/backlog", "").await.1.contains("a quote"));
+    for route in ["__ds/subscriptions", "__ds/subscriptions/s", "__ds/subscriptions/s/backlog"] {
+        let (status, text) = ask(&admin, "GET", route, "").await;
+        assert!(status == 200 && text.contains(r#""failing":1"#), "{route}: {text}");
+        assert!(!text.contains("a quote"), "{route}: {text}");
+        assert_eq!(ask(&partial, "GET", route, "").await.0, 403, "{route}");
+    }
+    for key in [&admin, &operator] {
+        for (method, route, body) in [
+            ("GET", "in/a", ""),
+            ("POST", "wakes", "x"),
+            ("PUT", "__ds/subscriptions/new", config),
+            ("POST", "__ds/subscriptions/s/work", work),
+            ("DELETE", "__ds/subscriptions/s", ""),
+        ] {
+            assert_eq!(ask(key, method, route, body).await.0, 403, "{method} {route}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -5,7 +5,11 @@ use streamkeeper_http::{Access, Action, Resource};
 
 /// Whether the grants of a principal allow an access.
 pub(super) fn allows(principal: &Principal, access: &Access<'_>) -> bool {
+    let is_operator = || principal.may_all(Permission::Admin, "");
     match access.action {
+        // Alerts send operators to the backlogs. The errors in them still need `Read`.
+        Action::InspectSubscription if is_operator() => true,
+        Action::Subscribe | Action::Append if access.is_inspection && is_operator() => true,
         // The streams of the subscription are checked later, when they are known.
         Action::InspectSubscription | Action::ManageSubscription | Action::Claim => {
             principal.grants.have(Permission::Subscribe)
