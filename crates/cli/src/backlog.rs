@@ -28,7 +28,7 @@ pub(crate) fn summary(backlog: &Backlog) -> String {
 pub(crate) fn summary_json(backlog: &Backlog) -> Value {
     json!({
         "streams": backlog.streams, "bytes": backlog.bytes, "running": backlog.running,
-        "failing": backlog.failing, "workers": backlog.workers,
+        "runnable": backlog.runnable, "failing": backlog.failing, "workers": backlog.workers,
         "oldestMs": millis(backlog.oldest), "full": backlog.is_full,
     })
 }
@@ -39,6 +39,7 @@ pub(crate) fn entry_json(entry: &BacklogEntry) -> Value {
         "tailOffset": entry.tail_offset.as_str(), "bytes": entry.bytes,
         "waitedMs": millis(entry.waited), "running": entry.is_running, "worker": entry.worker,
         "failures": entry.failures, "error": entry.error, "retryInMs": entry.retry_in.map(millis),
+        "deferred": entry.is_deferred,
     })
 }
 
@@ -73,13 +74,14 @@ pub(crate) fn entries(entries: &[BacklogEntry]) -> Vec<String> {
     let row = |entry: &BacklogEntry| {
         // The call of a webhook has no worker's name.
         let unnamed = if entry.is_running { "(running)" } else { NONE };
+        let cause = if entry.is_deferred { " (deferred)" } else { "" };
         [
             plain_line(&entry.path),
             rounded(entry.waited),
             ByteSize::b(entry.bytes).to_string(),
             plain_line(entry.worker.as_deref().unwrap_or(unnamed)),
             entry.failures.to_string(),
-            entry.retry_in.map_or(NONE.to_owned(), |pause| format!("in {}", rounded(pause))),
+            entry.retry_in.map_or(NONE.to_owned(), |pause| format!("in {}{cause}", rounded(pause))),
             plain_line(entry.acked_offset.as_str()),
         ]
     };
@@ -118,6 +120,16 @@ mod tests {
         let expected = "more than 100000 streams, 2.0 KiB; 2 running, 1 failing; oldest 2h 5m";
         assert_eq!(summary(&from_value(backlog).expect("a backlog")), expected);
         assert_eq!(summary(&Backlog::default()), "none");
+    }
+
+    #[test]
+    fn a_deferred_stream_is_listed_with_its_time() {
+        let pending = json!({
+            "path": "a", "acked_offset": "1", "tail_offset": "2", "bytes": 1, "waited_ms": 0,
+            "running": false, "failures": 0, "deferred": true, "retry_in_ms": 600_000,
+        });
+        let row = entries(&[from_value(pending).expect("an entry")]).remove(1);
+        assert!(row.contains("  in 10m (deferred)  "), "{row}");
     }
 
     #[test]

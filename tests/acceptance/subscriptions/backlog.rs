@@ -38,7 +38,7 @@ async fn the_description_the_list_and_the_backlog_have_the_same_summary() {
     let subscription = subscribe(server.address()).await;
     let none = json!({
         "streams": 0, "bytes": 0, "running": 0, "failing": 0, "workers": 0, "oldest_ms": 0,
-        "full": false,
+        "runnable": 0, "full": false,
     });
     let empty = ask(&subscription, "GET", "/backlog").await.expect(200);
     assert_eq!(empty.header("cache-control"), Some("no-store"));
@@ -89,6 +89,30 @@ async fn a_skip_passes_over_one_failing_message_once_and_removes_nothing() {
     subscription.post("seek", "", next).await.expect_problem(409, "force_required");
     let read = Request::new("GET", format!("{MOUNT}/{}", subscription.stream("a")));
     assert_eq!(body(&subscription.send(&read).await).as_array().unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn a_deferred_stream_is_listed_with_its_time_until_a_retry() {
+    let server = Shared::with(LONG_TIMEOUTS);
+    let subscription = subscribe(server.address()).await;
+    subscription.append("a").await;
+    let mut worker = Holder::new(&subscription, "w");
+    assert_eq!(worker.work(json!({"capacity": 0})).await.get("idle"), None);
+    let hold = worker.next(json!({})).await;
+    let later = |pause: u64| json!({"results": [{"fence": hold["fence"], "pause_ms": pause}]});
+    worker.send(later(86_400_001)).await.expect_problem(400, "invalid_request");
+    let response = worker.work(later(LONG)).await;
+    assert_eq!((&response["held"], &response["idle"]), (&json!([]), &json!(true)));
+
+    let mut page = backlog_with(&subscription, "streams", 1).await;
+    for member in ["runnable", "failing", "oldest_ms"] {
+        assert_eq!(page["backlog"][member], 0, "{member}");
+    }
+    let pending = page["streams"][0].take();
+    assert_eq!(pending["deferred"], true);
+    assert!(pending["retry_in_ms"].as_u64().unwrap() > LONG / 2, "{pending}");
+    subscription.post("seek", "", seek(&pending, &pending["acked_offset"])).await.expect(204);
+    assert_eq!(worker.next(json!({})).await["attempt"], 1);
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ async fn subscriptions_are_listed_in_order_page_by_page() {
     assert_eq!(ids(&all), sorted);
     let backlog = json!({
         "streams": 0, "bytes": 0, "running": 0, "failing": 0, "workers": 0, "oldest_ms": 0,
-        "full": false,
+        "runnable": 0, "full": false,
     });
     let first = json!({
         "id": "mail x", "type": "pull-wake", "pattern": "a/*", "status": "active", "backlog": backlog,

@@ -47,6 +47,24 @@ async fn holds_attempts_and_notices_of_the_second_version_remain() {
     }
 }
 
+/// In the sample, `in/a` is deferred for ten minutes: as an event in the subscription `events`, and
+/// in the snapshot of the subscription `snapshot`.
+#[tokio::test]
+async fn stored_deferrals_last_until_their_time() {
+    for (age, attempt) in [(0, Value::Null), (600_000, json!(1))] {
+        let stored = Stored::unpack("deferrals");
+        let time = written_at(&stored.answers("log")) + age;
+        let mut server = Server::open(&stored.dir.join("log"), time).await;
+        for id in ["events", "snapshot"] {
+            assert_eq!(
+                work(&mut server, id, "new").await["granted"][0]["attempt"],
+                attempt,
+                "{id}"
+            );
+        }
+    }
+}
+
 /// The sample has running holds, an exclusive worker, failures with a pause, suspects, a skip,
 /// notices of removed data, and fenced outputs. Each is stored once in a snapshot and once as events.
 #[tokio::test]

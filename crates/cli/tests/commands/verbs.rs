@@ -374,7 +374,10 @@ fn a_worker_gives_its_work_back_when_it_stops() {
     let listed = r#""id":"s","pattern":"in/*","status":"active","type":"pull-wake"}"#;
     let (waited, rest) = json.trim_start_matches(backlog).split_once(',').expect("members");
     assert!(waited.parse::<u64>().is_ok(), "{json}");
-    assert_eq!(rest, format!("\"running\":0,\"streams\":1,\"workers\":0}},{listed}\n"));
+    assert_eq!(
+        rest,
+        format!("\"runnable\":1,\"running\":0,\"streams\":1,\"workers\":0}},{listed}\n")
+    );
     // A command that cannot be started is the fault of the caller.
     let unknown = server.run(&["sub", "work", "s", "--", "/nonexistent/program"]);
     assert_eq!(unknown.status.code(), Some(2), "{}", text(&unknown.stderr));

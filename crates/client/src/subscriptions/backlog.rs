@@ -90,7 +90,10 @@ pub struct BacklogEntry {
     /// The beginning of the last error. It may quote a message, so escape it. `None` after a crash
     /// of the worker or a restart of the server, and if the client may not read the stream.
     pub error: Option<String>,
-    /// The time until the next attempt, while the stream pauses after a failure.
+    /// Whether the stream pauses because its handler has asked for that.
+    #[serde(rename = "deferred", default)]
+    pub is_deferred: bool,
+    /// The time until the next attempt, while the stream is deferred or pauses after a failure.
     #[serde(rename = "retry_in_ms", default, deserialize_with = "optional_millis")]
     pub retry_in: Option<Duration>,
 }

@@ -43,11 +43,13 @@ impl<'a> BacklogView<'a> {
         let waits = self.ledger.waits();
         // The failures of a webhook delay all streams alike.
         let is_webhook_failing = state.config.is_webhook() && state.failures > 0;
+        let is_backing_off = state.config.is_webhook() && !state.may_retry(now);
         Backlog {
             streams: waits.len(),
             bytes: waits.bytes(),
             running: state.holds.len() + self.wake_streams.count_in_lease(self.ledger),
-            failing: if is_webhook_failing { waits.len() } else { state.failing.len() },
+            runnable: if is_backing_off { 0 } else { self.sharing.runnable() },
+            failing: if is_webhook_failing { waits.len() } else { self.sharing.failing(state) },
             workers: self.sharing.living_workers() + usize::from(state.has_lease()),
             oldest: waits.earliest().map_or(Duration::ZERO, |since| now.since(since)),
             is_full: self.membership.is_full(),
@@ -91,6 +93,8 @@ impl<'a> BacklogView<'a> {
             None => (0, None),
         };
         let is_running = hold.is_some() || is_in_lease;
+        let deferral = state.deferral(stream);
+        let pause_end = deferral.or(retry_at).filter(|end| *end > now && !is_running);
         Some(PendingStream {
             path: stream.clone(),
             acked_offset: self.ledger.offset(stream, wait.acked),
@@ -101,7 +105,8 @@ impl<'a> BacklogView<'a> {
             worker,
             failures,
             error: self.sharing.error_of(stream).map(str::to_owned),
-            retry_in: retry_at.filter(|at| *at > now && !is_running).map(|at| at.since(now)),
+            is_deferred: deferral.is_some() && pause_end.is_some(),
+            retry_in: pause_end.map(|end| end.since(now)),
         })
     }
 }

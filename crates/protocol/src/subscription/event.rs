@@ -119,10 +119,14 @@ pub enum SubscriptionEvent {
         /// The hold.
         hold: Hold,
     },
-    /// A hold has ended without an effect.
+    /// A hold has ended without an acknowledgement or a failure.
     Returned {
         /// The stream.
         stream: StreamName,
+        /// The time until which the handler has deferred the stream. Releases without deferrals
+        /// ignore this member, and deliver the batch at once.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        until: Option<Timestamp>,
     },
     /// A hold has ended with a failure, and its stream pauses.
     StreamFailed {

@@ -4,7 +4,7 @@
 //!              data, or a notice           grant                  acknowledged
 //!   no work ────────────────────▶ ready ─────────▶ held ──────────────────────▶ no work, or ready
 //!                                 ▲   ▲  returned   │ │
-//!                                 │   └─────────────┘ │ failed or expired
+//!                                 │   └─────────────┘ │ failed, expired or deferred
 //!                                 └───── paused ◀─────┘
 //! ```
 //!
@@ -13,7 +13,8 @@
 //! ```text
 //! sharing.rs     the grant and the end of a hold, which keep the parts below consistent
 //! stored.rs      the durable part: holds, failures and notices of removed data
-//! queue.rs       the order in which streams take turns
+//! queue.rs       what each stream waits for, and since when
+//! groups.rs      the order in which groups of streams take turns
 //! workers.rs     the leases and the open requests of workers
 //! errors.rs      the errors that handlers have reported
 //! skips.rs       which messages an operator may skip without force
@@ -39,6 +40,7 @@
 
 mod errors;
 mod grants;
+mod groups;
 mod queue;
 mod request;
 mod responses;

@@ -98,6 +98,12 @@ impl Pattern {
         literals.collect::<Vec<_>>().join("/")
     }
 
+    /// The segment of a matching name at the first wildcard. `None` if the name ends before it.
+    pub(super) fn first_open_segment<'a>(&self, name: &'a str) -> Option<&'a str> {
+        let index = self.segments.iter().position(|it| !matches!(it, Segment::Literal(_)))?;
+        name.split('/').nth(index)
+    }
+
     /// Whether a name matches.
     pub fn matches(&self, name: &str) -> bool {
         // The set of positions in the pattern reachable by the segments read so far. As a set, so

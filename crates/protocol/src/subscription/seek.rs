@@ -123,7 +123,8 @@ impl SeekRequest {
             sharing.check_skip(ledger, self).map_err(SeekRejection::ForceRequired)?;
         }
         // The wait continues through a retry, so that retries cannot silence an alert.
-        let at = if is_retry { link.acked_at } else { Some(now) };
+        let since = link.deferred_until.map(|until| until.min(now)).or(link.acked_at);
+        let at = if is_retry { since } else { Some(now) };
         Ok(ledger.acked(stream, to.position(), at))
     }
 }

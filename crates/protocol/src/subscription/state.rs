@@ -67,6 +67,10 @@ pub struct Link {
     /// then, also after a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acked_at: Option<Timestamp>,
+    /// The end of the last deferral at this cursor. It remains when it has passed, because the data
+    /// waits only since then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deferred_until: Option<Timestamp>,
     /// The generation of a wake that may have named an earlier incarnation. Its acks change the
     /// cursor only if their offset identifies this one.
     pub untold: Option<u64>,
@@ -249,7 +253,7 @@ impl SubscriptionState {
             }
             SubscriptionEvent::Format { version } => self.version = *version,
             SubscriptionEvent::Granted { stream, hold } => self.begin_hold(stream, hold),
-            SubscriptionEvent::Returned { stream } => self.return_hold(stream),
+            SubscriptionEvent::Returned { stream, until } => self.return_hold(stream, *until),
             SubscriptionEvent::StreamFailed { stream, expired, retry_at } => {
                 self.fail_batch(stream, *expired, *retry_at);
             }
@@ -272,8 +276,15 @@ impl SubscriptionState {
         acked: u64,
     ) {
         let untold = self.untold(stream);
-        let fresh =
-            Link { explicit: false, glob: false, life: incarnation, acked, acked_at: None, untold };
+        let fresh = Link {
+            explicit: false,
+            glob: false,
+            life: incarnation,
+            acked,
+            acked_at: None,
+            deferred_until: None,
+            untold,
+        };
         let link = self.links.entry(stream.clone()).or_insert(fresh);
         match as_ {
             LinkType::Explicit => link.explicit = true,

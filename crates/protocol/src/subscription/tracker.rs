@@ -143,7 +143,7 @@ impl Tracker {
         if request.dry_run {
             return Ok(());
         }
-        self.sharing.revoke_turn(&mut self.ledger, request);
+        self.sharing.revoke_turn(&mut self.ledger, request, now);
         self.ledger.emit(acked);
         self.compare(&request.stream);
         if self.state().phase != Phase::Idle || self.state().retry_at.is_some() {
@@ -397,7 +397,20 @@ impl Tracker {
         id: &SubscriptionId,
         now: Timestamp,
     ) -> Vec<(String, WorkResponse)> {
-        self.sharing.take_responses(self.ledger.state(), id, now)
+        let is_idle = self.is_idle();
+        self.sharing.take_responses(self.ledger.state(), id, is_idle, now)
+    }
+
+    /// Whether no stream is ready or running, no notice waits, and no stream waits to be linked, as
+    /// far as the observed tails show.
+    pub fn is_idle(&self) -> bool {
+        self.sharing.is_idle() && !self.state().has_lease() && !self.membership.is_full()
+    }
+
+    /// The workers that ask repeatedly without waiting, as they do to learn whether the subscription
+    /// [is idle](Self::is_idle).
+    pub fn polling_workers(&self) -> BTreeSet<String> {
+        self.sharing.polling_workers().cloned().collect()
     }
 
     /// The time after which [`Backlog::workers`] counts each living worker. It omits an idle one

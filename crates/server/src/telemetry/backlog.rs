@@ -34,6 +34,7 @@ impl<'a> Totals<'a> {
         total.streams += backlog.streams;
         total.bytes = total.bytes.saturating_add(backlog.bytes);
         total.running += backlog.running;
+        total.runnable += backlog.runnable;
         total.failing += backlog.failing;
         total.workers += backlog.workers;
         total.oldest = total.oldest.max(backlog.oldest);
@@ -47,6 +48,8 @@ impl<'a> Totals<'a> {
             metrics::gauge!("streamkeeper_backlog_bytes", &labels).set(total.bytes as f64);
             metrics::gauge!("streamkeeper_backlog_running_streams", &labels)
                 .set(total.running as f64);
+            metrics::gauge!("streamkeeper_backlog_runnable_streams", &labels)
+                .set(total.runnable as f64);
             metrics::gauge!("streamkeeper_backlog_failing_streams", &labels)
                 .set(total.failing as f64);
             metrics::gauge!("streamkeeper_backlog_oldest_seconds", &labels).set(total.oldest);

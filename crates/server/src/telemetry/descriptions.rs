@@ -119,6 +119,7 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_streams", "Streams with data that is not acknowledged, including running and failing ones"),
     (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_bytes", "Bytes that are not acknowledged"),
     (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_running_streams", "Pending streams that a worker or a webhook has"),
+    (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_runnable_streams", "Streams that run or could run now"),
     (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_failing_streams", "Pending streams whose last attempt has failed"),
     (Gauge, Labels(&["subscription"]), "streamkeeper_backlog_oldest_seconds", "Longest time that a pending stream has waited without an acknowledgement. A restart may shorten it"),
     (Gauge, Labels(&["subscription"]), "streamkeeper_subscription_workers", "Workers that hold a stream or ask for one. A claim or a webhook call counts while it lasts"),

@@ -71,7 +71,7 @@ async fn a_listing_of_subscriptions_shows_only_what_one_may_read() {
             format!(r#"{{"type":"pull-wake","pattern":"{pattern}","wake_stream":"wakes"}}"#);
         assert_eq!(send(put.body(config)).await.status(), 201);
     }
-    let backlog = r#"{"streams":0,"bytes":0,"running":0,"failing":0,"workers":0,"oldest_ms":0,"full":false}"#;
+    let backlog = r#"{"streams":0,"bytes":0,"running":0,"runnable":0,"failing":0,"workers":0,"oldest_ms":0,"full":false}"#;
     let entry = |id, pattern| {
         let rest = r#""status":"active","type":"pull-wake""#;
         format!(r#"{{"backlog":{backlog},"id":"{id}","pattern":"{pattern}",{rest}}}"#)

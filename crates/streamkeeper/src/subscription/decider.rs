@@ -67,6 +67,18 @@ impl Decider {
         self.tails.look_up_due(context, self.tracker.as_mut())
     }
 
+    /// Starts a lookup if a worker would end because the subscription is idle, although another
+    /// system may not have reported an append yet. Returns whether it did.
+    pub(super) fn verify_idle(&mut self, context: &ActorContext) -> bool {
+        let Some(tracker) = &mut self.tracker else { return false };
+        let is_due =
+            !context.system().is_alone() && tracker.is_idle() && self.work.await_lookup(tracker);
+        if is_due {
+            self.tails.refresh(context, tracker);
+        }
+        is_due
+    }
+
     /// Applies the queued updates, and returns the incarnations whose end they report.
     pub(super) fn apply_tail_updates(&mut self) -> HashSet<StreamId> {
         let applied = self.tracker.as_mut().and_then(|tracker| self.tails.apply_updates(tracker));
@@ -192,7 +204,7 @@ impl Decider {
         tracker.settle(context.now(), random);
         self.tails.report_unlinked(context, tracker.take_unlinked());
         self.effects.plan(context, tracker, incarnation);
-        self.work.decide(tracker, context.id(), context.now());
+        self.work.decide(tracker, context.id(), self.tails.known(context), context.now());
         let events = tracker.take_events();
         self.tails.follow_links(context, &events);
         count_failing_webhook(tracker.state(), &events);

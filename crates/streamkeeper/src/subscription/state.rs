@@ -154,6 +154,9 @@ impl State {
                 self.retire();
                 return Ok(());
             }
+            Message::TailsMoved if self.decider.verify_idle(&self.context) => {
+                return self.take_step(NextStep::AwaitTails(AwaitingTails::Load));
+            }
             Message::TailsMoved | Message::CreationTimeout => {}
             // Obsolete: the actor no longer waits for these.
             Message::Committed(_)

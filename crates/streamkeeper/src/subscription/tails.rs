@@ -20,6 +20,7 @@ use super::message::{Message, TooManyStreams};
 use super::pattern_index::Interested;
 use super::tail_lookup::{TailLookup, look_up_tails};
 use super::tail_updates::TailUpdates;
+use super::work::TailsKnown;
 use crate::trace_parent::TraceContext;
 
 /// Minimum time between two warnings that a subscription is full.
@@ -145,6 +146,16 @@ impl TailFollower {
     /// Makes a lookup of all tails due, because updates may be lost or out of order.
     pub(super) fn outdate(&mut self) {
         self.is_outdated = true;
+    }
+
+    pub(super) fn known(&self, context: &ActorContext) -> TailsKnown {
+        if self.is_outdated {
+            TailsKnown::ForNone
+        } else if context.system().is_alone() {
+            TailsKnown::ForAll
+        } else {
+            TailsKnown::AfterLookup
+        }
     }
 
     /// Starts a lookup if tails are outdated, or streams wait for room. Returns whether it did.

@@ -3,7 +3,7 @@
 //! Each decision takes all that wait in the [inbox](super::inbox). A request then remains open
 //! until the tracker has its response.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use streamkeeper_protocol::StreamName;
@@ -39,6 +39,18 @@ pub struct SubscriptionScope {
     pub added: Vec<StreamName>,
 }
 
+/// For which requests the tracker knows each append that was confirmed before them. Only their
+/// responses may say that the subscription is idle.
+#[derive(Clone, Copy)]
+pub(super) enum TailsKnown {
+    /// Streams of this system report an append before they confirm it.
+    ForAll,
+    /// Other systems report later.
+    AfterLookup,
+    /// Reports may be lost.
+    ForNone,
+}
+
 /// The requests `work` that a decision has taken, and that have no response yet.
 #[derive(Default)]
 pub(super) struct WorkRequests {
@@ -50,6 +62,8 @@ pub(super) struct WorkRequests {
     scope: Option<Arc<SubscriptionScope>>,
     /// The storage's revision at the last decision, which changes with each erasure.
     revision: Revision,
+    /// The workers whose open requests have arrived before the current lookup of all tails began.
+    before_lookup: BTreeSet<String>,
 }
 
 impl WorkRequests {
@@ -97,6 +111,7 @@ impl WorkRequests {
                 continue;
             }
             let worker = request.worker.clone();
+            self.before_lookup.remove(&worker);
             if let Err(rejection) = tracker.accept(request, now) {
                 reply.send(Err(Refusal::Rejected(rejection)));
             } else if let Some(replaced) = self.open.insert(worker, reply) {
@@ -108,9 +123,28 @@ impl WorkRequests {
         }
     }
 
+    /// Notes the workers that wait for an idle subscription. Returns whether there are any; the
+    /// caller must then look up all tails before the next decision.
+    pub(super) fn await_lookup(&mut self, tracker: &Tracker) -> bool {
+        self.before_lookup = tracker.polling_workers();
+        !self.before_lookup.is_empty()
+    }
+
     /// Takes the responses of a decision.
-    pub(super) fn decide(&mut self, tracker: &mut Tracker, id: &SubscriptionId, now: Timestamp) {
-        for (worker, response) in tracker.take_responses(id, now) {
+    pub(super) fn decide(
+        &mut self,
+        tracker: &mut Tracker,
+        id: &SubscriptionId,
+        tails: TailsKnown,
+        now: Timestamp,
+    ) {
+        let before_lookup = std::mem::take(&mut self.before_lookup);
+        for (worker, mut response) in tracker.take_responses(id, now) {
+            response.is_idle &= match tails {
+                TailsKnown::ForAll => true,
+                TailsKnown::AfterLookup => before_lookup.contains(&worker),
+                TailsKnown::ForNone => false,
+            };
             self.decided.extend(self.open.remove(&worker).map(|reply| (reply, response)));
         }
     }

@@ -21,6 +21,7 @@ pub(super) fn badges(subscription: &Description, backlog: Option<Backlog>) -> Ht
     html! {
         @if is_failing { span.badge.bad { "failing" } " " }
         @match (backlog.is_empty(), has_worker) {
+            (false, _) if backlog.runnable == 0 && !is_failing => span.badge.muted { "nothing due" },
             (false, false) if !is_webhook => span.badge.warn { "no worker" },
             _ if is_failing => {},
             (false, false) => span.badge.warn { "waiting" },
@@ -54,6 +55,7 @@ pub(super) fn figures(backlog: Backlog) -> Html {
             div { dt { "Pending data" } dd { (format::bytes(backlog.bytes)) } }
             div { dt { "Longest wait" } dd { (format::duration(backlog.oldest)) } }
             div { dt { "Workers" } dd { (count(backlog.workers)) } }
+            div { dt { "Runnable" } dd { (count(backlog.runnable)) } }
             div { dt { "Running" } dd { (count(backlog.running)) } }
             div { dt { "Failing" } dd.bad[backlog.failing > 0] { (count(backlog.failing)) } }
         }
@@ -121,6 +123,7 @@ fn next_attempt(stream: &PendingStream) -> Html {
         @match (&stream.worker, stream.retry_in) {
             (Some(worker), _) => { "running on " code { (worker) } },
             _ if stream.is_running => "running",
+            (None, Some(pause)) if stream.is_deferred => { "deferred, in " (format::duration(pause)) },
             (None, Some(pause)) => { "in " (format::duration(pause)) },
             (None, None) => "when a worker is free",
         }
@@ -138,7 +141,7 @@ fn actions(id: &SubscriptionId, stream: &PendingStream, buttons: &Buttons<'_>) -
     let fields = [("name", path.as_str()), ("subscription", id.as_str()), ("from", &from)];
     html! {
         div.row {
-            @if stream.is_running || stream.failures > 0 {
+            @if stream.is_running || stream.is_deferred || stream.failures > 0 {
                 (buttons.with_fields("../", "retry", &fields, "Retry", &question))
             }
             a.button href=(skip::link(path, *acked_offset)) { "Skip…" }

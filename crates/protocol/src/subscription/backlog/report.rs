@@ -16,12 +16,16 @@ const DEFAULT_LIMIT: usize = 100;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Backlog {
-    /// The number of streams with such work, including the running and the failing ones.
+    /// The number of streams with such work, including the running, failing and deferred ones.
     pub streams: usize,
     /// The bytes behind the cursors of these streams.
     pub bytes: u64,
     /// The number of streams that workers hold, or that the current claim or webhook call covers.
     pub running: usize,
+    /// The number of streams that run, or could run now. It omits those that pause after a failure
+    /// or are deferred.
+    #[serde(default)]
+    pub runnable: usize,
     /// The number of streams whose last attempt has failed. If a webhook fails, that is all.
     pub failing: usize,
     /// The number of workers that hold a stream or ask for one. A claim or a webhook call counts
@@ -55,8 +59,8 @@ pub struct PendingStream {
     pub tail_offset: Offset,
     /// The bytes between these offsets.
     pub bytes: u64,
-    /// The time for which it has had pending work without an acknowledgement. After a restart, it
-    /// counts at most from the stream's last append.
+    /// The time for which it has had pending work without an acknowledgement, since the end of
+    /// its last deferral. After a restart, it counts at most from the stream's last append.
     #[serde(rename = "waited_ms", with = "millis")]
     pub waited: Duration,
     /// Whether a worker or a webhook is processing it.
@@ -71,6 +75,9 @@ pub struct PendingStream {
     /// read the stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Whether it pauses because its handler has asked for that.
+    #[serde(rename = "deferred", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_deferred: bool,
     /// The time until its pause ends; `None` if it does not pause.
     #[serde(rename = "retry_in_ms", with = "optional_millis")]
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -17,7 +17,9 @@ pub(in crate::subscription) struct Wait {
     /// The position of the cursor.
     pub(in crate::subscription) acked: u64,
     pub(super) bytes: u64,
+    /// In the future while the stream is deferred.
     pub(super) since: Timestamp,
+    deferred_until: Option<Timestamp>,
 }
 
 /// The waits of all pending streams.
@@ -31,7 +33,7 @@ pub(in crate::subscription) struct Waits {
 
 impl Waits {
     /// Sets the wait of a stream whose tail is past its cursor. It keeps its beginning unless the
-    /// cursor has changed. `created` is the time at which the subscription was created.
+    /// cursor or the deferral has changed. `created` is the time at which the subscription was created.
     pub(in crate::subscription) fn update(
         &mut self,
         stream: &StreamName,
@@ -39,24 +41,24 @@ impl Waits {
         tail: &Tail,
         created: Timestamp,
     ) {
-        let wait = Wait {
-            life: tail.life,
-            acked: link.acked,
-            bytes: tail.position - link.acked,
-            since: link.acked_at.unwrap_or(created).max(tail.appended_at),
+        let Link { acked, deferred_until, .. } = *link;
+        let bytes = tail.position - acked;
+        let stored = deferred_until.or(link.acked_at).unwrap_or(created);
+        let known = self.by_name.get_mut(stream);
+        let since = match known.filter(|known| known.life == tail.life && known.acked == acked) {
+            Some(known) if known.deferred_until == deferred_until => {
+                self.bytes = self.bytes - u128::from(known.bytes) + u128::from(bytes);
+                known.bytes = bytes;
+                return;
+            }
+            Some(_) => stored,
+            None => stored.max(tail.appended_at),
         };
-        match self.by_name.get_mut(stream) {
-            Some(known) if known.life == wait.life && known.acked == wait.acked => {
-                self.bytes -= u128::from(known.bytes);
-                known.bytes = wait.bytes;
-            }
-            _ => {
-                self.remove(stream);
-                self.by_name.insert(stream.clone(), wait);
-                self.order.insert(wait.cursor(stream));
-            }
-        }
-        self.bytes += u128::from(wait.bytes);
+        let wait = Wait { life: tail.life, acked, bytes, since, deferred_until };
+        self.remove(stream);
+        self.by_name.insert(stream.clone(), wait);
+        self.order.insert(wait.cursor(stream));
+        self.bytes += u128::from(bytes);
     }
 
     pub(in crate::subscription) fn remove(&mut self, stream: &StreamName) {

@@ -1,7 +1,9 @@
-//! The order in which streams take turns: by the time since which they wait.
+//! What each stream with work waits for, and since when. The [groups](super::groups) choose among
+//! those that wait for a worker.
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::groups::{GroupId, Groups, Member, Turn};
 use crate::subscription::SubscriptionState;
 use crate::subscription::ledger::Ledger;
 use crate::{StreamName, Timestamp};
@@ -21,28 +23,33 @@ enum Lane {
     Held,
 }
 
-/// A position in the queue. The ticket orders the streams of one millisecond.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Turn {
-    since: Timestamp,
-    ticket: u64,
+#[derive(Debug, Clone)]
+struct Place {
+    lane: Lane,
+    turn: Turn,
+    group: GroupId,
 }
 
 /// The streams that have work.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Queue {
-    places: HashMap<StreamName, (Lane, Turn)>,
-    /// The streams of each [`Lane`].
-    lanes: [BTreeMap<Turn, StreamName>; 5],
+    places: HashMap<StreamName, Place>,
+    /// The number of streams in each [`Lane`].
+    counts: [usize; 5],
+    paused: BTreeMap<Turn, StreamName>,
+    groups: Groups,
     tickets: u64,
 }
 
 impl Queue {
-    /// Queues the stored notices. Other streams enter when their tails are observed.
+    /// Queues the stored holds and notices. Other streams enter when their tails are observed.
     pub(super) fn load(state: &SubscriptionState) -> Self {
         let mut queue = Self::default();
-        for stream in state.removed.streams().filter(|it| !state.holds.contains_key(*it)) {
-            queue.enter(stream, Lane::Notices, state.created_at);
+        for stream in state.removed.streams() {
+            queue.enter(state, stream, Lane::Notices, state.created_at);
+        }
+        for stream in state.holds.keys() {
+            queue.enter(state, stream, Lane::Held, state.created_at);
         }
         queue
     }
@@ -52,89 +59,162 @@ impl Queue {
         let state = ledger.state();
         let since = ledger.tail(stream).map_or(state.created_at, |tail| tail.appended_at);
         if state.holds.contains_key(stream) {
-            self.enter(stream, Lane::Held, since);
+            self.enter(state, stream, Lane::Held, since);
         } else if ledger.pending().contains(stream) {
-            match state.failing.get(stream) {
-                Some(failures) => self.pause(stream, failures.retry_at),
-                None => self.enter(stream, Lane::Ready, since),
+            match state.pause_end(stream).filter(|end| !self.has_waited_until(stream, *end)) {
+                Some(end) => self.pause(state, stream, end),
+                None => self.enter(state, stream, Lane::of_data(state, stream), since),
             }
         } else if state.removed.first(stream).is_some() {
-            self.enter(stream, Lane::Notices, since);
+            self.enter(state, stream, Lane::Notices, since);
         } else {
             self.leave(stream);
         }
     }
 
+    /// Whether a pause is over. Its end remains stored until the stream's cursor moves.
+    fn has_waited_until(&self, stream: &StreamName, end: Timestamp) -> bool {
+        self.places.get(stream).is_some_and(|it| it.lane != Lane::Paused && end <= it.turn.since)
+    }
+
     /// Keeps a stream from workers until a time, which is also its new turn.
-    pub(super) fn pause(&mut self, stream: &StreamName, until: Timestamp) {
-        self.enter_at(stream, Lane::Paused, until);
+    pub(super) fn pause(
+        &mut self,
+        state: &SubscriptionState,
+        stream: &StreamName,
+        until: Timestamp,
+    ) {
+        let turn = self.new_turn(until);
+        self.place(state, stream, Lane::Paused, turn);
     }
 
     /// Makes the streams whose pauses have ended wait for a worker.
     pub(super) fn end_due_pauses(&mut self, state: &SubscriptionState, now: Timestamp) {
-        while let Some(stream) = self.next_due(now) {
-            let lane = if state.is_suspect(&stream) { Lane::Suspects } else { Lane::Ready };
-            self.enter(&stream, lane, now);
+        while let Some((turn, stream)) = self.next_due(now) {
+            self.place(state, &stream, Lane::of_data(state, &stream), turn);
         }
     }
 
     /// Moves a held stream behind those that wait now, because it has had its turn.
     pub(super) fn end_turn(&mut self, stream: &StreamName, now: Timestamp) {
-        self.enter_at(stream, Lane::Held, now);
+        let turn = self.new_turn(now);
+        if let Some(place) = self.places.get_mut(stream).filter(|it| it.lane == Lane::Held) {
+            place.turn = turn;
+        }
+    }
+
+    /// Moves the group of a held stream behind those that wait now.
+    pub(super) fn end_group_turn(&mut self, stream: &StreamName, now: Timestamp) {
+        let turn = self.new_turn(now);
+        if let Some(place) = self.places.get(stream) {
+            self.groups.send_back(&place.group, turn);
+        }
     }
 
     /// Moves a stream to a lane. It keeps its turn, or else waits since the given time.
-    fn enter(&mut self, stream: &StreamName, lane: Lane, since: Timestamp) {
-        match self.places.get(stream) {
-            Some((current, _)) if *current == lane => {}
-            Some(&(_, turn)) => self.place(stream, lane, turn),
-            None => self.enter_at(stream, lane, since),
-        }
+    fn enter(
+        &mut self,
+        state: &SubscriptionState,
+        stream: &StreamName,
+        lane: Lane,
+        since: Timestamp,
+    ) {
+        let turn = match self.places.get(stream) {
+            Some(place) if place.lane == lane && place.group.has(state, stream) => return,
+            // The turn of a pause that ends early is in the future, and would delay the whole group.
+            Some(place) if place.lane != Lane::Paused => place.turn,
+            _ => self.new_turn(since),
+        };
+        self.place(state, stream, lane, turn);
     }
 
-    /// Moves a stream to a lane, with a new turn.
-    fn enter_at(&mut self, stream: &StreamName, lane: Lane, since: Timestamp) {
+    fn new_turn(&mut self, since: Timestamp) -> Turn {
         self.tickets += 1;
-        self.place(stream, lane, Turn { since, ticket: self.tickets });
+        Turn { since, ticket: self.tickets }
     }
 
-    fn place(&mut self, stream: &StreamName, lane: Lane, turn: Turn) {
-        if let Some((lane, turn)) = self.places.insert(stream.clone(), (lane, turn)) {
-            self.lanes[lane as usize].remove(&turn);
+    fn place(&mut self, state: &SubscriptionState, stream: &StreamName, lane: Lane, turn: Turn) {
+        if self.places.get(stream).is_some_and(|place| !place.group.has(state, stream)) {
+            self.leave(stream);
         }
-        self.lanes[lane as usize].insert(turn, stream.clone());
+        let old = self.take_place(stream);
+        let member = old.as_ref().and_then(Place::member);
+        let group = old.map_or_else(|| GroupId::of(state, stream), |place| place.group);
+        let new = Place { lane, turn, group };
+        self.groups.change(&new.group, stream, member, new.member());
+        self.counts[lane as usize] += 1;
+        if lane == Lane::Paused {
+            self.paused.insert(turn, stream.clone());
+        }
+        self.places.insert(stream.clone(), new);
     }
 
     pub(super) fn leave(&mut self, stream: &StreamName) {
-        if let Some((lane, turn)) = self.places.remove(stream) {
-            self.lanes[lane as usize].remove(&turn);
+        if let Some(place) = self.take_place(stream) {
+            self.groups.change(&place.group, stream, place.member(), None);
         }
     }
 
-    /// The stream that has waited longest for a worker.
+    /// Removes a stream from its lane. The caller must update its group.
+    fn take_place(&mut self, stream: &StreamName) -> Option<Place> {
+        let place = self.places.remove(stream)?;
+        self.counts[place.lane as usize] -= 1;
+        if place.lane == Lane::Paused {
+            self.paused.remove(&place.turn);
+        }
+        Some(place)
+    }
+
+    /// The stream that receives the next free slot.
     pub(super) fn next(&self, admits_suspect: bool) -> Option<&StreamName> {
-        let suspect = self.first(Lane::Suspects).filter(|_| admits_suspect);
-        let firsts = [self.first(Lane::Ready), self.first(Lane::Notices), suspect];
-        firsts.into_iter().flatten().min_by_key(|(turn, _)| **turn).map(|(_, stream)| stream)
+        self.groups.next(admits_suspect)
     }
 
     /// A stream whose pause has ended.
-    fn next_due(&self, now: Timestamp) -> Option<StreamName> {
-        let (turn, stream) = self.first(Lane::Paused)?;
-        (turn.since <= now).then(|| stream.clone())
+    fn next_due(&self, now: Timestamp) -> Option<(Turn, StreamName)> {
+        let (turn, stream) = self.paused.first_key_value()?;
+        (turn.since <= now).then(|| (*turn, stream.clone()))
     }
 
     /// The end of the first pause.
     pub(super) fn deadline(&self) -> Option<Timestamp> {
-        self.first(Lane::Paused).map(|(turn, _)| turn.since)
+        self.paused.first_key_value().map(|(turn, _)| turn.since)
     }
 
     /// Whether a stream with pending data waits for a worker.
     pub(super) fn has_ready_data(&self) -> bool {
-        self.first(Lane::Ready).or(self.first(Lane::Suspects)).is_some()
+        self.counts[Lane::Ready as usize] + self.counts[Lane::Suspects as usize] > 0
     }
 
-    fn first(&self, lane: Lane) -> Option<(&Turn, &StreamName)> {
-        self.lanes[lane as usize].first_key_value()
+    /// The number of streams that are held, or whose data waits for a worker. Notices do not count,
+    /// because workers of the protocol never take them.
+    pub(super) fn runnable(&self) -> usize {
+        [Lane::Ready, Lane::Suspects, Lane::Held]
+            .map(|lane| self.counts[lane as usize])
+            .iter()
+            .sum()
+    }
+
+    /// Whether all streams pause.
+    pub(super) fn is_idle(&self) -> bool {
+        self.places.len() == self.paused.len()
+    }
+}
+
+impl Lane {
+    /// The lane in which the pending data of a stream waits for a worker.
+    fn of_data(state: &SubscriptionState, stream: &StreamName) -> Self {
+        if state.is_suspect(stream) { Self::Suspects } else { Self::Ready }
+    }
+}
+
+impl Place {
+    fn member(&self) -> Option<Member> {
+        match self.lane {
+            Lane::Ready | Lane::Notices => Some(Member::Waiting(self.turn)),
+            Lane::Suspects => Some(Member::Suspect(self.turn)),
+            Lane::Held => Some(Member::Held(self.turn)),
+            Lane::Paused => None,
+        }
     }
 }

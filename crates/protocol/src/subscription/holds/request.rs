@@ -15,8 +15,8 @@ const MAX_RESULTS: usize = 1_000;
 /// The highest fence. JavaScript cannot represent all higher numbers.
 const MAX_FENCE: u64 = (1 << 53) - 1;
 
-/// Maximum first pause of a failing stream.
-const MAX_RETRY_PAUSE: Duration = Duration::from_hours(24);
+/// Maximum deferral, and maximum first pause of a failing stream.
+const MAX_PAUSE: Duration = Duration::from_hours(24);
 
 /// A worker's request, which reports results, extends its lease, and asks for holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,6 +64,8 @@ pub enum Outcome {
     /// Its handler has begun, and the worker has stopped it. No attempt is counted. The stream joins
     /// the end of the queue, because the batch may be what stops its workers.
     Interrupted,
+    /// Its handler asks for it again after this time, which is at most a day. No attempt is counted.
+    Deferred(Duration),
 }
 
 /// Reason why a request `work` is rejected. None of its results was applied.
@@ -93,6 +95,9 @@ pub struct WorkResponse {
     pub held: Vec<u64>,
     /// The first holds above [`WorkRequest::after`].
     pub granted: Vec<GrantedHold>,
+    /// Whether no stream is ready or running, no notice waits, and all streams are linked.
+    #[serde(rename = "idle", skip_serializing_if = "std::ops::Not::not")]
+    pub is_idle: bool,
 }
 
 /// A hold, as its worker receives it.
@@ -162,6 +167,7 @@ struct SentResult {
     offset: Option<Offset>,
     error: Option<String>,
     begun: Option<bool>,
+    pause_ms: Option<u64>,
 }
 
 impl WorkRequest {
@@ -190,6 +196,7 @@ impl WorkRequest {
 
     /// Checks the limits of the members.
     pub fn check(&self) -> Result<(), InvalidRequest> {
+        let is_too_late = |result: &HoldResult| matches!(result.outcome, Outcome::Deferred(pause) if pause > MAX_PAUSE);
         let rule = if !(1..=MAX_WORKER_BYTES).contains(&self.worker.len()) {
             return Err(InvalidRequest::Worker);
         } else if self.after > MAX_FENCE {
@@ -198,8 +205,10 @@ impl WorkRequest {
             "`results` must have at most 1000 entries"
         } else if self.lease.is_some_and(|it| !(MIN_LEASE_TTL..=MAX_LEASE_TTL).contains(&it)) {
             "`lease_ms` must be from 1000 to 600000"
-        } else if self.retry_pause.is_some_and(|pause| pause > MAX_RETRY_PAUSE) {
+        } else if self.retry_pause.is_some_and(|pause| pause > MAX_PAUSE) {
             "`retry_pause_ms` must be at most 86400000"
+        } else if self.results.iter().any(is_too_late) {
+            "`pause_ms` must be at most 86400000"
         } else if self.page_size == Some(0) {
             "`page_size` must be at least 1"
         } else {
@@ -211,13 +220,15 @@ impl WorkRequest {
 
 impl SentResult {
     fn parse(self) -> Result<HoldResult, InvalidRequest> {
-        let outcome = match (self.offset, self.error) {
-            (Some(offset), None) => Outcome::Done(offset),
-            (None, Some(error)) => Outcome::Failed(error),
-            (None, None) if self.begun == Some(true) => Outcome::Interrupted,
-            (None, None) => Outcome::Returned,
-            (Some(_), Some(_)) => {
-                return Err(InvalidRequest::Work("a result has `offset` and `error`".to_owned()));
+        let outcome = match (self.offset, self.error, self.pause_ms) {
+            (Some(offset), None, None) => Outcome::Done(offset),
+            (None, Some(error), None) => Outcome::Failed(error),
+            (None, None, Some(pause)) => Outcome::Deferred(Duration::from_millis(pause)),
+            (None, None, None) if self.begun == Some(true) => Outcome::Interrupted,
+            (None, None, None) => Outcome::Returned,
+            _ => {
+                let rule = "a result may have only one of `offset`, `error` and `pause_ms`";
+                return Err(InvalidRequest::Work(rule.to_owned()));
             }
         };
         Ok(HoldResult { fence: self.fence, outcome })

@@ -19,6 +19,7 @@ pub(super) fn response(
     id: &SubscriptionId,
     worker: &Worker,
     after: u64,
+    is_idle: bool,
 ) -> WorkResponse {
     let new = worker.holds().range((Bound::Excluded(after), Bound::Unbounded));
     let granted = new.take(MAX_GRANTS).filter_map(|(_, stream)| granted(state, id, stream));
@@ -26,6 +27,7 @@ pub(super) fn response(
         lease_ms: millis(worker.lease()),
         held: worker.holds().keys().copied().collect(),
         granted: granted.collect(),
+        is_idle,
     }
 }
 

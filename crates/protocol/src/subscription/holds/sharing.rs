@@ -1,6 +1,6 @@
 //! The grant of a hold, and the ways in which it ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use super::errors::HandlerErrors;
@@ -25,7 +25,7 @@ const REST: Duration = Duration::from_secs(1);
 /// What a subscription knows of its holds only in memory.
 ///
 /// Each stored hold is also a hold of one of the workers. They begin together in
-/// [`grant`](Self::grant), and end together in [`end_hold`](Self::end_hold).
+/// [`grant`](Self::grant), and end together in [`release`](Self::release).
 #[derive(Debug, Clone)]
 pub(in crate::subscription) struct Sharing {
     queue: Queue,
@@ -34,6 +34,8 @@ pub(in crate::subscription) struct Sharing {
     early: BTreeMap<StreamName, (Offset, Timestamp)>,
     errors: HandlerErrors,
     skips: SkipEvidence,
+    /// The streams with failures whose last attempt was deferred instead.
+    recovered: HashSet<StreamName>,
 }
 
 impl Sharing {
@@ -44,6 +46,7 @@ impl Sharing {
             early: BTreeMap::new(),
             errors: HandlerErrors::default(),
             skips: SkipEvidence::default(),
+            recovered: HashSet::new(),
         }
     }
 
@@ -90,11 +93,12 @@ impl Sharing {
         &mut self,
         state: &SubscriptionState,
         id: &SubscriptionId,
+        is_idle: bool,
         now: Timestamp,
     ) -> Vec<(String, WorkResponse)> {
         let due = self.workers.take_due(now).into_iter();
         due.filter_map(|(worker, after)| {
-            let response = response(state, id, self.workers.get(&worker)?, after);
+            let response = response(state, id, self.workers.get(&worker)?, after, is_idle);
             Some((worker, response))
         })
         .collect()
@@ -102,7 +106,13 @@ impl Sharing {
 
     /// Updates the place of a stream in the queue, after anything about it has changed.
     pub(in crate::subscription) fn requeue(&mut self, ledger: &Ledger, stream: &StreamName) {
-        if !ledger.state().failing.contains_key(stream) {
+        let has_failures = ledger.state().failing.contains_key(stream);
+        if has_failures && ledger.state().deferral(stream).is_some() {
+            self.recovered.insert(stream.clone());
+        } else {
+            self.recovered.remove(stream);
+        }
+        if !has_failures || self.recovered.contains(stream) {
             self.errors.remove(stream);
         }
         self.skips.update(ledger.state(), stream);
@@ -120,10 +130,15 @@ impl Sharing {
 
     /// Ends the hold or the pause of a stream. The caller must set its cursor, and then put it into
     /// the queue again.
-    pub(in crate::subscription) fn revoke_turn(&mut self, ledger: &mut Ledger, seek: &SeekRequest) {
+    pub(in crate::subscription) fn revoke_turn(
+        &mut self,
+        ledger: &mut Ledger,
+        seek: &SeekRequest,
+        now: Timestamp,
+    ) {
         let stream = &seek.stream;
         if ledger.state().holds.contains_key(stream) {
-            self.give_back(ledger, stream);
+            self.give_back(ledger, stream, now);
         }
         self.queue.leave(stream);
         self.skips.note_seek(stream, seek.from, seek.to);
@@ -134,6 +149,25 @@ impl Sharing {
         !ledger.pending().is_empty()
             && ledger.state().holds.is_empty()
             && self.queue.has_ready_data()
+    }
+
+    /// Whether nothing is held, and nothing waits for a worker.
+    pub(in crate::subscription) fn is_idle(&self) -> bool {
+        self.queue.is_idle()
+    }
+
+    /// The number of streams that are held, or whose data waits for a worker.
+    pub(in crate::subscription) fn runnable(&self) -> usize {
+        self.queue.runnable()
+    }
+
+    /// The number of streams whose last attempt has failed.
+    pub(in crate::subscription) fn failing(&self, state: &SubscriptionState) -> usize {
+        state.failing.len().saturating_sub(self.recovered.len())
+    }
+
+    pub(in crate::subscription) fn polling_workers(&self) -> impl Iterator<Item = &String> {
+        self.workers.iter().filter(|(_, worker)| worker.is_polling()).map(|(id, _)| id)
     }
 
     /// The number of workers that hold a stream or ask for one.
@@ -157,7 +191,7 @@ impl Sharing {
         self.errors.erase(state.holds.keys());
     }
 
-    /// Gives the streams that have waited longest to the least busy workers that ask for more.
+    /// Gives the next streams of the queue to the least busy workers that ask for more.
     fn grant(&mut self, ledger: &mut Ledger, now: Timestamp) {
         let is_claimed = matches!(ledger.state().phase, Phase::Leased { .. });
         if is_claimed || self.queue.next(true).is_none() {
@@ -192,10 +226,12 @@ impl Sharing {
                 self.finish(ledger, &stream, offset, now.plus(holder.lease()), now);
             }
             Outcome::Failed(error) => self.report_failure(ledger, &stream, error, now),
-            Outcome::Returned => self.give_back(ledger, &stream),
+            Outcome::Deferred(pause) => self.defer(ledger, &stream, now.plus(pause), now),
+            // No turn was used, so the group also keeps its place.
+            Outcome::Returned => self.release(ledger, &stream, returned(&stream, None)),
             Outcome::Interrupted => {
                 self.queue.end_turn(&stream, now);
-                self.give_back(ledger, &stream);
+                self.give_back(ledger, &stream, now);
             }
         }
     }
@@ -204,7 +240,7 @@ impl Sharing {
         for worker in self.workers.take_expired(now) {
             for (fence, stream) in worker.holds() {
                 let retry_at = now.plus(worker.pause(ledger.state().failures_of(stream)));
-                self.fail_hold(ledger, stream, true, retry_at, worker.has_alone(*fence));
+                self.fail_hold(ledger, stream, true, retry_at, worker.has_alone(*fence), now);
                 self.errors.remove(stream);
             }
         }
@@ -222,16 +258,16 @@ impl Sharing {
         let Some(hold) = ledger.state().holds.get(stream) else { return };
         match hold.subject {
             Subject::Batch => {}
-            Subject::Nothing => return self.give_back(ledger, stream),
+            Subject::Nothing => return self.give_back(ledger, stream, now),
             Subject::Notice { .. } | Subject::Removed => {
                 let reported = SubscriptionEvent::Reported { stream: stream.clone(), offset };
-                return self.end_hold(ledger, stream, reported);
+                return self.end_hold(ledger, stream, reported, now);
             }
         }
         if offset == hold.offset {
-            self.give_back(ledger, stream);
+            self.give_back(ledger, stream, now);
             if ledger.pending().contains(stream) {
-                self.queue.pause(stream, now.plus(REST));
+                self.queue.pause(ledger.state(), stream, now.plus(REST));
             }
             return;
         }
@@ -250,7 +286,7 @@ impl Sharing {
             Ok(()) => {
                 self.queue.end_turn(stream, now);
                 let acked = ledger.acked(stream, position, Some(now));
-                self.end_hold(ledger, stream, acked);
+                self.end_hold(ledger, stream, acked, now);
             }
             Err(why) => self.report_failure(ledger, stream, format!("invalid result: {why}"), now),
         }
@@ -270,7 +306,7 @@ impl Sharing {
         if hold.subject == Subject::Batch {
             self.errors.record(stream, error);
         }
-        self.fail_hold(ledger, stream, false, retry_at, is_alone);
+        self.fail_hold(ledger, stream, false, retry_at, is_alone, now);
     }
 
     /// Only a failure at the current cursor counts.
@@ -281,24 +317,51 @@ impl Sharing {
         expired: bool,
         retry_at: Timestamp,
         is_alone: bool,
+        now: Timestamp,
     ) {
-        if ledger.state().holds.get(stream).is_some_and(|hold| hold.subject == Subject::Batch) {
+        if has_batch(ledger.state(), stream) {
             if is_alone {
                 self.skips.note_failure_alone(stream);
             }
             let failed =
                 SubscriptionEvent::StreamFailed { stream: stream.clone(), expired, retry_at };
-            self.end_hold(ledger, stream, failed);
+            self.queue.end_turn(stream, now);
+            self.end_hold(ledger, stream, failed, now);
         } else {
-            self.give_back(ledger, stream);
+            self.give_back(ledger, stream, now);
         }
     }
 
-    fn give_back(&mut self, ledger: &mut Ledger, stream: &StreamName) {
-        self.end_hold(ledger, stream, SubscriptionEvent::Returned { stream: stream.clone() });
+    /// Only a batch at the current cursor is deferred, so that a recreated stream does not wait.
+    fn defer(
+        &mut self,
+        ledger: &mut Ledger,
+        stream: &StreamName,
+        until: Timestamp,
+        now: Timestamp,
+    ) {
+        let until = has_batch(ledger.state(), stream).then_some(until);
+        self.queue.end_turn(stream, now);
+        self.end_hold(ledger, stream, returned(stream, until), now);
     }
 
-    fn end_hold(&mut self, ledger: &mut Ledger, stream: &StreamName, event: SubscriptionEvent) {
+    fn give_back(&mut self, ledger: &mut Ledger, stream: &StreamName, now: Timestamp) {
+        self.end_hold(ledger, stream, returned(stream, None), now);
+    }
+
+    /// Ends a hold, and with it the turn of its group.
+    fn end_hold(
+        &mut self,
+        ledger: &mut Ledger,
+        stream: &StreamName,
+        event: SubscriptionEvent,
+        now: Timestamp,
+    ) {
+        self.queue.end_group_turn(stream, now);
+        self.release(ledger, stream, event);
+    }
+
+    fn release(&mut self, ledger: &mut Ledger, stream: &StreamName, event: SubscriptionEvent) {
         if let Some(hold) = ledger.state().holds.get(stream) {
             self.workers.release(hold);
         }
@@ -308,4 +371,12 @@ impl Sharing {
         ledger.compare(stream);
         self.requeue(ledger, stream);
     }
+}
+
+fn has_batch(state: &SubscriptionState, stream: &StreamName) -> bool {
+    state.holds.get(stream).is_some_and(|hold| hold.subject == Subject::Batch)
+}
+
+fn returned(stream: &StreamName, until: Option<Timestamp>) -> SubscriptionEvent {
+    SubscriptionEvent::Returned { stream: stream.clone(), until }
 }

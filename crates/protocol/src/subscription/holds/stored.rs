@@ -140,6 +140,24 @@ impl SubscriptionState {
         self.failing.get(stream).is_some_and(|it| it.expiries >= EXPIRIES_OF_SUSPECT)
     }
 
+    /// The end of the last pause at the cursor of a stream, after a failure or a deferral.
+    pub(super) fn pause_end(&self, stream: &StreamName) -> Option<Timestamp> {
+        let retry_at = self.failing.get(stream).map(|failures| failures.retry_at);
+        retry_at.max(self.links.get(stream).and_then(|link| link.deferred_until))
+    }
+
+    /// The end of a stream's deferral, unless an attempt has failed since.
+    pub(in crate::subscription) fn deferral(&self, stream: &StreamName) -> Option<Timestamp> {
+        let until = self.links.get(stream)?.deferred_until?;
+        self.failing.get(stream).is_none_or(|it| it.retry_at <= until).then_some(until)
+    }
+
+    fn set_deferral(&mut self, stream: &StreamName, until: Option<Timestamp>) {
+        if let Some(link) = self.links.get_mut(stream) {
+            link.deferred_until = until;
+        }
+    }
+
     pub(in crate::subscription) fn begin_hold(&mut self, stream: &StreamName, hold: &Hold) {
         if let Subject::Notice { others } = hold.subject {
             self.removed.others = self.removed.others.saturating_sub(others);
@@ -147,15 +165,23 @@ impl SubscriptionState {
         self.holds.insert(stream.clone(), hold.clone());
     }
 
-    pub(in crate::subscription) fn return_hold(&mut self, stream: &StreamName) {
+    pub(in crate::subscription) fn return_hold(
+        &mut self,
+        stream: &StreamName,
+        until: Option<Timestamp>,
+    ) {
+        if until.is_some() {
+            self.set_deferral(stream, until);
+        }
         if let Some(Hold { subject: Subject::Notice { others }, .. }) = self.holds.remove(stream) {
             self.removed.others = self.removed.others.saturating_add(others);
         }
     }
 
-    /// Ends the hold and the failures at a cursor that has advanced.
+    /// Ends the hold, the failures and the deferral at a cursor that has advanced.
     pub(in crate::subscription) fn finish_batch(&mut self, stream: &StreamName) {
         self.failing.remove(stream);
+        self.set_deferral(stream, None);
         if self.holds.get(stream).is_some_and(|hold| hold.subject == Subject::Batch) {
             self.holds.remove(stream);
         }
@@ -190,6 +216,7 @@ impl SubscriptionState {
         removal: Option<Removal>,
     ) {
         self.failing.remove(stream);
+        self.set_deferral(stream, None);
         let removal = removal.filter(|_| !self.config.is_webhook());
         let has_notice = removal.is_some_and(|removal| self.removed.add(stream, removal));
         if let Some(hold) = self.holds.get_mut(stream).filter(|it| it.subject == Subject::Batch) {

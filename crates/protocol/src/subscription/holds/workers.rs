@@ -59,6 +59,8 @@ pub(super) struct Worker {
     is_single: bool,
     /// The last fence that was granted while it did not.
     last_large_fence: u64,
+    /// The number of its last requests that have only asked for work, without waiting.
+    polls: u8,
 }
 
 /// A request that has no response yet.
@@ -124,6 +126,8 @@ impl Workers {
         }
         worker.seq = request.seq;
         worker.wants_work = request.capacity > 0;
+        let is_poll = worker.wants_work && !request.wait && request.results.is_empty();
+        worker.polls = if is_poll { worker.polls.saturating_add(1) } else { 0 };
         worker.is_single = request.page_size == Some(1);
         worker.first_pause = request.retry_pause.unwrap_or(DEFAULT_PAUSE);
         worker.expires_at = Some(now.plus(worker.lease));
@@ -240,6 +244,7 @@ impl Worker {
             has_news: true,
             is_single: false,
             last_large_fence: 0,
+            polls: 0,
         }
     }
 
@@ -258,6 +263,12 @@ impl Worker {
     /// Whether the worker counts in the backlog. The lease of a stopped one still runs for a while.
     pub(super) fn is_living(&self) -> bool {
         self.wants_work || !self.holds.is_empty()
+    }
+
+    /// Whether its open request repeats one that did not wait. Any worker begins with such a request,
+    /// but only one that ends when the subscription is idle sends another.
+    pub(super) fn is_polling(&self) -> bool {
+        self.request.is_some() && self.polls > 1
     }
 
     /// Whether the batch with this fence has only one message.

@@ -55,6 +55,23 @@ async fn concurrent_requests_share_a_commit_and_heartbeats_need_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn history_is_not_idle_and_a_deferral_outlasts_a_crash() {
+    let mut system = SubscriptionSystem::new().await;
+    system.create("e/a", "1").await;
+    subscribe(&system).await;
+    assert!(!work(&system, request("w", 0)).await.unwrap().is_idle);
+    let fence = work(&system, request("w", 1)).await.unwrap().held[0];
+    let results = vec![HoldResult { fence, outcome: Outcome::Deferred(Duration::from_mins(10)) }];
+    assert!(work(&system, WorkRequest { results, ..request("w", 1) }).await.unwrap().is_idle);
+    let deferred_at = tokio::time::Instant::now();
+    system.kill().await;
+    let waiting = WorkRequest { wait: true, ..request("w", 1) };
+    let grant = async || work(&system, waiting.clone()).await.unwrap().granted.pop();
+    assert_eq!(until(Duration::from_hours(1), "a grant", grant).await.attempt, 1);
+    assert!(deferred_at.elapsed() >= Duration::from_secs(599));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_grant_that_was_not_stored_is_not_sent() {
     let system = SubscriptionSystem::new().await;
     system.create("e/a", "1").await;

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use streamkeeper::protocol::stream::StreamState;
-use streamkeeper::protocol::subscription::{ClaimRequest, Tail};
+use streamkeeper::protocol::subscription::{ClaimRequest, Tail, WorkRequest};
 use streamkeeper::server::{ServerExt, SubscribedStreams, TailFeed, WakeEvent, WantedStreams};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper::{
@@ -213,6 +213,25 @@ async fn a_deletion_finds_pending_work_whose_news_is_lost() {
     let refused = here.subscriptions().delete_if_idle(&s).await;
     assert_matches!(refused, Err(DeleteSubscriptionError::Pending(backlog)) if backlog.streams == 1);
     wakes(&there, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_is_not_idle_with_work_whose_news_is_lost() {
+    for has_work in [false, true] {
+        let (split, [here, there]) = two().await;
+        split.loses_news.store(true, Ordering::SeqCst);
+        if has_work {
+            append(&there, "e/1").await;
+        }
+        let poll = async || {
+            let request = WorkRequest { worker: "w".into(), capacity: 1, ..WorkRequest::default() };
+            let response = here.subscriptions().work(&subscription("s"), request).await;
+            let response = response.unwrap().unwrap();
+            (response.is_idle, response.granted.len())
+        };
+        assert_eq!(poll().await, (false, 0), "a first request causes no lookup");
+        assert_eq!(poll().await, (!has_work, usize::from(has_work)));
+    }
 }
 
 #[tokio::test(start_paused = true)]

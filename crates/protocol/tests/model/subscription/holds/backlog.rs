@@ -13,11 +13,11 @@ use super::server::{LEASE, Server};
 use crate::subscription::model::name;
 
 impl Server {
-    fn backlog(&self) -> Backlog {
+    pub(super) fn backlog(&self) -> Backlog {
         self.tracker.backlog(self.at())
     }
 
-    fn pending(&self) -> Vec<PendingStream> {
+    pub(super) fn pending(&self) -> Vec<PendingStream> {
         self.tracker.backlog_page(&BacklogQuery::default(), self.at()).streams
     }
 
@@ -39,7 +39,12 @@ impl Server {
         sought
     }
 
-    fn move_cursor(&mut self, stream: &str, from: u64, to: u64) -> Result<(), SeekRejection> {
+    pub(super) fn move_cursor(
+        &mut self,
+        stream: &str,
+        from: u64,
+        to: u64,
+    ) -> Result<(), SeekRejection> {
         self.seek(stream, self.offset(stream, from), self.offset(stream, to))
     }
 
@@ -53,7 +58,17 @@ impl Server {
             (pending.len(), !self.tracker.has_work())
         );
         assert_eq!(backlog.bytes, pending.iter().map(|it| it.bytes).sum::<u64>());
-        assert_eq!(backlog.failing, pending.iter().filter(|it| it.failures > 0).count());
+        let has_failed = |it: &&PendingStream| {
+            let retry_at = state.failing.get(&it.path).map(|failures| failures.retry_at);
+            retry_at > state.links[&it.path].deferred_until
+        };
+        assert_eq!(backlog.failing, pending.iter().filter(has_failed).count());
+        let is_ready =
+            |it: &&PendingStream| !state.holds.contains_key(&it.path) && it.retry_in.is_none();
+        // A stream that rests is listed without a pause.
+        let most = state.holds.len() + pending.iter().filter(is_ready).count();
+        assert!((state.holds.len()..=most).contains(&backlog.runnable));
+        assert!(pending.iter().all(|it| !it.is_deferred || it.waited.is_zero()));
         assert_eq!(backlog.oldest, pending.first().map_or(Duration::ZERO, |it| it.waited));
         assert!(pending.is_sorted_by(|older, newer| older.waited >= newer.waited));
         for (stream, link) in &state.links {

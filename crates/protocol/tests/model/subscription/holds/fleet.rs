@@ -1,13 +1,15 @@
 //! Random steps of workers that follow the reference, with lost and late messages, kills, pauses,
-//! restarts, restores, and deleted and recreated streams.
+//! restarts, restores, deferrals, and deleted and recreated streams.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::sample::Index;
 use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::{
-    GrantedHold, HoldResult, Outcome, Phase, RandomBits, WorkRequest, WorkResponse,
+    GrantedHold, HoldResult, Outcome, Phase, RandomBits, SubscriptionConfig, WorkRequest,
+    WorkResponse,
 };
 use streamkeeper_protocol::{Offset, StreamName};
 
@@ -52,7 +54,7 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let stream = || prop::sample::select(vec!["e/a", "e/b", "e/c", "e/d"]);
+    let stream = || prop::sample::select(vec!["e/a/1", "e/a/2", "e/a/3", "e/b"]);
     let worker = || 0..WORKERS;
     let rarely = || prop::bool::weighted(0.2);
     prop_oneof![
@@ -144,8 +146,10 @@ struct Fleet {
 impl Fleet {
     fn new() -> Self {
         let worker = |number| Worker { id: format!("w{number}"), ..Worker::default() };
+        let config =
+            br#"{"type":"pull-wake","pattern":"e/**","wake_stream":"w","lease_ttl_ms":6000}"#;
         Self {
-            server: Server::new(),
+            server: Server::with_config(SubscriptionConfig::from_json(config).unwrap()),
             workers: (0..WORKERS).map(worker).collect(),
             started: WORKERS,
             delayed: Vec::new(),
@@ -252,6 +256,9 @@ impl Fleet {
                 let end = Epochs::of(life).offset(tail.position.min(start + 2));
                 self.cover(life, start, end)
             }
+            (None, Some(_)) if self.workers[worker].seq.is_multiple_of(3) => {
+                Outcome::Deferred(Duration::from_secs(2))
+            }
             (None, Some(_)) => Outcome::Failed("no".to_owned()),
         };
         self.workers[worker].results.insert(fence, outcome);
@@ -308,7 +315,7 @@ impl Fleet {
         }
         let state = self.server.tracker.state();
         assert!(state.holds.is_empty() && state.failing.is_empty() && state.removed.is_empty());
-        assert!(!self.server.tracker.has_work());
+        assert!(!self.server.tracker.has_work() && self.server.tracker.is_idle());
         for (life, written) in self.written.iter().filter(|it| !self.uncertain.contains(it.0)) {
             assert_eq!(self.covered.get(life), Some(written), "neither handled nor reported");
         }

@@ -1,6 +1,8 @@
 //! Holds: single rules, and a fleet of workers behind an unreliable network.
 
 mod backlog;
+mod deferrals;
+mod fairness;
 mod fleet;
 mod rules;
 mod server;

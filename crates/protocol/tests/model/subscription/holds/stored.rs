@@ -1,8 +1,12 @@
 //! The versions of the stored events.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use streamkeeper_protocol::Timestamp;
-use streamkeeper_protocol::subscription::{Replay, SubscriptionConfig, SubscriptionEvent, Tracker};
+use streamkeeper_protocol::subscription::{
+    Outcome, Replay, SubscriptionConfig, SubscriptionEvent, Tracker,
+};
 
 use super::server::Server;
 
@@ -33,6 +37,16 @@ fn a_subscription_without_a_wake_stream_begins_with_the_second_version() {
     let config = SubscriptionConfig::from_json(br#"{"type":"pull-wake","pattern":"*"}"#).unwrap();
     let events = Tracker::create(config, None, [], Timestamp::default()).take_events();
     assert_eq!(events[1..], [SubscriptionEvent::Format { version: 2 }]);
+}
+
+#[test]
+fn a_deferral_is_an_optional_member_of_an_event_that_older_releases_know() {
+    let mut server = Server::new();
+    server.append("e/a", 1);
+    let hold = server.take("w", 1).remove(0);
+    server.finish("w", &hold, Outcome::Deferred(Duration::from_secs(1)));
+    let record = String::from_utf8_lossy(server.log.last().unwrap());
+    assert_eq!(record, r#"{"event":"returned","stream":"e/a","until":1001},"#);
 }
 
 #[test]
