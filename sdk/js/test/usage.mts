@@ -14,6 +14,7 @@ import {
   follow,
   followMany,
   openWriter,
+  retryAfter,
   work,
   type Status,
 } from "streamkeeper/streams"
@@ -119,6 +120,7 @@ export const answer = (): Promise<void> =>
     async (stream, { messages, attempt }, { signal, openWriter }) => {
       const out = await openWriter<string>(`out/${stream}`, { ttl: 60 })
       if (attempt > 0 && !signal.aborted) await out.append(messages[0].slice(out.count))
+      if (out.count > 9) throw retryAfter(1000)
       // @ts-expect-error: the hold names the writer
       await openWriter("http://localhost", { name: "a" })
     },

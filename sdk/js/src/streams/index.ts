@@ -14,6 +14,7 @@
 export type { StreamErrorCode } from "./error.ts"
 export { StreamError, follow, followMany } from "./readers.ts"
 export { work } from "./worker/index.ts"
+export { retryAfter } from "./worker/later.ts"
 export { append, openWriter } from "./writer/index.ts"
 export type * from "./types.ts"
 export type * from "./worker/types.ts"

@@ -4,8 +4,8 @@ import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import { after, test } from "node:test"
-import { work } from "streamkeeper/streams"
-import { Program, eventually } from "../kit/index.mjs"
+import { retryAfter, work } from "streamkeeper/streams"
+import { Program, checkCases, eventually, proxy } from "../kit/index.mjs"
 
 const server = await Program.server().start()
 after(() => Program.endAll())
@@ -99,4 +99,62 @@ test("a worker whose last slot is stuck reports the `timeout` before it fails", 
   const options = { timeout: 1, lease: 3000, retryPause: Infinity, onEvent() {} }
   await assert.rejects(work(url, never, options), /did not end/)
   assert.match((await report()).streams[0].error, /`timeout` of 1 ms/)
+})
+
+test("`retryAfter` takes only a time of up to a day", () => {
+  for (const ms of [-1, NaN, Infinity, 86_400_001, "5", undefined, null, new Date(0)])
+    assert.throws(() => retryAfter(ms), { name: "TypeError", message: /86,400,000/ })
+})
+
+test("a deferred stream frees its slot, and is no failure, even if the handler returns the error", async () => {
+  const subscription = await subscribe(3)
+  const [thrown, returned] = subscription.streams
+  function handle(stream) {
+    if (stream === thrown) throw retryAfter(86_400_000)
+    if (stream === returned) return retryAfter(3_600_000.5)
+  }
+  const events = []
+  const onEvent = (event) => events.push(event)
+  const isDone = ({ streams, runnable }) => streams === 2 && !runnable
+  const { backlog, streams } = await workUntil(subscription, isDone, handle, { onEvent })
+  const hours = streams.map((it) => [
+    it.path,
+    it.deferred && Math.round(it.retry_in_ms / 3_600_000),
+  ])
+  assert.deepEqual(Object.fromEntries(hours), { [thrown]: 24, [returned]: 1 })
+  assert.deepEqual([backlog.failing, events], [0, []])
+})
+
+test("deferrals between any two tokens count no attempt, and keep the output so far", async () => {
+  await checkCases("deferrals", 4, async ({ random }) => {
+    const name = randomUUID()
+    const tokens = "a😀b🎉c".split("")
+    let appended = 0
+    const errors = []
+    async function handle(_, { attempt }, { openWriter }) {
+      const out = await openWriter(name, { contentType: "text/plain" })
+      const whole = tokens.slice(0, appended).join("").isWellFormed() ? appended : appended - 1
+      if (attempt !== 1 || out.count !== whole)
+        return errors.push({ attempt, count: out.count, whole })
+      appended = out.count + random(4)
+      for (const token of tokens.slice(out.count, appended)) await out.append(token)
+      if (appended < tokens.length) throw retryAfter(random(2))
+    }
+    await workUntil(await subscribe(), ({ streams }) => !streams, handle, { single: true })
+    const text = await (await fetch(`${base}/${name}`)).text()
+    assert.deepEqual([errors, text], [[], tokens.join("")])
+  })
+})
+
+test("a deferral whose output cannot be stored is a failure", async () => {
+  const name = randomUUID()
+  async function handle(_, __, { openWriter }) {
+    const out = await openWriter(name, { replay: true })
+    await fetch(`${base}/${name}`, { method: "DELETE" })
+    await out.append(1)
+    throw retryAfter(0)
+  }
+  const options = { single: true, retryPause: Infinity, onEvent() {} }
+  const { streams } = await workUntil(await subscribe(), ({ failing }) => failing, handle, options)
+  assert.match(streams[0].error, /Cannot write/)
 })

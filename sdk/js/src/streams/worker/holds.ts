@@ -24,7 +24,7 @@ export class Holds {
   /** The results that no answered request has carried. */
   #fresh = new Map<number, Result>()
   /** The results that the server has received, and cannot apply yet. */
-  #deferred = new Map<number, Result>()
+  #unapplied = new Map<number, Result>()
   /** The results that rely on a fenced output. */
   #withOutput = new WeakSet<Result>()
 
@@ -64,7 +64,7 @@ export class Holds {
     return {
       after: this.#after,
       capacity: Math.min(wanted, MAX_CAPACITY),
-      results: [...this.#fresh.values(), ...this.#deferred.values()].slice(0, MAX_ITEMS),
+      results: [...this.#fresh.values(), ...this.#unapplied.values()].slice(0, MAX_ITEMS),
     }
   }
 
@@ -73,9 +73,9 @@ export class Holds {
     this.#held = new Set(held)
     for (const result of sent) {
       this.#fresh.delete(result.fence)
-      this.#deferred.set(result.fence, result)
+      this.#unapplied.set(result.fence, result)
     }
-    const records = [this.#waiting, this.#fresh, this.#deferred]
+    const records = [this.#waiting, this.#fresh, this.#unapplied]
     for (const record of records)
       for (const fence of record.keys()) if (!this.#held.has(fence)) record.delete(fence)
     for (const grant of granted) {
@@ -129,7 +129,7 @@ export class Holds {
    */
   expire() {
     this.returnOverdue(Infinity)
-    for (const results of [this.#fresh, this.#deferred])
+    for (const results of [this.#fresh, this.#unapplied])
       for (const [fence, result] of results)
         if (result.offset && this.#withOutput.has(result))
           results.set(fence, { fence, begun: true })

@@ -27,7 +27,8 @@ import type { WorkHandler, WorkOptions } from "./types.ts"
  * Any number of workers share a subscription. The batches of a stream arrive in order, one at a time,
  * and each may go to another worker. A batch is acknowledged after the handler has returned. If the
  * handler throws, only that stream pauses. It is then read again from the same `startOffset`, so
- * without `single`, the repeated batch may contain newer data as well.
+ * without `single`, the repeated batch may contain newer data as well. To receive a batch
+ * again later without a failure, throw {@link retryAfter}.
  *
  * If a handler appends with an ordinary writer, its batch waits until those messages are stored, and
  * fails if that writer fails first. The worker recognizes such appends by their `AsyncLocalStorage`

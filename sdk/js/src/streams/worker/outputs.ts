@@ -58,6 +58,13 @@ export class Outputs implements Attempt {
     this.#ended.signal.throwIfAborted()
   }
 
+  /** The same before a deferral. Half a character remains unstored, and is not counted. */
+  async flushUnfinished() {
+    const flush = async (output: Promise<Output>) => (await output).flush()
+    await Promise.all(Array.from(this.#writers.values(), flush))
+    this.#ended.signal.throwIfAborted()
+  }
+
   /** Drops the messages that wait. All later calls of the writers throw the reason. */
   end(reason: unknown) {
     this.#ended.abort(reason)

@@ -6,7 +6,7 @@ import { membersOf } from "../../core/text.ts"
 import { statusReporter } from "../status.ts"
 import { looksLikeUrl } from "./names.ts"
 import type { Subscription, WorkEvent, WorkHandler, WorkOptions } from "./types.ts"
-import { LEASE_MS, MAX_RETRY_PAUSE_MS } from "./wire.ts"
+import { LEASE_MS, MAX_PAUSE_MS } from "./wire.ts"
 
 export type Settings = ReturnType<typeof settingsOf>
 
@@ -79,7 +79,7 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
     grace: Math.min(grace, LONGEST_TIMER_MS),
     timeout: timeout && timeout <= LONGEST_TIMER_MS ? timeout : undefined,
     lease: lease && Math.ceil(lease),
-    retryPause: retryPause && Math.min(Math.ceil(retryPause), MAX_RETRY_PAUSE_MS),
+    retryPause: retryPause && Math.min(Math.ceil(retryPause), MAX_PAUSE_MS),
     /** The credentials, which only `origin` may receive. */
     access: {
       headers: typeof headers === "function" ? bound(headers) : headers,

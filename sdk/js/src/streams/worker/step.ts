@@ -5,6 +5,7 @@ import { sleep } from "../../core/time.ts"
 import { earliestOffsetOf, streamErrorOf, type StreamFailure } from "../error.ts"
 import { Appends } from "../writer/appends.ts"
 import { textOf } from "./causes.ts"
+import { RetryAfter } from "./later.ts"
 import { outputUrl } from "./names.ts"
 import { Outputs } from "./outputs.ts"
 import { isGenerator, type Settings } from "./settings.ts"
@@ -73,7 +74,7 @@ export class Step {
   /** Resolves when the handler has ended. Never rejects. */
   async run(): Promise<Result> {
     const { fence } = this.#grant
-    const outcome = await this.#advance().catch((error: unknown) => ({ error }))
+    const outcome = await this.#advance().catch((error: unknown) => this.#afterThrow(error))
     this.#hasEnded = true
     clearTimeout(this.#timer)
     this.#appends.end()
@@ -84,7 +85,19 @@ export class Step {
     // their streams without an exception.
     if (this.#isAborted) return this.hasBegun ? { fence, begun: true } : { fence }
     if (typeof outcome === "string") return { fence, offset: outcome }
+    if (outcome.error instanceof RetryAfter) return { fence, pause_ms: outcome.error.ms }
     return this.#fail(streamErrorOf(outcome.error))
+  }
+
+  /** A handler that defers its batch relies on its output so far, such as a note that it waits. */
+  async #afterThrow(error: unknown): Promise<{ error: unknown }> {
+    this.#hasEnded = true
+    try {
+      if (error instanceof RetryAfter) await this.#outputs?.flushUnfinished()
+      return { error }
+    } catch (failure) {
+      return { error: failure }
+    }
   }
 
   /** If the handler has exceeded its time limit, reports that failure once, and returns its result. */
@@ -145,7 +158,10 @@ export class Step {
     if (timeout) this.#timer = setTimeout(() => this.#onTimeout(timeout), timeout)
     const began = performance.now()
     const call = () => handler(this.stream, batch, context)
-    if (isGenerator(await this.#appends.collect(inContext, call)))
+    const returned = await this.#appends.collect(inContext, call)
+    // An acknowledgement would lose the batch.
+    if (returned instanceof RetryAfter) throw returned
+    if (isGenerator(returned))
       throw new TypeError("`handler` has returned a generator, whose code has not run")
     this.#hasEnded = true
     const untilStored = this.#appends.end()

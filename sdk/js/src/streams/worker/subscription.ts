@@ -125,10 +125,11 @@ export class Subscription {
   }
 }
 
-/** Such a server lacks the route `work`, or the member `from` or `begun`. */
+/** Such a server lacks the route `work`, or the member `from`, `begun` or `pause_ms`. */
 const lacksHolds = (error: StreamFailure) =>
   hasProblem(error, "reserved_name") ||
-  (hasProblem(error, "invalid_request") && /no member "from"|\bbegun\b/.test(error.message))
+  (hasProblem(error, "invalid_request") &&
+    /no member "from"|\b(begun|pause_ms)\b/.test(error.message))
 
 const isWorkResponse = (body: Partial<WorkResponse> | undefined): body is WorkResponse =>
   typeof body?.lease_ms === "number" && Array.isArray(body.held) && Array.isArray(body.granted)

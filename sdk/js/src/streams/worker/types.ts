@@ -9,7 +9,7 @@ export interface WorkBatch<Message = unknown> extends Batch<Message> {
   startOffset: string
   /**
    * 1, plus the failures at `startOffset` in all workers. A worker that has died or lost its lease
-   * counts as a failure, and one that was stopped does not.
+   * counts as a failure, and one that was stopped does not. Nor does {@link retryAfter}.
    */
   attempt: number
 }

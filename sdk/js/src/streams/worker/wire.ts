@@ -1,10 +1,14 @@
 // The bodies of the request `work`. docs/reference/holds.md describes them.
 
-/** With `offset` it acknowledges, with `error` it fails, and with neither it returns the hold. */
+/**
+ * With `offset` it acknowledges, with `error` it fails, and with `pause_ms` it defers. Otherwise it
+ * returns the hold.
+ */
 export interface Result {
   fence: number
   offset?: string
   error?: string
+  pause_ms?: number
   /** Whether the handler of a returned hold had begun. Its stream then joins the end of the queue. */
   begun?: true
 }
@@ -54,7 +58,7 @@ export const MAX_ITEMS = 1000
 export const MAX_CAPACITY = 10_000
 export const MAX_WORKER_BYTES = 256
 export const MAX_ERROR_BYTES = 256
-export const MAX_RETRY_PAUSE_MS = 86_400_000
+export const MAX_PAUSE_MS = 86_400_000
 export const LEASE_MS = { least: 1000, usual: 30_000, most: 600_000 }
 
 /** The pause of a stream after a failed attempt, as the server computes it. */
