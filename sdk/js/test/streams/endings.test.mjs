@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import { after, test } from "node:test"
-import { retryAfter, work } from "streamkeeper/streams"
+import { append, retryAfter, work } from "streamkeeper/streams"
 import { Program, checkCases, eventually, proxy } from "../kit/index.mjs"
 
 const server = await Program.server().start()
@@ -157,4 +157,71 @@ test("a deferral whose output cannot be stored is a failure", async () => {
   const options = { single: true, retryPause: Infinity, onEvent() {} }
   const { streams } = await workUntil(await subscribe(), ({ failing }) => failing, handle, options)
   assert.match(streams[0].error, /Cannot write/)
+})
+
+test("`untilIdle` handles the work that handlers cause, and leaves a deferred stream", async () => {
+  const folder = randomUUID()
+  const seen = []
+  async function handle(_, { messages: [left] }) {
+    seen.push(left)
+    if (!left) throw retryAfter(3_600_000)
+    await append(`${base}/${folder}/${left % 3}`, left - 1)
+  }
+  await append(`${base}/${folder}/first`, 8)
+  const options = { create: { pattern: `${folder}/*`, from: "-1" }, single: true, untilIdle: true }
+  for (const _ of ["busy", "idle"])
+    await work(`${base}/__ds/subscriptions/${folder}`, handle, options)
+  assert.deepEqual(seen, [8, 7, 6, 5, 4, 3, 2, 1, 0])
+})
+
+test("`untilIdle` waits for the handlers of other workers, without a request that waits", async (context) => {
+  const { url, report } = await subscribe()
+  const begun = Promise.withResolvers()
+  const released = Promise.withResolvers()
+  const other = work(url, () => (begun.resolve(), released.promise), { untilIdle: true })
+  await begun.promise
+  const front = await proxy(
+    context,
+    server,
+    () => void (front.requests.length === 4 && released.resolve()),
+  )
+  await work(url.replace(server.url, front.url), never, { untilIdle: true })
+  assert.equal((await report()).backlog.streams, 0)
+  assert.ok(front.requests.every(({ body }) => !body.includes('"wait":true')))
+  await other
+})
+
+test("`untilIdle` fails with the first error, after it has reported that and stopped in order", async () => {
+  for (const thrown of [new Error("first"), undefined]) {
+    const { url, streams, report } = await subscribe(4)
+    const allBegun = Promise.withResolvers()
+    const failed = Promise.withResolvers()
+    const begun = []
+    async function handle(stream) {
+      const position = begun.push(stream)
+      if (position === 3) allBegun.resolve()
+      await (position === 1 ? allBegun : failed).promise
+      if (position < 3) throw position === 1 ? thrown : new Error("second")
+    }
+    const onEvent = failed.resolve
+    const options = {
+      untilIdle: true,
+      concurrency: 3,
+      grace: 60_000,
+      retryPause: Infinity,
+      onEvent,
+    }
+    await assert.rejects(work(url, handle, options), (error) => error === thrown)
+    const { backlog } = await report()
+    assert.deepEqual([begun.length, backlog.failing, backlog.streams], [3, 2, streams.length - 1])
+  }
+})
+
+test("a server that never reports `idle` fails `untilIdle`, with the cure", async (context) => {
+  const front = await proxy(context, server, ({ method }, response) => {
+    const busy = { lease_ms: 30_000, held: [], granted: [] }
+    return response.end(JSON.stringify(method === "GET" ? { backlog: { streams: 0 } } : busy))
+  })
+  const running = work(`${front.url}/v1/stream/__ds/subscriptions/a`, never, { untilIdle: true })
+  await assert.rejects(running, { code: "refused", message: /`untilIdle`. Upgrade it/ })
 })

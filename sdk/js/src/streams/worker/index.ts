@@ -39,9 +39,10 @@ import type { WorkHandler, WorkOptions } from "./types.ts"
  * The worker extends its lease while handlers run, so all handlers together must not block the event
  * loop for a third of the lease.
  *
- * The promise resolves once `signal` has stopped the worker. It rejects with a `StreamError` if the
- * server refuses the worker, for example with `not_found` if the subscription does not exist, or is
- * deleted later. All other failures are retried without a limit.
+ * The promise resolves once `signal` or `untilIdle` has stopped the worker. It rejects with a
+ * `StreamError` if the server refuses the worker, for example with `not_found` if the subscription does
+ * not exist, or is deleted later. With `untilIdle`, it also rejects with the error of the first failed
+ * batch. All other failures are retried without a limit.
  *
  * A handler that outlives its abort by a lease is logged with `console.warn`. If such handlers fill all
  * slots, or are all that a stopped worker waits for, the promise rejects with an `Error`. Let that end

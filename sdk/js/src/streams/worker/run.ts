@@ -13,10 +13,20 @@ import type { Settings } from "./settings.ts"
 import type { Step } from "./step.ts"
 import { Steps } from "./steps.ts"
 import type { Subscription } from "./subscription.ts"
-import { LEASE_MS, MAX_ITEMS, MAX_WORKER_BYTES, shortened, type WorkRequest } from "./wire.ts"
+import {
+  LEASE_MS,
+  MAX_ITEMS,
+  MAX_WORKER_BYTES,
+  shortened,
+  type WorkRequest,
+  type WorkResponse,
+} from "./wire.ts"
 
 /** The time that a stopped worker waits for the server, after its last handler has ended. */
 const STOP_MS = 5000
+
+/** The pause after which a worker with `untilIdle` asks again, while other workers are busy. */
+const IDLE_POLL_MS = 200
 
 /** The share of a lease after which handlers are aborted. The rest leaves them time to end. */
 const USABLE_SHARE = 0.9
@@ -45,6 +55,8 @@ export class Run {
   #leaseMs
   #retries = new Retries(ENDLESS)
   #timeouts = 0
+  /** Whether the server is known to report `idle`. */
+  #reportsIdle = false
   /** Whether the next request must be answered at once, even without results. */
   #isUrgent = true
   /** The writers that wait for the answer to a request that has not been sent yet. */
@@ -67,7 +79,8 @@ export class Run {
     this.#id = newId(settings.name)
     this.#leaseMs = settings.lease ?? LEASE_MS.usual
     this.#holds = new Holds(settings.concurrency)
-    const worker = { settings, subscription, untilAnswered: this.#untilAnswered }
+    const onFailure = (error: unknown) => settings.untilIdle && this.#stopWith(error)
+    const worker = { settings, subscription, untilAnswered: this.#untilAnswered, onFailure }
     this.#steps = new Steps(this.#holds, worker, () => this.#onChange())
   }
 
@@ -106,6 +119,11 @@ export class Run {
     return this.#holds.holdsNothing && this.#steps.isIdle
   }
 
+  /** A request that waits would not end when another worker finishes the last stream. */
+  get #asksIfIdle() {
+    return this.#settings.untilIdle && !this.#isStopped && this.#hasNoWork
+  }
+
   /** A stop is urgent, so the last answered request has asked for nothing. */
   get #isDone() {
     const isSettled = this.#isStopped && !this.#isUrgent && this.#hasNoWork
@@ -141,6 +159,7 @@ export class Run {
       if (now < validUntil) this.#settings.report()
       this.#steps.update(this.#leaseMs, validUntil)
       for (const confirm of confirmations) confirm()
+      if (this.#asksIfIdle) await this.#stopOrPause(outcome)
     } else {
       this.#unconfirmed.push(...confirmations)
       this.#isUrgent = true
@@ -148,9 +167,16 @@ export class Run {
     }
   }
 
+  async #stopOrPause({ idle }: WorkResponse) {
+    if (idle) return this.#stopper.abort()
+    const { signal } = this.#stopper
+    if (!this.#reportsIdle) this.#reportsIdle = await this.#subscription.checkReportsIdle(signal)
+    await sleep(IDLE_POLL_MS, signal)
+  }
+
   #nextRequest(): WorkRequest {
     const { pageSize, lease, retryPause, exclusive } = this.#settings
-    const wait = !this.#isUrgent && !this.#holds.hasNews
+    const wait = !this.#isUrgent && !this.#holds.hasNews && !this.#asksIfIdle
     this.#isUrgent = false
     return {
       worker: this.#id,

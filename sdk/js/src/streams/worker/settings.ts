@@ -75,6 +75,7 @@ export function settingsOf(url: string | URL, handler: WorkHandler<any>, options
     name: String(name),
     single,
     exclusive: Boolean(options.exclusive),
+    untilIdle: Boolean(options.untilIdle),
     pageSize: single ? 1 : (pageSize ?? PAGE_BYTES),
     grace: Math.min(grace, LONGEST_TIMER_MS),
     timeout: timeout && timeout <= LONGEST_TIMER_MS ? timeout : undefined,

@@ -30,6 +30,8 @@ export interface Worker {
   untilAnswered(signal: AbortSignal): Promise<void>
   /** Aborts a step, and watches that its handler ends. */
   abort(step: Step, reason: unknown): void
+  /** Receives the error of each failed batch. */
+  onFailure(error: unknown): void
 }
 
 export class Step {
@@ -196,6 +198,7 @@ export class Step {
     const { onEvent, retryPause } = this.#worker.settings
     const pause = pauseAfter(attempt, retryPause)
     onEvent({ type: "failed", stream, error, failures: attempt, pause })
+    this.#worker.onFailure(error)
     return { fence, error: shortened(textOf(error), MAX_ERROR_BYTES) }
   }
 }

@@ -6,7 +6,7 @@ import { Failure, hasProblem } from "../../core/failure.ts"
 import type { Reply, ReplyHeaders } from "../../core/reply.ts"
 import { attempt, type Init } from "../../core/request.ts"
 import { ENDLESS, retry } from "../../core/retry.ts"
-import { toJson } from "../../core/text.ts"
+import { membersOf, toJson } from "../../core/text.ts"
 import { JSON_TYPE, NO_BYTES } from "../content.ts"
 import { Detour, explained, type StreamFailure } from "../error.ts"
 import { OneStream } from "../one.ts"
@@ -28,6 +28,7 @@ const NO_SUBSCRIPTIONS =
   "worker a key without a tenant. Otherwise check the URL"
 
 const NO_HOLDS = "the server is too old for this worker. Upgrade it"
+const NO_IDLE = "the server is too old for `untilIdle`. Upgrade it"
 
 const utf8 = new TextEncoder()
 
@@ -64,6 +65,19 @@ export class Subscription {
     if (reply.status === 204) return undefined
     const response = reply.json()
     return isWorkResponse(response) ? response : malformed(`POST ${url}`)
+  }
+
+  /**
+   * Throws if the server never reports `idle`. The same release has added `runnable` to the backlog.
+   * Returns whether the server has answered.
+   */
+  async checkReportsIdle(signal: AbortSignal) {
+    const url = `${this.#url}/backlog`
+    const init = { method: "GET", query: { limit: "1" }, result: "backlog", signal }
+    const reply = await this.#send(url, init)
+    if (reply instanceof Failure) return false
+    if ("runnable" in membersOf(reply.json()?.backlog)) return true
+    throw new Failure("refused", NO_IDLE).about(`GET ${url}`)
   }
 
   /** Returns the page that a grant carries, if that is usable without a request. */

@@ -164,6 +164,14 @@ export interface WorkOptions extends Pick<
    * server does not answer, it gives up 5 s after the last handler has ended.
    */
   signal?: AbortSignal
+  /**
+   * Stops the worker once no stream is ready or running in any worker, for tests and scheduled jobs.
+   * It does not wait for a stream that is deferred, or pauses after an earlier failure.
+   *
+   * The first failed batch also stops the worker, as `signal` does. After the server has counted that
+   * failure, `work` rejects with its error.
+   */
+  untilIdle?: boolean
   /** Called for skipped data and failed batches. By default, they go to `console.warn`. */
   onEvent?: (event: WorkEvent) => unknown
   /**

@@ -51,6 +51,8 @@ export interface WorkResponse {
   lease_ms: number
   held: number[]
   granted: Grant[]
+  /** Whether no stream of the subscription is ready or running. */
+  idle?: boolean
 }
 
 /** The most results of a request, and the most grants of a response. */
