@@ -18,7 +18,7 @@ from ._follower import Follower
 from ._functions import follow, follow_many
 from ._types import Batch, Status, Update, Updates
 from ._worker.function import work
-from ._worker.values import Failed, Skipped, Subscription, WorkBatch
+from ._worker.values import Failed, RetryAfter, Skipped, Subscription, WorkBatch
 from ._writer.append import append
 from ._writer.function import open_writer
 from ._writer.once import Appended
@@ -30,6 +30,7 @@ __all__ = [
     "Batch",
     "Failed",
     "Follower",
+    "RetryAfter",
     "Skipped",
     "Status",
     "StreamError",

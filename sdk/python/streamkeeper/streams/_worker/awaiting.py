@@ -74,6 +74,10 @@ class _Tasks:
         except SystemExit as exit:
             steps.check_exit(exit)
             raise
+        except Exception as error:
+            if not steps.defer(step, error):
+                raise
+            returned = None
         if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=True)):
             self._run.stop(mistake)
             return False

@@ -187,6 +187,10 @@ class _Threads:
         except asyncio.CancelledError as cancellation:
             # It comes from the handler's own event loop, and is no `Exception`.
             raise RuntimeError("the handler was cancelled") from cancellation
+        except Exception as error:
+            if not steps.defer(step, error):
+                raise
+            returned = None
         if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=False)):
             self._run.stop(mistake)
             return False

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from itertools import islice
 from types import FrameType
 
+from .values import RetryAfter
+
 _MAX_CAUSES = 8
 
 
@@ -20,6 +22,14 @@ def text_of(error: BaseException) -> str:
 def shortened(text: str, size: int) -> str:
     """The beginning of a text that has at most so many bytes, as valid Unicode."""
     return text[:size].encode(errors="replace")[:size].decode(errors="ignore")
+
+
+def pause_in(error: BaseException) -> float | None:
+    """The seconds that a `RetryAfter` asks for, also from a task group. `None` for a failure."""
+    if not isinstance(error, BaseExceptionGroup):
+        return error.seconds if isinstance(error, RetryAfter) else None
+    pauses = [pause for pause in map(pause_in, error.exceptions) if pause is not None]
+    return max(pauses) if len(pauses) == len(error.exceptions) else None
 
 
 def is_from_signal(error: BaseException) -> bool:

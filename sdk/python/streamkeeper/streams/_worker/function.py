@@ -19,12 +19,17 @@ from .._types import Status
 from .awaiting import run_awaiting
 from .blocking import run_blocking
 from .subscription import base_of
-from .values import Failed, Headers, Settings, Skipped, Subscription, WorkBatch
+from .values import (
+    LONGEST_PAUSE_SECONDS,
+    Failed,
+    Headers,
+    Settings,
+    Skipped,
+    Subscription,
+    WorkBatch,
+)
 
 _PAGE_BYTES = 1 << 16
-
-_LONGEST_RETRY_PAUSE_SECONDS = 86_400
-"""The server's limit."""
 
 
 @overload
@@ -103,7 +108,8 @@ def work(
     raises an exception, only that stream pauses. It is then read again from the same
     `start_offset`, so without `single` the repeated batch may contain newer data as well.
 
-    `sys.exit` in a handler is such a failure, unless a signal handler has called it.
+    `sys.exit` in a handler is such a failure, unless a signal handler has called it. To receive the
+    batch again later without a failure, raise `RetryAfter`.
 
     If a handler appends with an ordinary writer, its batch waits until those messages are stored,
     and fails if that writer fails first. That excludes appends with `timeout=0`. A thread that does
@@ -200,7 +206,7 @@ def work(
         name=str(name),
         timeout=timeout or math.inf,
         grace=grace,
-        retry_pause=min(retry_pause, _LONGEST_RETRY_PAUSE_SECONDS),
+        retry_pause=min(retry_pause, LONGEST_PAUSE_SECONDS),
         is_stopped=stop.is_set if stop else lambda: False,
         on_event=bound(on_event or _warn_of_event),
         on_status=bound(on_status or warn_of_status),

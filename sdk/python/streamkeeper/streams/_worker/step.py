@@ -47,6 +47,8 @@ class Step:
         """When the handler was called."""
         self.seconds = math.inf
         """The time that the handler has taken, if it has succeeded."""
+        self.pause: float | None = None
+        """The seconds by which the handler has deferred its batch."""
         self.is_aborted = False
         self.aborted_at = math.inf
         self.timeout_error: TimeoutError | None = None
@@ -85,7 +87,7 @@ class Step:
         self.began_at = time.monotonic()
         self.result = {"fence": self.grant.fence, "begun": True}
 
-    def decide(self, **members: str) -> None:
+    def decide(self, **members: str | int) -> None:
         self.result = {"fence": self.grant.fence, **members}
 
     def fail(self, error: Exception) -> None:

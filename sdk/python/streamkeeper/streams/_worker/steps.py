@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import math
 import os
 import time
 from collections.abc import Callable, Coroutine
@@ -12,7 +13,7 @@ from typing import Any, NamedTuple
 from ..._client.failure import Failure
 from .._errors import earliest_offset_of, stream_error
 from .._writer.appends import current_appends, until_stored
-from .causes import is_from_signal
+from .causes import is_from_signal, pause_in
 from .outputs import Outputs
 from .run import Run
 from .step import Step
@@ -97,6 +98,11 @@ class Steps:
         if os.getpid() == self._process and not is_from_signal(exit):
             raise RuntimeError("the handler has tried to end the program") from exit
 
+    def defer(self, step: Step, error: Exception) -> bool:
+        """Returns whether the handler's exception asks for a pause. It has then finished."""
+        step.pause = pause_in(error)
+        return step.pause is not None
+
     def flush(self, step: Step) -> Coroutine[Any, Any, None] | None:
         """The wait for all that a finished handler has appended, if one is needed."""
         positions = step.appends.end()
@@ -125,7 +131,10 @@ class Steps:
             elif error is not None:
                 self._fail(step, error)
             elif has_finished and step.began_at is not None:
-                step.decide(offset=step.offset)
+                if step.pause is None:
+                    step.decide(offset=step.offset)
+                else:
+                    step.decide(pause_ms=math.ceil(1000 * step.pause))
                 step.seconds = time.monotonic() - step.began_at
         finally:
             self._run.end(step)

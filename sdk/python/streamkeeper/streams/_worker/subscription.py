@@ -42,7 +42,7 @@ _NO_SUBSCRIPTIONS = (
 
 _NO_HOLDS = "the server is too old for this worker. Upgrade it"
 
-_UNKNOWN_MEMBER = re.compile(r'there is no member "from"|\bbegun\b')
+_UNKNOWN_MEMBER = re.compile(r'there is no member "from"|\b(begun|pause_ms)\b')
 """The words of such a server for a creation or a result. They change only the message."""
 
 _START_ADVICE = 'In Python, give the `Subscription` `start="-1"` or `start="now"`'

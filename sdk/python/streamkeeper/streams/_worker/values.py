@@ -16,6 +16,9 @@ from .._types import Batch, Status
 from .._writer.writer import Writer
 from .names import looks_like_url
 
+LONGEST_PAUSE_SECONDS = 86_400
+"""The server's limit."""
+
 Headers = Mapping[str, str] | Callable[[], Mapping[str, str] | Awaitable[Mapping[str, str]]] | None
 
 
@@ -51,7 +54,7 @@ class WorkBatch(Batch):
 
     attempt: int
     """1, plus the failures at `start_offset` in all workers. A worker that has died or lost its
-    lease counts as a failure, and one that was stopped does not.
+    lease counts as a failure. One that was stopped does not, and neither does `RetryAfter`.
     """
 
     def __init__(
@@ -107,6 +110,36 @@ def work_batch(page: Batch, start_offset: str, number: int, attempt: Attempt) ->
     vars(batch).update(vars(page), start_offset=start_offset, attempt=number)
     object.__setattr__(batch, "_attempt", attempt)
     return batch
+
+
+class RetryAfter(Exception):
+    """Raise it in a handler to receive the batch again after so many seconds, from 0 to 86,400.
+
+    The server stores that time, so it survives restarts. The stream occupies no slot meanwhile, and
+    its later messages wait. No attempt or failure is counted. `streamkeeper sub retry` ends the
+    wait early, so a handler that needs a certain time checks it again.
+
+    The worker first waits until the handler's output is stored. The next attempt continues after
+    its `count`, as after a failure. If an `ExceptionGroup` contains only such exceptions, the
+    longest time applies.
+
+    Raises:
+        ValueError: If the time is out of range. A wrong type causes a `TypeError`.
+    """
+
+    seconds: float
+    """The time until the next attempt."""
+
+    def __init__(self, seconds: float) -> None:
+        if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
+            raise TypeError(f"`RetryAfter` takes a number of seconds, not {type(seconds).__name__}")
+        if not 0 <= seconds <= LONGEST_PAUSE_SECONDS:
+            raise ValueError(
+                f"`RetryAfter` takes from 0 to {LONGEST_PAUSE_SECONDS} seconds, not {seconds}. To "
+                "wait longer, raise it again in the next attempt"
+            )
+        super().__init__(seconds)
+        self.seconds = seconds
 
 
 _WAKE_STREAM_REMOVED = (
