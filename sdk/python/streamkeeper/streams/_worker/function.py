@@ -47,6 +47,7 @@ def work(  # type: ignore[overload-overlap]
     timeout: float | None = ...,
     grace: float = ...,
     stop: threading.Event | asyncio.Event | None = ...,
+    until_idle: bool = ...,
     retry_pause: float = ...,
     headers: Headers = ...,
     on_event: Callable[[Skipped | Failed], object] | None = ...,
@@ -71,6 +72,7 @@ def work(
     timeout: float | None = ...,
     grace: float = ...,
     stop: threading.Event | None = ...,
+    until_idle: bool = ...,
     retry_pause: float = ...,
     headers: Headers = ...,
     on_event: Callable[[Skipped | Failed], object] | None = ...,
@@ -94,6 +96,7 @@ def work(
     timeout: float | None = None,
     grace: float = 0,
     stop: threading.Event | asyncio.Event | None = None,
+    until_idle: bool = False,
     retry_pause: float = 1.0,
     headers: Headers = None,
     on_event: Callable[[Skipped | Failed], object] | None = None,
@@ -159,6 +162,11 @@ def work(
         grace: Seconds for which running handlers may continue after a stop. They must then obey
             only their abort, and not `stop`: a handler that returns earlier counts as finished.
         stop: Stops the worker when it is set. It takes no new work, and the call then returns.
+        until_idle: Returns when no stream is ready or running in any worker, as a test or a
+            scheduled job needs. It does not wait for streams that pause after `RetryAfter` or an
+            earlier failure. The first failed batch stops the worker, and the call then raises that
+            error. An outage of the server is still retried without a limit. A server before
+            0.4.0 never reports that it is idle.
         retry_pause: Seconds before a failed stream is tried again. The pause doubles with each
             further failure, up to a minute.
         headers: As for `follow`, like `on_status`, `tls` and `trust_env`.
@@ -208,6 +216,7 @@ def work(
         grace=grace,
         retry_pause=min(retry_pause, LONGEST_PAUSE_SECONDS),
         is_stopped=stop.is_set if stop else lambda: False,
+        until_idle=bool(until_idle),
         on_event=bound(on_event or _warn_of_event),
         on_status=bound(on_status or warn_of_status),
         context=contextvars.copy_context(),

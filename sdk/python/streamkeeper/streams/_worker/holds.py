@@ -30,6 +30,7 @@ class Holds:
 
     def __init__(self, settings: Settings) -> None:
         self._concurrency = settings.concurrency
+        self._until_idle = settings.until_idle
         self._timeout = settings.timeout
         self._timeout_at = 0.0
         """No handler reaches its time limit before this time."""
@@ -78,6 +79,11 @@ class Holds:
         """Whether the worker knows of no hold."""
         return not (self._steps or self._results or self._repeated)
 
+    @property
+    def is_polling(self) -> bool:
+        """Whether the worker only waits until the subscription is idle, which ends no request."""
+        return self._until_idle and not (self.has_steps or self._results or self._repeated)
+
     def hurry(self) -> None:
         self._is_urgent = True
 
@@ -90,7 +96,7 @@ class Holds:
             "seq": self.sent,
             "after": self._after,
             "capacity": 0 if self.is_stopping else slots,
-            "wait": not self.is_urgent,
+            "wait": not (self.is_urgent or self.is_polling),
             "results": list(islice(results, _MAX_ITEMS)),
         }
         self._is_urgent = False

@@ -31,6 +31,9 @@ _POLL_SECONDS = 0.1
 _LINGER_SECONDS = 0.001
 """The time that new steps have before a request is sent, which their results would replace."""
 
+_IDLE_POLL_SECONDS = 0.2
+"""The time between two requests that only ask whether the subscription is idle."""
+
 _LONGEST_LIMIT_SECONDS = 30.0
 
 _LEAST_BLOCK_SECONDS = 0.5
@@ -209,6 +212,8 @@ class Run:
             self.report(Failure("unavailable", f"a hold is lost: {self._reason_for_expiry()}"))
         for step in holds.find_stuck(now):
             logger.warning(_STUCK, step.grant.stream, holds.lease)
+            if step.timeout_error and self._settings.until_idle:
+                self.stop(step.timeout_error)
             if len(holds.stuck) >= self._settings.concurrency:
                 self._fail_stuck()
         if now >= self._abort_at:
@@ -286,7 +291,7 @@ class Run:
         if not answer:
             return self.holds.hurry()
         # A server that drains refuses only to wait, so the answer to the retry is no progress.
-        if request.waits or request.has_results:
+        if request.waits or request.has_results or self.holds.is_polling:
             self._retries.reset()
         self._timeouts = 0
         self.holds.accept(answer, request.sent_at, now)
@@ -295,6 +300,10 @@ class Run:
         if self.holds.answered == self.holds.sent:
             self._blocked_before_lease = request.blocked_before
             self._status.connected()
+        if self.holds.is_polling:
+            self._wait_at = now + _IDLE_POLL_SECONDS
+            if answer.is_idle:
+                self.stop()
 
     def _note_failure(self, request: _Request, failure: Failure, now: float) -> None:
         holds = self.holds

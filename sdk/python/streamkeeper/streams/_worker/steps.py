@@ -146,6 +146,8 @@ class Steps:
         longest = max(first, _LONGEST_PAUSE_SECONDS)
         pause = min(first * 2 ** min(grant.attempt - 1, 32), longest)
         self._on_event(Failed(grant.stream, error, grant.attempt, pause))
+        if self._settings.until_idle:
+            self._run.stop(error)
 
 
 def mistake_in(returned: object, may_be_awaitable: bool) -> TypeError | None:

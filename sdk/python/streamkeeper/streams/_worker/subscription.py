@@ -52,6 +52,7 @@ class Answer(NamedTuple):
     lease: float
     held: set[int]
     granted: list[Grant]
+    is_idle: bool
 
 
 class Page(NamedTuple):
@@ -123,7 +124,8 @@ class SubscriptionClient:
         with _parsing(f"POST {url}"):
             answer = json.loads(reply.body)
             granted = [_parse_grant(grant) for grant in answer["granted"]]
-            return Answer(answer["lease_ms"] / 1000, set(answer["held"]), granted)
+            is_idle = answer.get("idle") is True
+            return Answer(answer["lease_ms"] / 1000, set(answer["held"]), granted, is_idle)
 
     async def read(self, grant: Grant) -> Page:
         """Reads the page at the offset of a grant."""

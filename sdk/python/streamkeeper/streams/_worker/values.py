@@ -241,6 +241,7 @@ class Settings:
     grace: float
     retry_pause: float
     is_stopped: Callable[[], bool]
+    until_idle: bool
     on_event: Callable[[Skipped | Failed], object]
     on_status: Callable[[Status], object]
     context: contextvars.Context
