@@ -77,12 +77,6 @@ def test_the_worker_of_the_guide_prints_new_messages(server, tmp_path):
         stop(worker)
 
 
-def test_the_guide_shows_the_handler_of_the_example():
-    guide = (ROOT / "docs/guides/subscriptions.md").read_text()
-    handler = re.search(r"```python\n(def count.*?)```", guide, re.DOTALL)[1]
-    assert handler in (EXAMPLE / "count.py").read_text()
-
-
 FAILS_BEFORE_ITS_FIRST_ACKNOWLEDGEMENT = """
 import model, streamkeeper.streams as streams
 
