@@ -23,7 +23,7 @@ pub use list::{ListSubscriptions, ListedSubscription, ListedSubscriptionPage};
 #[doc(inline)]
 pub use streamkeeper_protocol::subscription::Backlog;
 pub use wire::{SubscriptionInfo, SubscriptionLink, WorkItem};
-pub use worker::{OpenWriter, Output, Unfinished, Worker, WorkerEvent, WorkerExit};
+pub use worker::{OpenWriter, Output, RetryAfter, Unfinished, Worker, WorkerEvent, WorkerExit};
 
 use crate::error::BufferedResponse;
 use crate::request::Call;

@@ -229,3 +229,42 @@ fn a_command_that_exceeds_its_timeout_is_ended_and_fails() {
     let job = next_job(&server);
     assert!(job.starts_with("[1] ") && job != "[1] 1", "{job}");
 }
+
+/// Runs a worker with `--until-idle`. Returns its exit code, its output and its messages.
+fn until_idle(server: &Server, script: &str) -> (Option<i32>, String, String) {
+    let ended =
+        server.run(&["sub", "work", "s", "--until-idle", "--single", "--", "sh", "-c", script]);
+    (ended.status.code(), text(&ended.stdout), text(&ended.stderr))
+}
+
+#[test]
+fn a_deferred_stream_waits_without_a_failure_and_the_worker_is_idle() {
+    const PRINT: &str = "echo \"$(cat) $STREAM_ATTEMPT\"";
+    let server = server();
+    let done = |output: &str| (Some(0), output.to_owned(), String::new());
+    assert_eq!(until_idle(&server, PRINT), done(""));
+    server.takes(&["append", "in/1", "--json"], b"1\n2\n");
+    let defer = format!("{PRINT}; echo 1d > \"$STREAM_RETRY_FILE\"; exit 75");
+    assert_eq!(until_idle(&server, &defer), done("[1] 1\n"));
+    assert_eq!(until_idle(&server, PRINT), done(""));
+    server.does(&["sub", "retry", "s", "in/1"]);
+    assert_eq!(until_idle(&server, PRINT), done("[1] 1\n[2] 1\n"));
+}
+
+#[test]
+fn only_the_status_75_with_a_valid_time_defers() {
+    for (time, status, expected) in [
+        ("", 75, "STREAM_RETRY_FILE is empty"),
+        ("25h", 75, "contains \"25h\", not a time of at most a day"),
+        ("-1s", 75, "contains \"-1s\""),
+        ("10m", 1, "`sh` ended with exit status: 1\n"),
+    ] {
+        let server = server();
+        server.does(&["append", "in/1", "--json", "1"]);
+        let script = format!("echo {time} > \"$STREAM_RETRY_FILE\"; exit {status}");
+        let (code, _, said) = until_idle(&server, &script);
+        assert_eq!(code, Some(1), "{said}");
+        assert!(said.contains(expected) && said.contains("a batch of in/1 has failed"), "{said}");
+        assert!(server.does(&["sub", "show", "s", "--output=json"]).contains("`sh` ended with"));
+    }
+}

@@ -19,6 +19,7 @@ mod holds;
 mod link;
 mod open_writer;
 mod outputs;
+mod retry_after;
 mod run;
 mod step;
 #[cfg(feature = "ractor")]
@@ -34,6 +35,7 @@ use tokio::time::sleep;
 pub use self::event::WorkerEvent;
 pub use self::open_writer::{OpenWriter, Output};
 pub(super) use self::outputs::Outputs;
+pub use self::retry_after::RetryAfter;
 pub use self::step::Unfinished;
 
 use self::event::EventListener;
@@ -99,6 +101,7 @@ pub struct Worker {
     timeout: Option<Duration>,
     lease: Option<Duration>,
     is_exclusive: bool,
+    until_idle: bool,
     listener: Option<EventListener>,
 }
 
@@ -116,6 +119,19 @@ pub enum WorkerExit {
     /// The worker was stopped. It has returned its unfinished work.
     #[error("the worker was stopped")]
     Stopped,
+    /// With [`until_idle`](Worker::until_idle): no stream was ready or running.
+    #[error("no stream is ready or running")]
+    Idle,
+    /// With [`until_idle`](Worker::until_idle): the first failure of a batch.
+    #[error("a batch of {path} has failed: {error}")]
+    #[non_exhaustive]
+    Failed {
+        /// The path of the stream.
+        path: String,
+        /// The error of the handler or of the request.
+        #[source]
+        error: BoxError,
+    },
     /// The subscription is gone, or the server refuses the worker.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
@@ -146,6 +162,7 @@ impl Worker {
             timeout: None,
             lease: None,
             is_exclusive: false,
+            until_idle: false,
             listener: None,
         }
     }
@@ -202,6 +219,19 @@ impl Worker {
         self
     }
 
+    /// Ends the worker with [`WorkerExit::Idle`] when no stream is ready, or running at any worker.
+    /// That suits tests and scheduled jobs. It does not wait for streams that are
+    /// [deferred](RetryAfter), or that pause after an earlier failure.
+    ///
+    /// At the first failure of a batch, the worker reports it to the server, stops with its
+    /// [`grace`](Self::grace), and ends with [`WorkerExit::Failed`].
+    ///
+    /// It needs Streamkeeper 0.4 or later. An older server never reports that it is idle.
+    pub fn until_idle(mut self) -> Self {
+        self.until_idle = true;
+        self
+    }
+
     /// Delay before any worker tries a stream again that has failed at this one, from 1 ms to a
     /// day. It doubles with each further failure, up to 60 s. Default: 1 s.
     pub fn retry_pause(mut self, pause: Duration) -> Self {
@@ -224,7 +254,8 @@ impl Worker {
     ///
     /// After an `Err`, a panic or the failure of such a writer, only that stream pauses. This or
     /// another worker later reads again from the same [`start_offset`](DataBatch::start_offset).
-    /// Without [`single`](Self::single), the repeated batch may contain newer data as well.
+    /// Without [`single`](Self::single), the repeated batch may contain newer data as well. To
+    /// receive the batch again later without a failure, return [`RetryAfter`].
     ///
     /// The lease is extended while `handle` runs, so `handle` must not block the thread. If the
     /// server does not extend the lease, the running call is dropped before another worker can

@@ -35,6 +35,7 @@ mod supervising;
 mod temporary;
 #[cfg(feature = "webhooks")]
 mod webhooks;
+mod worker_deferrals;
 mod worker_failures;
 mod worker_outputs;
 mod working;

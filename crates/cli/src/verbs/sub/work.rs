@@ -1,5 +1,6 @@
 //! `sub work`: runs a command for each batch of data.
 
+mod retry_file;
 mod runner;
 
 use std::io::{self, IsTerminal};
@@ -24,6 +25,10 @@ use crate::terminal::notes::note;
 /// command exits with 0, the data is acknowledged. Otherwise other streams continue, and the
 /// command runs again after 1 s to 60 s, here or at another worker. It then receives the data
 /// from the same start offset. STREAM_ATTEMPT is 1, plus the failures and crashes at that offset.
+///
+/// To receive the data again later, the command writes a time of at most a day into the file that
+/// STREAM_RETRY_FILE names, and exits with 75: `echo 10m > "$STREAM_RETRY_FILE"; exit 75`. That
+/// counts as no failure, and the stream's later data waits too. Without a time, 75 is a failure.
 ///
 /// Any number of workers can share a subscription. Each stream is handled in order, by one worker
 /// at a time.
@@ -85,10 +90,16 @@ pub(super) struct Work {
     /// Work only while no other worker does, and the reverse
     #[arg(long)]
     exclusive: bool,
+    /// Exit when no stream is ready or running, or with 1 after the first failure
+    ///
+    /// The worker does not wait for streams that are deferred, or that pause after an earlier
+    /// failure. After a failure, it lets the other running commands finish.
+    #[arg(long)]
+    until_idle: bool,
     #[command(flatten)]
     connection: Connection,
     /// The command and its arguments. It receives the data on standard input, and the variables
-    /// STREAM_PATH, STREAM_START_OFFSET, STREAM_NEXT_OFFSET and STREAM_ATTEMPT
+    /// STREAM_PATH, STREAM_START_OFFSET, STREAM_NEXT_OFFSET, STREAM_ATTEMPT and STREAM_RETRY_FILE
     #[arg(
         required = true,
         trailing_var_arg = true,
@@ -107,7 +118,7 @@ enum Single {
 }
 
 impl Work {
-    /// Works until Ctrl-C or SIGTERM, or until the command cannot be started.
+    /// Works until Ctrl-C or SIGTERM, until the command cannot be started, or as `--until-idle` says.
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(()) };
         let timeout = self.timeout.map(Duration::from);
@@ -122,7 +133,7 @@ impl Work {
         {
             return Err(error.into());
         }
-        if io::stderr().is_terminal() {
+        if io::stderr().is_terminal() && !self.until_idle {
             note("waiting for data; Ctrl-C ends the worker");
         }
         let runner = CommandRunner::new(program, arguments, *self.grace, timeout)?;
@@ -136,13 +147,18 @@ impl Work {
         };
         match (exit, runner.start_failure()) {
             (_, Some(why)) => Err(Failure::usage(why)),
-            (WorkerExit::Stopped, _) => Ok(()),
+            (WorkerExit::Stopped | WorkerExit::Idle, _) => Ok(()),
+            (WorkerExit::Failed { path, .. }, _) => {
+                Err(Failure::general(format!("stopped, because a batch of {path} has failed")))
+            }
             (exit, _) => or_other_url(&client, Err(exit)).await,
         }
     }
 
     fn worker(&self, subscription: &Subscription) -> Worker {
-        let mut worker = subscription.worker(&self.worker).on_event(report);
+        let until_idle = self.until_idle;
+        let mut worker =
+            subscription.worker(&self.worker).on_event(move |event| report(event, until_idle));
         worker = match self.single {
             Some(Single::Message) => worker.single(),
             Some(Single::Request) => worker.single_request(),
@@ -157,12 +173,18 @@ impl Work {
         if self.exclusive {
             worker = worker.exclusive();
         }
+        if until_idle {
+            worker = worker.until_idle();
+        }
         worker
     }
 }
 
-fn report(event: &WorkerEvent) {
+fn report(event: &WorkerEvent, stops_at_failure: bool) {
     match event {
+        WorkerEvent::Failed { path, error, .. } if stops_at_failure => {
+            note(format_args!("{path}: {error}"));
+        }
         WorkerEvent::Failed { path, error, pause, .. } if error.is::<CommandError>() => {
             note(format_args!("{path}: {error}; it runs again in {pause:?}"));
         }

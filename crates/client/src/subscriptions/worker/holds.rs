@@ -38,6 +38,8 @@ impl Aborts {
 #[derive(Debug)]
 pub(super) struct Holds {
     concurrency: usize,
+    /// Whether no request waits while there is no work, so that the worker soon learns of idleness.
+    polls: bool,
     /// The holds beyond `concurrency` that the worker asks for, while its handlers are quick.
     extra: usize,
     seq: u64,
@@ -64,6 +66,7 @@ impl Holds {
     pub(super) fn new(concurrency: usize, lease: Duration) -> Self {
         Self {
             concurrency,
+            polls: false,
             extra: 0,
             seq: 0,
             after: 0,
@@ -79,9 +82,19 @@ impl Holds {
         }
     }
 
+    pub(super) fn polling(self, polls: bool) -> Self {
+        Self { polls, ..self }
+    }
+
+    /// Whether the next request would only ask again, without waiting.
+    pub(super) fn is_polling(&self) -> bool {
+        let has_work = self.has_steps() || !self.queued.is_empty();
+        self.polls && !(has_work || self.is_urgent || self.is_stopping)
+    }
+
     /// Returns the next request, which replaces all earlier ones.
     pub(super) fn request(&mut self) -> Request {
-        let wait = !self.is_urgent;
+        let wait = !self.is_urgent && !self.is_polling();
         self.is_urgent = self.new_results.len() > MAX_ENTRIES;
         self.seq += 1;
         self.may_hold = true;
@@ -104,7 +117,7 @@ impl Holds {
         response: Response,
         now: Instant,
     ) -> Option<Vec<Grant>> {
-        let Response { lease_ms, held, granted } = response;
+        let Response { lease_ms, held, granted, .. } = response;
         self.lease = Duration::from_millis(lease_ms.into());
         // The server counts from a later time. The margin leaves time to cancel the work.
         let valid_until = sent_at + (self.lease - self.lease / 10);
@@ -364,7 +377,7 @@ mod tests {
         let now = Instant::now();
         let mut holds = Holds::new(1, LEASE);
         let request = holds.request();
-        let response = Response { lease_ms: 1000, held: vec![1], granted: Vec::new() };
+        let response = Response { lease_ms: 1000, held: vec![1], granted: Vec::new(), idle: false };
         assert!(holds.receive(&request, now, response, now + Duration::from_millis(900)).is_none());
     }
 

@@ -25,6 +25,9 @@ const SECOND: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
+/// The pause between two requests that ask whether the subscription is idle.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The longest time for which the server keeps a request open.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
@@ -142,6 +145,11 @@ impl Link {
             self.timeouts = if is_timeout { self.timeouts.saturating_add(1) } else { 0 };
         }
         self.paused_until = Some(Instant::now() + pause);
+    }
+
+    /// Begins the pause after a response that has brought a polling worker no work.
+    pub(super) fn pause_polling(&mut self) {
+        self.paused_until = Some(Instant::now() + POLL_INTERVAL);
     }
 
     pub(super) fn paused_until(&self) -> Option<Instant> {

@@ -52,7 +52,7 @@ where
         // Before any step is polled, because the process may have been suspended.
         let now = Instant::now();
         if !state.advance(now) {
-            return WorkerExit::Stopped;
+            return state.exit.unwrap_or(WorkerExit::Stopped);
         }
         while let Some(step) = state.next_step() {
             steps.extend(handlers.pop().map(|handle| step.run(handle)));
@@ -66,7 +66,7 @@ where
             () = until(deadline) => {}
             (sent, answer) = state.link.answer() => {
                 if let Err(exit) = state.receive(sent, answer) {
-                    return exit;
+                    return state.exit.unwrap_or(exit);
                 }
             }
             Some((handle, grant, ending)) = steps.next() => {
@@ -98,6 +98,8 @@ struct WorkerLoop {
     gives_up_at: Option<Instant>,
     /// The time of the last report of a failed request.
     reported_at: Option<Instant>,
+    /// The reason why the worker has stopped by itself.
+    exit: Option<WorkerExit>,
 }
 
 impl WorkerLoop {
@@ -112,14 +114,16 @@ impl WorkerLoop {
             timeout: worker.timeout,
             confirmations,
         };
+        let lease = worker.lease.unwrap_or(DEFAULT_LEASE_TTL);
         Self {
-            holds: Holds::new(concurrency, worker.lease.unwrap_or(DEFAULT_LEASE_TTL)),
+            holds: Holds::new(concurrency, lease).polling(worker.until_idle),
             link: Link::new(subscription, settings),
             blocking: Blocking::default(),
             surroundings: Arc::new(surroundings),
             worker,
             gives_up_at: None,
             reported_at: None,
+            exit: None,
         }
     }
 
@@ -176,6 +180,12 @@ impl WorkerLoop {
         self.link.end_pause();
     }
 
+    /// Stops for a reason of its own. The first reason counts.
+    fn stop_with(&mut self, exit: WorkerExit) {
+        self.exit.get_or_insert(exit);
+        self.stop();
+    }
+
     fn next_step(&mut self) -> Option<Step> {
         let grant = self.holds.next_grant()?;
         let fence = grant.fence;
@@ -193,6 +203,7 @@ impl WorkerLoop {
 
     fn receive(&mut self, sent: Sent, answer: Answer) -> Result<(), WorkerExit> {
         let Sent { request, at, confirmations } = sent;
+        let is_idle = matches!(&answer, Ok(Some(response)) if response.idle);
         let notices = match answer {
             Ok(Some(response)) => self.holds.receive(&request, at, response, Instant::now()),
             Ok(None) => {
@@ -221,6 +232,13 @@ impl WorkerLoop {
             let end = notice.removed.take().unwrap_or_default();
             self.skip(notice, end.into());
         }
+        if self.holds.is_polling() {
+            if is_idle {
+                self.stop_with(WorkerExit::Idle);
+            } else {
+                self.link.pause_polling();
+            }
+        }
         Ok(())
     }
 
@@ -231,6 +249,7 @@ impl WorkerLoop {
                 self.holds.note_duration(Some(duration));
                 self.holds.finish(HoldResult::handled(fence, &end, has_output));
             }
+            Ending::Deferred(pause) => self.holds.finish(HoldResult::deferred(fence, pause)),
             Ending::Empty(end) => self.holds.finish(HoldResult::acknowledged(fence, &end)),
             Ending::Trimmed(end) => self.skip(grant, end),
             Ending::Unavailable(error) => {
@@ -259,7 +278,13 @@ impl WorkerLoop {
         let pauses = RetryPolicy::doubling(first, MAX_RETRY_PAUSE.max(first));
         let failures = grant.attempt;
         let pause = pauses.backoff(failures.saturating_sub(1), 1.0);
-        self.worker.report(&WorkerEvent::Failed { path: grant.stream, error, failures, pause });
+        let event = WorkerEvent::Failed { path: grant.stream, error, failures, pause };
+        self.worker.report(&event);
+        if self.worker.until_idle
+            && let WorkerEvent::Failed { path, error, .. } = event
+        {
+            self.stop_with(WorkerExit::Failed { path, error });
+        }
     }
 
     fn report_outage(&mut self, reason: BoxError) {

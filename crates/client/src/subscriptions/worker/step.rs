@@ -9,6 +9,7 @@ use futures::future::{AbortHandle, AbortRegistration, Abortable, try_join};
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, sleep};
 
+use super::RetryAfter;
 use super::holds::Aborts;
 use super::outputs::{Confirmations, Outputs};
 use super::wire::Grant;
@@ -51,6 +52,8 @@ pub(super) enum Ending {
         has_output: bool,
         duration: Duration,
     },
+    /// The handler has asked for its batch again after this time, and its output is stored.
+    Deferred(Duration),
     /// There was nothing for the handler before this offset.
     Empty(StreamOffset),
     /// The data before this offset was trimmed.
@@ -199,14 +202,30 @@ where
     let began = Instant::now();
     let (handled, appends) =
         Appends::during(task::catch(async { handle(&item, &batch).await })).await;
-    match handled {
-        Ok(Ok(())) => {}
+    let pause = match handled {
+        Ok(Ok(())) => None,
         Ok(Err(error)) if error.is::<Unfinished>() => return Ending::Unfinished,
-        Ok(Err(error)) => return Ending::Failed(error),
+        Ok(Err(error)) => match pause_of(error) {
+            Ok(pause) => Some(pause),
+            Err(error) => return Ending::Failed(error),
+        },
         Err(panic) => return Ending::Failed(format!("the handler panicked: {panic}").into()),
+    };
+    match (try_join(outputs.flush(), appends.stored()).await, pause) {
+        (Err(error), _) => Ending::Failed(error.into()),
+        (Ok(_), Some(pause)) => Ending::Deferred(pause),
+        (Ok((has_output, ())), None) => {
+            Ending::Handled { end, has_output, duration: began.elapsed() }
+        }
     }
-    match try_join(outputs.flush(), appends.stored()).await {
-        Ok((has_output, ())) => Ending::Handled { end, has_output, duration: began.elapsed() },
-        Err(error) => Ending::Failed(error.into()),
+}
+
+/// The pause that the error of a handler asks for, or else its failure.
+fn pause_of(error: BoxError) -> Result<Duration, BoxError> {
+    let RetryAfter(pause) = *error.downcast::<RetryAfter>()?;
+    if pause > RetryAfter::MAX {
+        let limit = "the limit of a day. To wait longer, ask again after a day";
+        return Err(format!("RetryAfter({pause:?}) exceeds {limit}").into());
     }
+    Ok(pause)
 }

@@ -43,7 +43,8 @@ impl Worker {
     /// An error or a panic of `handle` fails only its stream. If the subscription is missing, or
     /// the server refuses the worker, the child reports [`WorkerEvent::Interrupted`], and tries
     /// again at least every 10 s. So you can create the subscription after the start. The child
-    /// ends normally when its embedded system has ended.
+    /// ends normally when its embedded system has ended. With [`until_idle`](Self::until_idle), it
+    /// also ends when it is idle, but continues after a failure.
     ///
     /// At a shutdown, the child has its [`grace`](Self::grace) and 5 s more to stop.
     ///
@@ -107,6 +108,7 @@ impl Worker {
             };
             match self.clone().run_with_grace(concurrency, handle.clone(), stop, grace).await {
                 WorkerExit::Stopped => return,
+                WorkerExit::Idle => return context.task().finish_for_good(),
                 WorkerExit::Subscription(SubscriptionError::Request(
                     RequestError::SystemEnded { .. },
                 )) => return context.task().finish_for_good(),

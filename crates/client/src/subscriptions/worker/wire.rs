@@ -1,5 +1,7 @@
 //! The JSON format of the request `work`, as `docs/reference/holds.md` describes it.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::batch::without_empty_array;
@@ -51,6 +53,8 @@ pub(super) struct HoldResult {
     offset: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pause_ms: Option<u64>,
     /// Whether the handler of a returned hold had begun, so that its stream must wait its turn again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     begun: bool,
@@ -61,7 +65,7 @@ pub(super) struct HoldResult {
 
 impl HoldResult {
     pub(super) fn returned(fence: u64) -> Self {
-        Self { fence, offset: None, error: None, begun: false, has_output: false }
+        Self { fence, offset: None, error: None, pause_ms: None, begun: false, has_output: false }
     }
 
     pub(super) fn unfinished(fence: u64) -> Self {
@@ -74,6 +78,12 @@ impl HoldResult {
 
     pub(super) fn handled(fence: u64, end: &StreamOffset, has_output: bool) -> Self {
         Self { has_output, ..Self::acknowledged(fence, end) }
+    }
+
+    /// Rounds up, because the batch must not return early.
+    pub(super) fn deferred(fence: u64, pause: Duration) -> Self {
+        let millis = u64::try_from(pause.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+        Self { pause_ms: Some(millis), ..Self::returned(fence) }
     }
 
     pub(super) fn failed(fence: u64, mut error: String) -> Self {
@@ -89,6 +99,9 @@ pub(super) struct Response {
     pub(super) held: Vec<u64>,
     #[serde(default)]
     pub(super) granted: Vec<Grant>,
+    /// Whether no stream is ready or running.
+    #[serde(default)]
+    pub(super) idle: bool,
 }
 
 #[derive(Debug, Deserialize)]

@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::io::{self, ErrorKind};
 use std::mem::DropGuard;
+use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,13 +13,14 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use signal_hook::consts::{SIGINT, SIGTERM};
-use streamkeeper_client::subscriptions::{Unfinished, WorkItem};
+use streamkeeper_client::subscriptions::{RetryAfter, Unfinished, WorkItem};
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{DataBatch, StreamOffset, shutdown_signal};
 use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use super::retry_file::{RetryFile, TEMPORARY_FAILURE};
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::{counted, note};
 use crate::terminal::{Interruption, interrupted};
@@ -39,6 +41,8 @@ pub(super) enum CommandError {
     Failed { program: String, status: ExitStatus },
     #[error("`{program}` exceeded its --timeout of {}", humantime::format_duration(*limit))]
     TimedOut { program: String, limit: Duration },
+    #[error("`{program}` ended with {status}, and STREAM_RETRY_FILE {why}")]
+    NoRetryTime { program: String, status: ExitStatus, why: String },
     #[error("`{program}`: {error}")]
     Io { program: String, error: io::Error },
 }
@@ -86,7 +90,8 @@ impl<'a> CommandRunner<'a> {
 
     /// Runs the command once. [`Unfinished`] counts neither as done nor as failed.
     pub(super) async fn handle(&self, item: &WorkItem, batch: &DataBatch) -> Result<(), BoxError> {
-        let mut group = self.start(item, batch)?;
+        let retry_file = RetryFile::create();
+        let mut group = self.start(item, batch, &retry_file)?;
         self.running.update(|running| running + 1);
         let _running = DropGuard::new((), |()| self.running.update(|running| running - 1));
         let status = tokio::select! {
@@ -103,13 +108,30 @@ impl<'a> CommandRunner<'a> {
             return Err(Unfinished.into());
         };
         if !status.success() {
-            return Err(CommandError::Failed { program: self.program.to_owned(), status }.into());
+            return Err(self.error_of(status, &retry_file));
         }
         group.release();
         Ok(())
     }
 
-    fn start(&self, item: &WorkItem, batch: &DataBatch) -> Result<ProcessGroup<'_>, BoxError> {
+    /// The deferral or the failure of a command that has not succeeded.
+    fn error_of(&self, status: ExitStatus, retry_file: &RetryFile) -> BoxError {
+        let program = self.program.to_owned();
+        if status.code() != Some(TEMPORARY_FAILURE) {
+            return CommandError::Failed { program, status }.into();
+        }
+        match retry_file.read() {
+            Ok(pause) => RetryAfter(pause).into(),
+            Err(why) => CommandError::NoRetryTime { program, status, why }.into(),
+        }
+    }
+
+    fn start(
+        &self,
+        item: &WorkItem,
+        batch: &DataBatch,
+        retry_file: &RetryFile,
+    ) -> Result<ProcessGroup<'_>, BoxError> {
         if self.is_signalled() || self.end.borrow().is_some() {
             return Err(Unfinished.into());
         }
@@ -122,7 +144,8 @@ impl<'a> CommandRunner<'a> {
                 batch.start_offset.as_ref().map_or("", StreamOffset::as_str),
             )
             .env("STREAM_NEXT_OFFSET", batch.next_offset.as_str())
-            .env("STREAM_ATTEMPT", item.attempt.to_string());
+            .env("STREAM_ATTEMPT", item.attempt.to_string())
+            .env("STREAM_RETRY_FILE", retry_file.path().unwrap_or(Path::new("")));
         match ProcessGroup::start(&mut command, &self.watchdog) {
             Ok(group) => Ok(group),
             Err(error) if is_temporary(&error) => Err(self.io_error(error).into()),
