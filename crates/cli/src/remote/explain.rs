@@ -393,7 +393,7 @@ impl From<WorkerExit> for Failure {
             WorkerExit::Subscription(error) => error.into(),
             WorkerExit::NoHolds { context, .. } => Self::general(format!(
                 "{}: the server does not support holds, which `sub work` needs. Upgrade it to \
-                 Streamkeeper 0.3 or later",
+                 Streamkeeper 0.4 or later",
                 context.url
             )),
             exit => Self::general(exit),
@@ -418,7 +418,7 @@ impl From<SubscriptionError> for Failure {
                 "Otherwise check --url",
             ),
             SubscriptionError::NoBacklog { context } => Self::general(format!(
-                "{}: the server is too old to retry or skip. Upgrade it to Streamkeeper 0.3 or later",
+                "{}: the server is too old to retry or skip. Upgrade it to Streamkeeper 0.4 or later",
                 context.url
             )),
             SubscriptionError::Conflict { context, code: Some(code), .. }

@@ -60,7 +60,7 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_hours(24);
 /// a subscription. Each stream is handled in order, by one worker at a time, and waits for no other
 /// stream while a handler is free.
 ///
-/// It needs Streamkeeper 0.3 or later. With another server, use [`Subscription::claim`].
+/// It needs Streamkeeper 0.4 or later. With another server, use [`Subscription::claim`].
 ///
 /// ```
 /// use streamkeeper_client::SubscriptionSpec;
@@ -135,10 +135,10 @@ pub enum WorkerExit {
     /// The subscription is gone, or the server refuses the worker.
     #[error(transparent)]
     Subscription(#[from] SubscriptionError),
-    /// The server is not Streamkeeper 0.3 or later.
+    /// The server is not Streamkeeper 0.4 or later.
     #[error(
         "{context}: the server does not support holds, which a worker needs. Upgrade it to \
-         Streamkeeper 0.3 or later. With another server, use `Subscription::claim`"
+         Streamkeeper 0.4 or later. With another server, use `Subscription::claim`"
     )]
     #[non_exhaustive]
     NoHolds {

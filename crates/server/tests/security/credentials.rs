@@ -108,21 +108,21 @@ async fn an_operator_sees_backlogs_without_their_errors_and_changes_nothing() {
     let [root, operator, admin, partial] =
         [&root, &operator, &admin, &partial].map(|it| it.reveal());
     let config = r#"{"type":"pull-wake","pattern":"in/*","wake_stream":"wakes"}"#;
-    ask(&root, "PUT", "__ds/subscriptions/s", config).await;
-    ask(&root, "PUT", "in/a", "message").await;
+    ask(root, "PUT", "__ds/subscriptions/s", config).await;
+    ask(root, "PUT", "in/a", "message").await;
     let work = r#"{"worker":"w","seq":1,"capacity":1}"#;
-    let (_, holds) = ask(&root, "POST", "__ds/subscriptions/s/work", work).await;
+    let (_, holds) = ask(root, "POST", "__ds/subscriptions/s/work", work).await;
     let holds: serde_json::Value = serde_json::from_str(&holds).expect("holds");
     let results = serde_json::json!([{"fence": holds["held"][0], "error": "a quote"}]);
     let failure = format!(r#"{{"worker":"w","seq":2,"capacity":0,"results":{results}}}"#);
-    ask(&root, "POST", "__ds/subscriptions/s/work", &failure).await;
+    ask(root, "POST", "__ds/subscriptions/s/work", &failure).await;
 
-    assert!(ask(&root, "GET", "__ds/subscriptions/s/backlog", "").await.1.contains("a quote"));
+    assert!(ask(root, "GET", "__ds/subscriptions/s/backlog", "").await.1.contains("a quote"));
     for route in ["__ds/subscriptions", "__ds/subscriptions/s", "__ds/subscriptions/s/backlog"] {
-        let (status, text) = ask(&admin, "GET", route, "").await;
+        let (status, text) = ask(admin, "GET", route, "").await;
         assert!(status == 200 && text.contains(r#""failing":1"#), "{route}: {text}");
         assert!(!text.contains("a quote"), "{route}: {text}");
-        assert_eq!(ask(&partial, "GET", route, "").await.0, 403, "{route}");
+        assert_eq!(ask(partial, "GET", route, "").await.0, 403, "{route}");
     }
     for key in [&admin, &operator] {
         for (method, route, body) in [
