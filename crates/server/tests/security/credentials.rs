@@ -124,7 +124,7 @@ async fn an_operator_sees_backlogs_without_their_errors_and_changes_nothing() {
         assert!(!text.contains("a quote"), "{route}: {text}");
         assert_eq!(ask(partial, "GET", route, "").await.0, 403, "{route}");
     }
-    for key in [&admin, &operator] {
+    for key in [admin, operator] {
         for (method, route, body) in [
             ("GET", "in/a", ""),
             ("POST", "wakes", "x"),
