@@ -94,10 +94,10 @@ async fn a_request_that_cannot_honour_a_key_is_refused() {
         Request::stream("POST", "__ds/subscriptions/s/claim").content("application/json", "{}"),
         Request::new("PATCH", &stream.path).header("Stream-Earliest-Offset", "now"),
         Request::new("DELETE", &stream.path),
-        stream.get(""),
     ] {
         stream.send(&request.header(KEY, "event")).await.expect_problem(400, INVALID);
     }
+    stream.send(&stream.get("").header(KEY, "event")).await.expect(200);
     for key in ["", "\"\"", "é", "a\tb", &"x".repeat(257)] {
         stream.send(&stream.post("x").header(KEY, key)).await.expect_problem(400, INVALID);
     }

@@ -1,7 +1,7 @@
-//! `Idempotency-Key`, an extension. Only an ordinary append takes it. Every other request is refused,
-//! because its sender relies on the key.
+//! `Idempotency-Key`, an extension. Only an ordinary append takes it. Every other write is refused,
+//! because its sender relies on the key. A read is safe to repeat anyway.
 
-use http::HeaderMap;
+use http::{HeaderMap, Method};
 use streamkeeper::{IdempotencyKey, Producer};
 
 use crate::{Operation, Problem, header};
@@ -15,14 +15,18 @@ pub fn has_idempotency_key(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| name == header::IDEMPOTENCY_KEY)
 }
 
-/// Checks that only an ordinary append has a key.
-pub(crate) fn check(operation: Operation, headers: &HeaderMap) -> Result<(), Problem> {
+/// Checks that no write but an ordinary append has a key.
+pub(crate) fn check(
+    method: &Method,
+    operation: Operation,
+    headers: &HeaderMap,
+) -> Result<(), Problem> {
     let takes_key = matches!(operation, Operation::Append { is_live: false, .. });
-    if takes_key || !has_idempotency_key(headers) {
+    if takes_key || method.is_safe() || !has_idempotency_key(headers) {
         return Ok(());
     }
     let detail = "only a POST that appends its body to one stream takes Idempotency-Key, and \
-        nothing was done. Omit the header in other requests, live appends and batches. If the stream \
+        nothing was done. Omit the header in other writes, live appends and batches. If the stream \
         may be missing, create it with an empty PUT first";
     Err(Problem::invalid(INVALID, detail))
 }

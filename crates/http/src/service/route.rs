@@ -35,7 +35,7 @@ pub(super) fn classify(api: &Api, target: &mut Target) -> Result<Destination, Pr
     target.authorization.is_confined = api.kind == AccessKind::Confined;
     target.prefix = api.names.of(request, target.authorization.name_prefix())?;
     let destination = destination(api, target)?;
-    idempotency_key::check(target.operation, target.headers())?;
+    idempotency_key::check(&target.request.method, target.operation, target.headers())?;
     Ok(destination)
 }
 
