@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from gateway import Gateway
-from streamkeeper.streams import RetryAfter, work
+from streamkeeper.streams import RetryAfter, append, work
 from streamkeeper.streams._worker.causes import pause_in
 from work_kit import Jobs, results_in, work_as
 from writer_kit import is_append, stored
@@ -104,3 +104,23 @@ def test_a_deferral_can_come_from_another_process():
 def test_an_invalid_time_is_refused_at_once(seconds):
     with pytest.raises((TypeError, ValueError), match="`RetryAfter` takes"):
         RetryAfter(seconds)
+
+
+@both_forms
+def test_a_returned_deferral_is_no_acknowledgement(jobs, form):
+    work_as(form, jobs.url, lambda *_: RetryAfter(600), until_idle=True)
+    assert jobs.pending() == jobs.names
+
+
+def test_a_batch_fails_unless_its_handler_has_awaited_each_append(jobs):
+    forgotten = []
+
+    async def handle(stream, batch):
+        await append(f"{jobs.base}/output", stream)
+        if stream == jobs.names[1]:
+            forgotten.append(append(f"{jobs.base}/output", "lost"))
+
+    with pytest.raises(RuntimeError, match="await it"):
+        asyncio.run(work(jobs.url, handle, until_idle=True, on_event=bool))
+    asyncio.run(forgotten.pop())
+    assert jobs.pending() == jobs.names[1:]

@@ -225,3 +225,21 @@ test("a server that never reports `idle` fails `untilIdle`, with the cure", asyn
   const running = work(`${front.url}/v1/stream/__ds/subscriptions/a`, never, { untilIdle: true })
   await assert.rejects(running, { code: "refused", message: /`untilIdle`. Upgrade it/ })
 })
+
+test("a batch waits for an `append` that its handler has not awaited", async (context) => {
+  const { url, report } = await subscribe()
+  const output = `/v1/stream/${randomUUID()}`
+  let faults = 2
+  const front = await proxy(
+    context,
+    server,
+    (_, response) => faults-- > 0 && response.writeHead(502).end(),
+  )
+  async function handle() {
+    await append(`${base}/${randomUUID()}`, 1, { signal: AbortSignal.abort() }).catch(() => {})
+    void append(front.url + output, 1, { onStatus() {} })
+  }
+  await work(url, handle, { untilIdle: true })
+  assert.deepEqual(await (await fetch(server.url + output)).json(), [1])
+  assert.equal((await report()).backlog.streams, 0)
+})

@@ -3,6 +3,7 @@
 
 import type { AsyncLocalStorage } from "node:async_hooks"
 import { Storage, type InContext } from "../../core/context.ts"
+import { onAbort, reasonOf } from "./waiters.ts"
 import { isNode } from "../../core/runtime.ts"
 
 /** Waits until one writer has stored so many messages. Rejects if it fails before. */
@@ -29,6 +30,19 @@ export class Appends {
 
   note(writer: UntilStored, messages: number) {
     if (this.#isOpen) (this.#needed ??= new Map()).set(writer, messages)
+  }
+
+  /** Notes a call of the function `append`. The batch waits for it if the handler has not. */
+  track<Result>(call: Promise<Result>) {
+    let isPending = true
+    const untilStored: UntilStored = (_, signal) =>
+      new Promise((resolve, reject) => {
+        if (!isPending) return resolve()
+        const forget = onAbort(signal, () => reject(reasonOf(signal)))
+        call.finally(forget).then(() => resolve(), reject)
+      })
+    this.note(untilStored, 1)
+    return call.finally(() => (isPending = false))
   }
 
   /**

@@ -8,6 +8,7 @@
 // `once.ts` stores a single message. It needs only the link and the claim, and no queue.
 
 import type { Renewable } from "../types.ts"
+import { currentAppends } from "./appends.ts"
 import { appendOnce } from "./once.ts"
 import { open } from "./open.ts"
 import type { AppendOptions, Appended, Writer, WriterOptions } from "./types.ts"
@@ -60,5 +61,6 @@ export function append<Message = unknown>(
   message: Message,
   options: AppendOptions = {},
 ): Promise<Appended> {
-  return appendOnce(url, message, options)
+  const call = appendOnce(url, message, options)
+  return currentAppends()?.track(call) ?? call
 }

@@ -78,6 +78,8 @@ class _Tasks:
             if not steps.defer(step, error):
                 raise
             returned = None
+        else:
+            steps.defer(step, returned)
         if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=True)):
             self._run.stop(mistake)
             return False

@@ -191,6 +191,8 @@ class _Threads:
             if not steps.defer(step, error):
                 raise
             returned = None
+        else:
+            steps.defer(step, returned)
         if returned is not None and (mistake := mistake_in(returned, may_be_awaitable=False)):
             self._run.stop(mistake)
             return False

@@ -98,13 +98,16 @@ class Steps:
         if os.getpid() == self._process and not is_from_signal(exit):
             raise RuntimeError("the handler has tried to end the program") from exit
 
-    def defer(self, step: Step, error: Exception) -> bool:
-        """Returns whether the handler's exception asks for a pause. It has then finished."""
-        step.pause = pause_in(error)
+    def defer(self, step: Step, outcome: object) -> bool:
+        """Returns whether what the handler has raised or returned asks for a pause. It has then
+        finished. An acknowledgement of a returned `RetryAfter` would lose the batch.
+        """
+        step.pause = pause_in(outcome) if isinstance(outcome, Exception) else None
         return step.pause is not None
 
     def flush(self, step: Step) -> Coroutine[Any, Any, None] | None:
         """The wait for all that a finished handler has appended, if one is needed."""
+        step.appends.check_calls()
         positions = step.appends.end()
 
         async def wait() -> None:

@@ -14,6 +14,7 @@ from ..._client.failure import Failure
 from ..._client.loop import background, call, run_in, running_loop
 from ..._client.tasks import logger
 from .._types import Status
+from .appends import current_appends
 from .format import format_of
 from .function import HEADER_VALUE, prepare
 from .limits import deadline_of, within
@@ -63,7 +64,8 @@ def append(
         is_new, offset = append(url, event, key=event["id"], timeout=10)
 
     If an event loop runs in the caller's thread, it returns a coroutine, which you must await. That
-    also applies to a plain function that async code calls. Elsewhere, it blocks.
+    also applies to a plain function that async code calls. Elsewhere, it blocks. If a worker's
+    handler returns before that coroutine has finished, its batch fails.
 
     It retries as a writer does, and its own retries store the message once. For many messages, a
     writer is much faster.
@@ -148,8 +150,14 @@ def _awaitable(
     async def append() -> Appended:
         reminder.detach()
         link.functions.caller_loop = asyncio.get_running_loop()
-        return await run_in(background(), work())
+        try:
+            return await run_in(background(), work())
+        finally:
+            unfinished.discard(link)
 
+    appends = current_appends.get()
+    unfinished = appends.calls if appends else set()
+    unfinished.add(link)
     coroutine = append()
     reminder = weakref.finalize(coroutine, logger.error, _NOT_AWAITED)
     return coroutine

@@ -10,6 +10,10 @@ from .sender import Sender
 
 current_appends: ContextVar[Appends | None] = ContextVar("streamkeeper_appends", default=None)
 
+_UNFINISHED = (
+    "the handler has returned before its `append` had stored the message: await it"
+)
+
 
 class Appends:
     """Those of one handler, and of the threads and tasks that inherit its context."""
@@ -18,11 +22,17 @@ class Appends:
         self._positions: dict[tuple[Sender, int], float] = {}
         """By thread, so that an earlier position never replaces a later one."""
         self._has_ended = False
+        self.calls: set[object] = set()
+        """The coroutines of the function `append` that have not finished."""
 
     def note(self, sender: Sender, position: float) -> None:
         # A task that the handler has started may outlive it, and must not keep its writers alive.
         if not self._has_ended:
             self._positions[sender, threading.get_ident()] = position
+
+    def check_calls(self) -> None:
+        if self.calls:
+            raise RuntimeError(_UNFINISHED)
 
     def end(self) -> list[tuple[Sender, float]]:
         """Returns the positions that are not stored yet."""
