@@ -42,7 +42,8 @@ use self::workers::Process;
 use crate::storm::kit::prepare;
 
 const SUBSCRIPTION: &str = "agents";
-const INPUTS: [&str; 6] = ["in/a", "in/b", "in/c", "in/d", "in/e", "in/f"];
+/// Three groups of different sizes.
+const INPUTS: [&str; 6] = ["in/a/1", "in/a/2", "in/a/3", "in/b/1", "in/b/2", "in/c/1"];
 const WORKERS: usize = 3;
 const ACTIONS: usize = 150;
 
@@ -136,7 +137,7 @@ impl Fleet {
         for _ in 0..3 {
             self.act(Action::Append).await;
         }
-        let spec = SubscriptionSpec::workers().pattern("in/*").from("-1").lease(LEASE);
+        let spec = SubscriptionSpec::workers().pattern("in/*/*").from("-1").lease(LEASE);
         self.site.client().subscription(SUBSCRIPTION).create(&spec).await.unwrap();
         self.workers = (0..WORKERS).map(|_| self.new_worker()).collect();
         for _ in 0..ACTIONS {

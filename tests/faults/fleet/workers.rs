@@ -1,5 +1,5 @@
-//! A worker as a process that can be paused, stopped and killed. Its handler is slow, fails and
-//! panics by chance.
+//! A worker as a process that can be paused, stopped and killed. Its handler is slow, fails, panics,
+//! defers its batch and exceeds its time limit by chance.
 
 use std::mem::DropGuard;
 use std::num::NonZeroUsize;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use streamkeeper_client::subscriptions::{WorkItem, WorkerEvent, WorkerExit};
+use streamkeeper_client::subscriptions::{RetryAfter, WorkItem, WorkerEvent, WorkerExit};
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{Client, DataBatch, Transport, Worker};
 use streamkeeper_testkit::spawn;
@@ -137,6 +137,7 @@ impl Program {
         let worker = self.client.subscription(SUBSCRIPTION).worker(&self.name);
         let worker = if self.is_single { worker.single() } else { worker.page_size(8) };
         let worker = worker.lease(LEASE / self.pick(&[1, 2, 3])).grace(LEASE * self.pick(&[0, 1]));
+        let worker = worker.timeout(self.pick(&[LEASE / 2, LEASE * 100]));
         let program = self.clone();
         worker.retry_pause(Duration::from_millis(100)).on_event(move |event| {
             program.note(&event.to_string());
@@ -184,7 +185,8 @@ impl Program {
             0 | 1 => return Err("no model".into()),
             2 => panic!("{INJECTED}"),
             3 => sleep(LEASE).await,
-            4..40 => sleep(Duration::from_millis(self.pick(&[3, 20, 300]))).await,
+            4 | 5 => return Err(RetryAfter(self.pick(&[Duration::ZERO, LEASE / 10, LEASE])).into()),
+            6..40 => sleep(Duration::from_millis(self.pick(&[3, 20, 300]))).await,
             _ => {}
         }
         Ok(())
