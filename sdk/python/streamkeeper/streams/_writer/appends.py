@@ -10,9 +10,7 @@ from .sender import Sender
 
 current_appends: ContextVar[Appends | None] = ContextVar("streamkeeper_appends", default=None)
 
-_UNFINISHED = (
-    "the handler has returned before its `append` had stored the message: await it"
-)
+_UNFINISHED = "the handler has returned before its `append` had stored the message: await it"
 
 
 class Appends:
