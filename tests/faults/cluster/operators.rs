@@ -108,10 +108,10 @@ async fn the_observer_skips_a_message_of_a_stream_on_any_node() {
     {
         operators = nodes[1].operators_address().await;
     }
-    for node in &nodes {
-        let stream = node.fresh("in", "text/plain").await;
+    for (seq, node) in (1..).zip(&nodes) {
+        let stream = node.fresh("in", "application/json").await;
         stream.send(&stream.put()).await.expect(201);
-        stream.append("poison").await;
+        stream.append(r#""poison""#).await;
         let name = stream.path[MOUNT.len() + 1..].replace('/', "%2F");
         let from = until(DEADLINE, "pending work", async || {
             let backlog = Request::new("GET", format!("{subscription}/backlog?stream={name}"));
@@ -119,9 +119,13 @@ async fn the_observer_skips_a_message_of_a_stream_on_any_node() {
             Some(backlog.split_once(r#""acked_offset":""#)?.1.split_once('"')?.0.to_owned())
         })
         .await;
+        // A skip needs a handler that has the message alone.
+        let work = format!(r#"{{"worker":"w","seq":{seq},"capacity":1,"page_size":1}}"#);
+        let work = Request::new("POST", format!("{subscription}/work")).body(work);
+        send(node.address(), work).await.expect(200);
         let link = format!("/observer/subscriptions/s?skip={name}&from={from}");
         let page = send(operators, Request::new("GET", link)).await.expect(200).text();
-        assert!(page.contains(">poison<"), "{page}");
+        assert!(page.contains(">&quot;poison&quot;<"), "{page}");
         let field = |name: &str| {
             let value = page.split_once(&format!(r#"name="{name}" value=""#)).unwrap().1;
             format!("{name}={}", value.split_once('"').unwrap().0)
