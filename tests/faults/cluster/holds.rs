@@ -89,8 +89,9 @@ async fn open_requests_delay_neither_a_handover_nor_the_node_that_forwards_them(
         let ended = tokio::spawn(async move { (answer(open).await, began.elapsed()) });
         assert!(block_in_place(|| stopped.server.terminate(DEADLINE)).unwrap().success());
         let (response, waited) = ended.await.unwrap();
-        assert!([204, 503].contains(&response.status), "{response:?}");
-        assert!(waited < Duration::from_secs(10), "it has waited to its end");
+        // A request that arrives during the handover reaches the new owner, which answers at once.
+        assert!([200, 204, 503].contains(&response.status), "{response:?}");
+        assert!(waited < Duration::from_secs(8), "it has waited to its end, after 10 s");
     }
     worker.finish(&hold, &tail).await;
     assert_eq!(subscription.cursor(&stream).await, Some(tail));
