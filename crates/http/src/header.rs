@@ -61,6 +61,7 @@ headers! {
         STREAM_FILTERED = name::STREAM_FILTERED,
         STREAM_INCARNATION = name::STREAM_INCARNATION,
         STREAM_BATCH_NAME = name::STREAM_BATCH_NAME,
+        STREAM_PEER_PORT = name::STREAM_PEER_PORT,
         STREAM_LIVE = name::STREAM_LIVE,
         STREAM_APPEND = name::STREAM_APPEND,
         // The fields of draft-ietf-httpapi-ratelimit-headers.

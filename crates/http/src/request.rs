@@ -12,6 +12,7 @@ pub(crate) mod live_end;
 pub(crate) mod name_prefix;
 pub(crate) mod operation;
 pub(crate) mod origin;
+pub(crate) mod peer_port;
 pub(crate) mod query;
 pub(crate) mod strict_headers;
 pub(crate) mod target;

@@ -17,6 +17,7 @@ pub use crate::request::host::proxy::{FromNode, refuse_proxied};
 pub use crate::request::idempotency_key::has_idempotency_key;
 pub use crate::request::live_end::LiveEnd;
 pub use crate::request::operation::{Closure, Operation};
+pub use crate::request::peer_port::PeerPort;
 pub use crate::request_context::{RequestContext, RequestId};
 pub use crate::service::{
     BatchRouter, EntryResults, Internals, LineObserver, LiveBatchOpened, Located, StreamEntries,

@@ -33,6 +33,15 @@ impl Connection {
         Self { has_deadline: true, ..Self::without_deadline(socket) }
     }
 
+    /// The local port, as the server names it in `Stream-Peer-Port`.
+    ///
+    /// # Panics
+    ///
+    /// If the system does not report it.
+    pub fn port(&self) -> String {
+        self.socket.local_addr().expect("a local address").port().to_string()
+    }
+
     /// Whether the server has sent no data and not closed the connection. Does not wait.
     pub fn is_silent(&mut self) -> bool {
         let mut buffer = [0; 4096];

@@ -28,7 +28,7 @@ impl LiveBatch {
         Self::open_with(address, &Self::request()).await
     }
 
-    /// Opens a live batch as the packages do: two empty lines must return, one after the other.
+    /// Opens a live batch, and checks that two empty lines return, one after the other.
     pub async fn open_with(address: SocketAddr, request: &Request) -> Self {
         let mut connection = Connection::open(address).await;
         connection.write(&request.head("Transfer-Encoding: chunked\r\n")).await;

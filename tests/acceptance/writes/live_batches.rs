@@ -178,3 +178,31 @@ async fn a_shutdown_does_not_run_an_incomplete_line() {
     assert_eq!(batch.line().await, None);
     assert_eq!(within("the end", ended).await.unwrap().unwrap().code(), Some(0));
 }
+
+#[tokio::test]
+async fn a_request_that_asks_learns_its_port_unless_it_shows_a_proxy() {
+    let server = start(&["--anonymous", "*:*"]);
+    let stream = Stream::create(server.address(), TEXT).await;
+    let entries = json!({ "entries": [text(&stream, "x")] }).to_string();
+    let batch = Request::stream("POST", "__ds/batch").content("application/json", entries);
+    let mut connection = Connection::open(server.address()).await;
+    let port = connection.port();
+    for request in [stream.post("x"), batch] {
+        let asking = request.clone().header("Stream-Batch", "live");
+        let direct = connection.send(&asking).await;
+        assert_eq!(direct.header("stream-peer-port"), Some(&*port));
+        for other in [
+            request,
+            asking.clone().header("X-Forwarded-For", "127.0.0.1"),
+            asking.header("Forwarded", "proto=https"),
+        ] {
+            let response = connection.send(&other).await.expect(direct.status);
+            assert_eq!(response.header("stream-peer-port"), None);
+        }
+    }
+    // The head of a live batch answers too, before any byte of the body.
+    let live = LiveBatch::request().header("Stream-Batch", "live");
+    connection.write(&live.head("Transfer-Encoding: chunked\r\n")).await;
+    let head = connection.head().await.unwrap().expect(200);
+    assert_eq!(head.header("stream-peer-port"), Some(&*port));
+}

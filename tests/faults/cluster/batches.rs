@@ -5,7 +5,7 @@ use streamkeeper_client::RetryPolicy;
 use streamkeeper_testkit::rig::Signal;
 use streamkeeper_testkit::stream::MOUNT;
 use streamkeeper_testkit::subscription::body;
-use streamkeeper_testkit::{LiveBatch, Request};
+use streamkeeper_testkit::{Connection, LiveBatch, Request};
 
 use crate::cluster::kit::{Cluster, LONG_LEASE, SHARDS};
 
@@ -66,6 +66,16 @@ async fn entries_reach_each_owner_and_a_dead_one_fails_only_its_own() {
                 assert_eq!(result["code"], "stream_replaced");
             }
         }
+    }
+
+    // The first node names its peer, whichever node owns the stream.
+    let mut connection = Connection::open(owned[0].address).await;
+    for stream in &owned {
+        let direct = stream.post_close().header("Stream-Batch", "live");
+        let response = connection.send(&direct).await.expect(204);
+        assert_eq!(response.header("stream-peer-port"), Some(&*connection.port()));
+        let proxied = direct.header("X-Forwarded-For", "127.0.0.1");
+        assert_eq!(connection.send(&proxied).await.header("stream-peer-port"), None);
     }
 
     nodes[1].signal(Signal::KILL);

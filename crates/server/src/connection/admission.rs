@@ -10,7 +10,8 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -45,13 +46,20 @@ pub(super) enum NodesOnly {
 pub(super) struct Accepted {
     pub(super) stream: TcpStream,
     pub(super) peer: IpAddr,
+    /// `None` for a Unix socket, and with the PROXY protocol.
+    pub(super) port: Option<NonZeroU16>,
     pub(super) nodes_only: Option<NodesOnly>,
     was_postponed: bool,
 }
 
 impl Accepted {
     pub(super) fn new(stream: TcpStream, peer: IpAddr, nodes_only: Option<NodesOnly>) -> Self {
-        Self { stream, peer, nodes_only, was_postponed: false }
+        Self { stream, peer, port: None, nodes_only, was_postponed: false }
+    }
+
+    /// A connection of a listener that does not use the PROXY protocol.
+    pub(super) fn without_proxy_header(stream: TcpStream, peer: SocketAddr) -> Self {
+        Self { port: NonZeroU16::new(peer.port()), ..Self::new(stream, peer.ip(), None) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Listening sockets: TCP and Unix.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::Once;
 use std::task::{Context, Poll};
@@ -15,7 +15,7 @@ use crate::platform;
 pub enum ListenSocket {
     /// A TCP socket.
     Tcp(TcpListener),
-    /// A Unix socket. Its clients count as the loopback address.
+    /// A Unix socket. Its clients count as the loopback address, with port 0.
     Unix(UnixListener),
 }
 
@@ -23,12 +23,12 @@ impl ListenSocket {
     pub(super) fn poll_accept(
         &self,
         context: &mut Context<'_>,
-    ) -> Poll<io::Result<(TcpStream, IpAddr)>> {
+    ) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
         match self {
-            Self::Tcp(tcp) => tcp.poll_accept(context).map_ok(|(stream, peer)| (stream, peer.ip())),
+            Self::Tcp(tcp) => tcp.poll_accept(context),
             Self::Unix(listener) => listener.poll_accept(context).map(|accepted| {
                 let stream = as_tcp(accepted?.0)?;
-                Ok((stream, IpAddr::V4(Ipv4Addr::LOCALHOST)))
+                Ok((stream, SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))
             }),
         }
     }

@@ -82,6 +82,25 @@ async fn behind_a_proxy_each_client_has_its_own_limits() {
 }
 
 #[tokio::test]
+async fn the_proxy_protocol_hides_the_port_of_the_peer() {
+    for header in ["", "PROXY TCP4 127.0.0.2 127.0.0.1 9 80\r\n"] {
+        let server = start(Keys::new(), |config| {
+            config.connections.proxy_protocol = !header.is_empty();
+        })
+        .await;
+        let mut socket = TcpStream::connect(server.address()).await.expect("a connection");
+        let request = format!(
+            "{header}GET /healthz HTTP/1.1\r\nHost: localhost\r\nStream-Batch: live\r\n\
+             Connection: close\r\n\r\n"
+        );
+        assert_eq!(ask(&mut socket, request.as_bytes()).await, "HTTP/1.1 200");
+        let mut rest = String::new();
+        socket.read_to_string(&mut rest).await.expect("an answer");
+        assert_eq!(rest.contains("stream-peer-port"), header.is_empty(), "{rest}");
+    }
+}
+
+#[tokio::test]
 async fn clients_without_tls_are_sent_to_it() {
     let location = redirected(false, b"").await;
     assert!(location.ends_with("/v1/stream/a?offset=-1"), "{location}");

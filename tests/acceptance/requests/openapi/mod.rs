@@ -104,7 +104,7 @@ impl Tour {
         let numbers = [("Producer-Id", "job"), ("Producer-Epoch", "0"), ("Producer-Seq", "0")];
         let claim = [("Producer-Claim", "true"), ("Producer-Note", "0"), asks];
         self.ask("POST b", &[&numbers[..], &claim].concat(), "", 204).await;
-        self.ask("POST __ds/batch", &[JSON], &body, 200).await;
+        self.ask("POST __ds/batch", &[JSON, ("Stream-Batch", "live")], &body, 200).await;
         self.ask("POST __ds/batch", &[TEXT], &body, 415).await;
         let line = format!("{}\n", json!({ "id": 1, "entries": [by(0)] }));
         let lines = ("Content-Type", "application/x-ndjson");

@@ -3,11 +3,15 @@
 //! A server without credentials listens only on loopback, but a proxy on the same machine would
 //! open it to everyone. Such a server therefore refuses each request that shows a proxy.
 
-use http::Version;
 use http::request::Parts;
+use http::{HeaderName, HeaderValue, Version};
 
 use super::{host, is_loopback};
 use crate::Problem;
+
+/// The headers that proxies add to a request.
+const FORWARDING_HEADERS: &[&str] =
+    &["forwarded", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
 
 /// The extension of a request that another node has admitted, signed and forwarded. Nodes may reach
 /// each other through a proxy.
@@ -28,20 +32,26 @@ pub fn refuse_proxied(request: &Parts, grant: &str) -> Result<(), Problem> {
     }
 }
 
+/// Whether a request has a header that proxies add, whatever its value.
+pub(crate) fn is_forwarded(request: &Parts) -> bool {
+    forwarding_headers(request).next().is_some()
+}
+
+fn forwarding_headers(request: &Parts) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+    request.headers.iter().filter(|(name, _)| FORWARDING_HEADERS.contains(&name.as_str()))
+}
+
 fn sign_of_proxy(request: &Parts) -> Option<String> {
     // With its defaults, nginx adds no header, and only its version of HTTP reveals it.
     if request.version < Version::HTTP_11 {
         return Some("it uses HTTP/1.0, as nginx does".to_owned());
     }
-    let (name, _) = request.headers.iter().find(|(name, value)| {
+    let (name, _) = forwarding_headers(request).find(|(name, value)| {
         let text = || String::from_utf8_lossy(value.as_bytes());
         match name.as_str() {
-            "x-forwarded-for" | "x-forwarded-host" | "x-real-ip" => {
-                text().split(',').any(is_remote)
-            }
             // Quotes are ignored, so that a client's open quote cannot hide what a proxy appends.
             "forwarded" => text().split([',', ';']).filter_map(machine_in).any(is_remote),
-            _ => false,
+            _ => text().split(',').any(is_remote),
         }
     })?;
     Some(format!("its header {name} names another machine"))
