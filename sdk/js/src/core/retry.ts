@@ -13,6 +13,8 @@ export interface Policy {
    * and a proxy's 401 or 403, with longer pauses.
    */
   isEndless?: boolean
+  /** The server's error codes that end the attempts, although a later one might succeed. */
+  finalProblems?: string[]
 }
 
 /** The policy of the readers, writers and workers of any stream. */
@@ -44,6 +46,7 @@ export class Retries {
    * without a failure needs no pause, but only `reset` shortens the later ones.
    */
   after(failure: Failure<string> | undefined) {
+    if (this.#policy.finalProblems?.includes(failure?.details.problem ?? "")) return undefined
     const isUnauthorized = failure?.code === "unauthorized"
     // A credential may expire on its way.
     const mayRenew = this.#policy.isEndless && isUnauthorized && !this.#wasUnauthorized

@@ -14,7 +14,8 @@ import { MISSING } from "../core/responses.ts"
  * * `unauthorized`: the server has refused two credentials in a row with 401.
  * * `forbidden`: the credential does not allow this request.
  * * `refused`: the request is invalid, for example its offset or filter, or a proxy has changed it.
- * * `unavailable`: any other failure. It is only reported to `onStatus`, and never thrown.
+ * * `unavailable`: any other failure. It is reported to `onStatus`. Only a worker's output throws
+ *   it, if its stream is quarantined or restarting.
  * * `closed`: a writer has appended to a closed stream.
  * * `superseded`: a later writer with the same name has taken over.
  * * `too_large`: a message exceeds the limit of the server or a proxy.

@@ -25,6 +25,8 @@ class Policy(NamedTuple):
     longest_pause: float = 1.0
     repeats_unauthorized: bool = False
     """Whether a single 401 is repeated, because a credential may expire on its way."""
+    final_problems: tuple[str, ...] = ()
+    """The server's error codes that end the attempts, although a later one might succeed."""
 
 
 ENDLESS = Policy(math.inf, longest_pause=4.0, repeats_unauthorized=True)
@@ -50,6 +52,8 @@ class Retries:
 
     def after(self, failure: Failure) -> float | None:
         """Returns the pause before the next attempt, or `None` if the failure is final."""
+        if failure.reply and failure.reply.problem in self._policy.final_problems:
+            return None
         is_unauthorized = failure.code == "unauthorized"
         may_renew = self._policy.repeats_unauthorized and not self._was_unauthorized
         self._was_unauthorized = is_unauthorized

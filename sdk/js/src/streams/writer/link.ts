@@ -52,10 +52,10 @@ export class Link {
   /** It is replaced when the address or the credentials change. */
   stream: Stream
 
-  constructor(url: Renewable<string | URL>, options: WriterOptions) {
+  constructor(url: Renewable<string | URL>, options: WriterOptions, finalProblems?: string[]) {
     const { onStatus, requestTimeout = REQUEST_MS } = options
     if (!(requestTimeout > 0)) throw new TypeError("`requestTimeout` must be milliseconds above 0")
-    const given = streamAt(url, options, streamUrl)
+    const given = { ...streamAt(url, options, streamUrl), finalProblems }
     this.#renew = given.renew
     this.#report = statusReporter(onStatus)
     this.#retries = new Retries(given)

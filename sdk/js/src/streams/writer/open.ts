@@ -12,6 +12,9 @@ import { OpenWriter } from "./writer.ts"
 /** Text that a header carries unchanged. */
 const HEADER_VALUE = /^[!-~]([ -~]*[!-~])?$/
 
+/** The refusals of a stream that is down on its own. Retries would occupy a worker's handler. */
+const SUSPENDED = ["quarantined", "restarting"]
+
 export const isHeaderValue = (value: unknown) =>
   typeof value === "string" && HEADER_VALUE.test(value)
 
@@ -38,7 +41,7 @@ export async function open<Message = unknown>(
   const { signal, replay } = options
   const settings = settingsOf(options)
   const format = formatOf(settings.contentType)
-  const link = new Link(url, options)
+  const link = new Link(url, options, fence && SUSPENDED)
   return abortable(link, signal, async () => {
     const claimed = await claim(link, { ...settings, fence })
     if (signal?.aborted) throw reasonOf(signal)

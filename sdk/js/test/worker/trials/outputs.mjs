@@ -63,6 +63,27 @@ trial("`openWriter` needs `single`", async (site) => {
   assert.deepEqual(await site.output("a"), [])
 })
 
+trial("a quarantined or restarting output occupies no slot", async (site, context) => {
+  const jobs = ["quarantined-claim", "quarantined-append", "restarting-claim", "restarting-append"]
+  const via = await proxy(context, site.server, (request, response) => {
+    const [, code, step] = /\/out\/(\w+)-(claim|append)/.exec(request.url + request.body) ?? []
+    const isSubscription = request.url.startsWith(site.path)
+    if (!code || isSubscription || (step === "append" && !isAppend(request))) return false
+    if (!request.isBatch) return refuse(response, 503, code, { "retry-after": "1" })
+    const results = [{ status: 503, code, detail: "a trial", retryAfter: 1 }]
+    const headers = { "content-type": "application/json" }
+    return response.writeHead(200, headers).end(JSON.stringify({ results }))
+  })
+  const worker = await site.start({ via, single, concurrency: 1, retryPause: FOR_EVER })
+  for (const job of jobs) await site.send("PUT", job, [jobAround(site, job, {})])
+  await worker.until("failed", jobs.length)
+  await site.send("PUT", "healthy", [jobAround(site, "healthy", {})])
+  await untilStored(site, "healthy", 4)
+  const failed = worker.all("failed").map(({ stream }) => stream)
+  assert.deepEqual(failed.sort(), jobs.map(site.name).sort())
+  await worker.stop()
+})
+
 trial("a batch is acknowledged only after its output is stored", async (site, context) => {
   const released = Promise.withResolvers()
   const via = await proxy(context, site.server, async (request, response) => {

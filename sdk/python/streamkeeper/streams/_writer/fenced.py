@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from ..._client.loop import WouldBlock, run_in, running_loop
+from ..._client.retry import ENDLESS
 from .claim import Fence, Settings
 from .function import prepare
 from .link import Link
@@ -20,6 +21,9 @@ from .sender import Sender
 from .writer import AsyncWriter, Writer
 
 _ENDED = "the attempt of this writer has ended"
+
+_POLICY = ENDLESS._replace(final_problems=("quarantined", "restarting"))
+"""Such a stream is down on its own. Retries would keep the handler from other streams."""
 
 _TWO_WAYS = (
     "Either read `count` before the first `append`, and continue after that many messages, as in "
@@ -57,6 +61,7 @@ class FencedWriters:
     def open(self, url: str, **options: Any) -> Writer:
         """As `open_writer`, in any thread. The end of a `with` block only flushes."""
         link, settings = prepare(url, name=self._name, close=False, **options)
+        link.policy = _POLICY
         created = _FencedWriter(link, settings._replace(fence=self._fence), self._loop)
         # In this order, either `abandon` sees the writer, or the test sees the flag.
         writer = self._writers.setdefault(unquote(link.target.url.partition("?")[0]), created)

@@ -9,6 +9,7 @@ import time
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
+from ..._client.batcher import Result
 from ..._client.credentials import Credentials, Target, parse_url
 from ..._client.failure import Failure, refusal
 from ..._client.request import attempt
@@ -52,6 +53,7 @@ class Link:
         self.target = self._credentials.initial
         """It is replaced when the address or the credentials change."""
         self.limit = limit
+        self.policy = ENDLESS
         self.has_doubt = False
         """Whether an attempt that has failed may have been stored, or may still be."""
         self._on_status = on_status
@@ -113,11 +115,16 @@ class Link:
             return await send(await self.renew(self.limit))
 
         try:
-            reply = await retry(Retries(ENDLESS), renew_and_send, self._note_retry)
+            reply = await retry(Retries(self.policy), renew_and_send, self._note_retry)
         except Failure as failure:
             raise _for_writer(failure) from failure.__cause__
         self._status.connected()
         return reply
+
+    def pause_after(self, result: Result) -> float:
+        """The seconds before a single request repeats an entry that a batch has not stored."""
+        is_final = result.get("code") in self.policy.final_problems
+        return 0 if is_final else result.get("retryAfter") or 0
 
     def error(self, failure: Failure) -> StreamError:
         """The error that the application receives."""

@@ -386,7 +386,7 @@ class Sender(Producer):
             self._stored(result.get("offset"))
             return
         self._link.has_doubt = not (isinstance(status, int) and 400 <= status < 500)
-        self._send_alone(result.get("retryAfter") or 0)
+        self._send_alone(self._link.pause_after(result))
 
     async def _post(self, delay: float) -> None:
         """A 413 splits the batch. If an earlier attempt is in doubt, a repetition may then be that
