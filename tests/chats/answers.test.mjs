@@ -158,6 +158,40 @@ test("a refused edit keeps its text, and `regenerate` sends it again", async (t)
   assert.equal((await chat.load())[0].id, "q")
 })
 
+test("a refused edit cannot drop the turns that have come since, but a new edit can", async (t) => {
+  const chat = app.chat()
+  await chat.turn("q", "one")
+  const tab = await openTab(t, chat)
+  await chat.shows([tab], ["one", "one"])
+  tab.edit(0, "edited", { refuse: true })
+  await has(tab, "error", "refused")
+  await chat.turn("q2", "two")
+  const shown = ["one", "one", "two", "two", "edited"]
+  for (let attempt = 0; attempt < 2; attempt++) {
+    await becomes(() => lines(tab.state().messages), shown)
+    await tab.sdk.regenerate()
+    assert.equal(tab.state().error, "stale")
+  }
+  assert.deepEqual(lines(await chat.load()), shown.slice(0, -1))
+  tab.edit(0, "edited")
+  await chat.shows([tab], ["edited", "edited"])
+})
+
+test("a refused question that the page removes does not return", async (t) => {
+  const chat = app.chat()
+  const tab = await openTab(t, chat)
+  const refused = (text) => tab.sdk.sendMessage({ text }, { body: { refuse: true } })
+  const removeLast = () => (tab.sdk.messages = tab.sdk.messages.slice(0, -1))
+  await refused("kept")
+  await refused("removed before a request")
+  removeLast()
+  await refused("removed before an update")
+  assert.deepEqual(lines(tab.state().messages), ["kept", "removed before an update"])
+  removeLast()
+  await chat.turn("q", "one")
+  await becomes(() => lines(tab.state().messages), ["one", "one", "kept"])
+})
+
 test("a regeneration that fails before it has content keeps the old answer", async () => {
   const chat = app.chat()
   const { end: seen } = await chat.turn("q", "one")

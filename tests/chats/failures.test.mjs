@@ -184,20 +184,25 @@ test("lost responses to the POST, the claim, the first append and the end lose n
   assert.deepEqual([chat.model.calls.length, tab.state().located], [2, 1])
 })
 
-test("a tab at the writer's worker reports that the server is away", async (t) => {
-  const chat = app.chat()
-  const tab = await openTab(t, chat, { profile: "impatient" })
-  tab.ask("one #wait two")
-  await sees(tab, "one")
+test("each tab reports that the server is away, long before its worker gives up", async (t) => {
+  const running = app.chat()
+  const idle = app.chat()
+  await idle.turn("q", "one")
+  const followers = [await openTab(t, running), await openTab(t, running, { worker: 1 })]
+  const tabs = [...followers, await openTab(t, idle), await openTab(t, app.chat())]
+  tabs[0].ask("one #wait two")
+  for (const tab of followers) await sees(tab, "one")
   await app.server.kill()
   try {
-    // The writer gives up only after 60 s.
-    await becomes(async () => (await tab.state()).connection, "reconnecting", 30_000)
+    // Writers and other requests of this profile give up only after 60 s.
+    const connections = () => tabs.map((tab) => tab.state().connection)
+    await becomes(connections, Array(4).fill("reconnecting"), 30_000)
   } finally {
     await app.server.start()
   }
-  await chat.release()
-  await chat.shows([tab], ["one #wait two", "one two"])
+  await running.release()
+  await running.shows(followers, ["one #wait two", "one two"])
+  for (const tab of tabs) await has(tab, "connection", "live")
 })
 
 test("an answer survives a restart of the server", async (t) => {

@@ -406,3 +406,21 @@ def test_only_a_listed_browser_tool_waits(place, caplog):
     assert "'invented'" in caplog.text and "`browser_tools`" in caplog.text
     with pytest.raises(AnswerError, match="browser_tools"):
         chat.ask(chat.openai(browser_tools="locate"))
+
+
+@pytest.mark.parametrize("converter", ["openai", "langgraph", "pydantic"])
+def test_a_continuation_of_broken_text_calls_the_model_and_repeats_no_tool(converter):
+    chat = Chat()
+    answer = getattr(chat, converter)(prompt=to_prompt)
+    paid = {"type": "tool-pay", "toolCallId": "c", "state": "output-available", "input": {}}
+    paid.update(output="paid", approval={"id": "c", "approved": True})
+    parts = [{"type": "step-start"}, paid, {"type": "step-start"}, {"type": "text", "text": "Half"}]
+    chat.messages = [
+        {"id": "q", "role": "user", "parts": [{"type": "text", "text": "Pay"}]},
+        {"id": "a1", "role": "assistant", "metadata": {"isPartial": True}, "parts": parts},
+    ]
+    message = chat.resume(answer)
+    (prompt,) = chat.prompts
+    assert [it["content"] for it in prompt[2:4]] == ["paid", "Half"]
+    assert (text_of(message), calls_in(message)) == ("HalfDone.", [paid])
+    assert message["metadata"]["isPartial"] is False

@@ -26,7 +26,6 @@ const PROFILES = {
   text: { text: true },
   small: { maxBody: 1000, followFor: 0.2, startTimeout: 0.1 },
   beating: { heartbeat: 0.3, browserTools },
-  impatient: { heartbeat: 0.3, startTimeout: 2 },
   quick: { heartbeat: 1, deadAfter: 3, browserTools },
   queue: { queue: true, browserTools },
   hasty: { queue: true, queueTimeout: 0.1, heartbeat: 0.3 },

@@ -19,6 +19,10 @@ export interface Extensions {
   hasContent?: (message: Message) => boolean
   /** The message to store for a run without output, if its metadata says why. */
   emptyAnswer?: (id: string, metadata: unknown) => Message[]
+  /** Corrects an answer's marks by the facts of its run. `base` is the message that it continues. */
+  markEnd?: (message: Message, how: ChatEnding, base?: Message) => Message
+  /** Closes the calls whose approval no run has used. `stored` is the message without approvals. */
+  closeUnstarted?: (message: Message, stored: Message, browserTools: readonly string[]) => Message
   /** Omits the parts that providers refuse, and the message if none remains. */
   forModel?: (message: Message) => Message[]
   /** The reason why a message of the application is malformed. */
@@ -191,6 +195,8 @@ export function markUnexplained(prompt: Message[], { unexplained }: Chat): Messa
   })
 }
 
+/** The message that a turn continues. */
+export const baseOf = (turn: Turn) => (turn.kind === "continue" ? turn.messages.at(-1) : undefined)
+
 /** The answer of a turn before its first event. */
-export const draftOf = (format: Format, turn: Turn) =>
-  format.draft(turn.reply, turn.kind === "continue" ? turn.messages.at(-1) : undefined)
+export const draftOf = (format: Format, turn: Turn) => format.draft(turn.reply, baseOf(turn))

@@ -11,6 +11,7 @@ import { metadataOf } from "./metadata.ts"
 import { withAnswers } from "./pending.ts"
 import {
   apply,
+  baseOf,
   draftOf,
   idsOf,
   isTurn,
@@ -60,7 +61,7 @@ export function decideTurn(
   const change =
     request.kind === "continue"
       ? continuation(format, chat, request)
-      : newAnswer(format, chat, request, given)
+      : newAnswer(format, chat, request, given, browserTools)
   return { append: { ...fresh, kind, key, tab, ...change } }
 }
 
@@ -114,11 +115,13 @@ function newAnswer(
   chat: Chat,
   request: Exclude<TurnRequest, { kind: "continue" }>,
   given: unknown[],
+  browserTools: readonly string[],
 ) {
   const { messages: old, entries, last } = chat
   const question = placeOfQuestion(old, request)
   const earlier = entries.slice(0, question).map((entry) => entry.repaired(format))
-  if (question === old.length) earlier.splice(-1, 1, ...closedEnd(format, chat, given))
+  if (question === old.length)
+    earlier.splice(-1, 1, ...closedEnd(format, chat, given, browserTools))
   const changed = earlier.findIndex((message, index) => !isEqual(message, old[index]))
   const place = question + 1
   if (request.kind !== "regenerate") {
@@ -131,10 +134,21 @@ function newAnswer(
   return { from, messages, place, ...pick(last, "answers") }
 }
 
-/** The last message, if any, with the pending and the given answers, and no open parts. */
-function closedEnd(format: Format, { messages, last }: Chat, given: unknown[] = []) {
-  const answers = [...(last.answers ?? []), ...given]
-  return withAnswers(format, messages.slice(-1), answers).map((it) => format.repair(it))
+/**
+ * The last message, if any, with the pending and the given answers, and no open parts.
+ * @param browserTools if they are unknown, any approved tool may have run in a browser
+ */
+function closedEnd(
+  format: Format,
+  { messages, last }: Chat,
+  given: unknown[] = [],
+  browserTools?: readonly string[],
+) {
+  const stored = messages.slice(-1)
+  return withAnswers(format, stored, [...(last.answers ?? []), ...given]).map((message) => {
+    const closed = browserTools && format.closeUnstarted?.(message, stored[0], browserTools)
+    return format.repair(closed ?? message)
+  })
 }
 
 function placeOfQuestion(messages: Message[], request: Exclude<TurnRequest, { kind: "continue" }>) {
@@ -223,6 +237,7 @@ export function decideEnd(
   if (!drafted.length && !replacesAnswer)
     messages = format.emptyAnswer?.(turn.reply, metadataOf(events)) ?? []
   else if (how !== "done") messages = drafted.filter(isKept).map((it) => format.repair(it))
+  messages = messages.map((message) => format.markEnd?.(message, how, baseOf(turn)) ?? message)
   // A stop of a waiting answer calls `onEnd` again, when the run may be deleted.
   const isWaiting = how === "done" && messages.some((message) => format.isWaiting(message))
   const metadata = isWaiting ? metadataOf(events) : undefined

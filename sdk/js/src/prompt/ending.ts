@@ -20,6 +20,8 @@ export interface EndingMetadata {
    * A stop never sets it.
    */
   isUnexplained?: boolean
+  /** Set by a chat if a stop has left the answer incomplete. */
+  isStopped?: boolean
 }
 
 /** Options of the AI SDK's `toUIMessageStream`. */

@@ -6,13 +6,13 @@ beside the unchanged message, so the answers of several devices add up.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any
 
 from ._errors import ChatError
 from ._json import Members
-from ._types import ChatFormat, Message
+from ._types import ChatFormat, Ending, Message
 
 Collector = Callable[[Message, list[Members], list[Any]], tuple[list[Members], Message]]
 """Adds answers to the pending ones. Returns all answers, and the message that shows them."""
@@ -46,6 +46,20 @@ def empty_answer(format: ChatFormat, id: str, metadata: object) -> list[Message]
     """The message to store for a run without output, if its metadata says why."""
     make: Callable[[str, object], list[Message]] | None = getattr(format, "_empty_answer", None)
     return make(id, metadata) if make else []
+
+
+def mark_end(format: ChatFormat, message: Message, how: Ending, base: Message | None) -> Message:
+    """Corrects an answer's marks by the facts of its run. `base` is the message it continues."""
+    mark: Callable[..., Message] | None = getattr(format, "_mark_end", None)
+    return mark(message, how, base) if mark else message
+
+
+def close_unstarted(
+    format: ChatFormat, message: Message, stored: Message, browser_tools: Collection[str]
+) -> Message:
+    """Closes the calls whose approval no run has used. `stored` lacks these approvals."""
+    close: Callable[..., Message] | None = getattr(format, "_close_unstarted", None)
+    return close(message, stored, browser_tools) if close else message
 
 
 def for_model(format: ChatFormat, message: Message) -> list[Message]:

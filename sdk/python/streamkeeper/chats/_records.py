@@ -141,6 +141,11 @@ def mark_unexplained(prompt: list[Message], chat: State) -> list[Message]:
     return marked
 
 
+def base_of(turn: Record) -> Message | None:
+    """The message that a turn continues."""
+    return turn["messages"][-1] if turn["kind"] == "continue" else None
+
+
 def draft_of(format: ChatFormat, turn: Record) -> Draft:
     """The answer of a turn before its first event."""
-    return format.draft(turn["reply"], turn["messages"][-1] if turn["kind"] == "continue" else None)
+    return format.draft(turn["reply"], base_of(turn))

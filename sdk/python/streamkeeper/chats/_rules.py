@@ -8,12 +8,19 @@ from typing import Any
 
 from .._answers.untrusted import is_unverified
 from ._errors import ChatError, busy, invalid, stale
-from ._extensions import collector_of, empty_answer, has_content, with_answers
+from ._extensions import (
+    close_unstarted,
+    collector_of,
+    empty_answer,
+    has_content,
+    mark_end,
+    with_answers,
+)
 from ._formats.calls import check_results
 from ._formats.marks import is_unexplained
 from ._json import Members, is_equal, member, omit, pick
 from ._metadata import metadata_of
-from ._records import Record, State, draft_of, ids_of, is_turn, replay, run_of, subject_of
+from ._records import Record, State, base_of, draft_of, ids_of, is_turn, replay, run_of, subject_of
 from ._requests import Request
 from ._types import ChatFormat, Ending, Message
 
@@ -50,7 +57,7 @@ def decide_turn(
     if kind == "continue":
         change = _continuation(format, chat, request)
     else:
-        change = _new_answer(format, chat, request, given)
+        change = _new_answer(format, chat, request, given, browser_tools)
     return {"append": {**fresh, "kind": kind, "key": key, "tab": request.tab, **change}}
 
 
@@ -94,12 +101,18 @@ def _continuation(format: ChatFormat, chat: State, request: Request) -> Members:
     return {"from": place, "messages": [message], "place": place, "reply": request.id}
 
 
-def _new_answer(format: ChatFormat, chat: State, request: Request, given: list[Any]) -> Members:
+def _new_answer(
+    format: ChatFormat,
+    chat: State,
+    request: Request,
+    given: list[Any],
+    browser_tools: Collection[str],
+) -> Members:
     old = chat.messages
     question = _place_of_question(old, request)
     earlier = [entry.repaired(format) for entry in chat.entries[:question]]
     if question == len(old):
-        earlier[-1:] = _closed_end(format, chat, given)
+        earlier[-1:] = _closed_end(format, chat, given, browser_tools)
     changed = (index for index, message in enumerate(earlier) if message != old[index])
     place = question + 1
     if request.kind != "regenerate":
@@ -111,10 +124,21 @@ def _new_answer(format: ChatFormat, chat: State, request: Request, given: list[A
     return {"from": start, "messages": messages, "place": place, **pick(chat.last, "answers")}
 
 
-def _closed_end(format: ChatFormat, chat: State, given: Sequence[Any] = ()) -> list[Message]:
-    """The last message, if any, with the pending and the given answers, and no open parts."""
-    answers = [*chat.last.get("answers", ()), *given]
-    return [format.repair(it) for it in with_answers(format, chat.messages[-1:], answers)]
+def _closed_end(
+    format: ChatFormat,
+    chat: State,
+    given: Sequence[Any] = (),
+    browser_tools: Collection[str] | None = None,
+) -> list[Message]:
+    """The last message, if any, with the pending and the given answers, and no open parts.
+
+    If `browser_tools` are unknown, any approved tool may have run in a browser.
+    """
+    stored = chat.messages[-1:]
+    messages = with_answers(format, stored, [*chat.last.get("answers", ()), *given])
+    if browser_tools is not None:
+        messages = [close_unstarted(format, it, stored[0], browser_tools) for it in messages]
+    return [format.repair(it) for it in messages]
 
 
 def _place_of_question(messages: list[Message], request: Request) -> int:
@@ -205,6 +229,7 @@ def decide_end(format: ChatFormat, turn: Record, events: list[Any], closed_as: E
         if replaces_answer:
             messages = [message for message in messages if has_content(format, message)]
         messages = [format.repair(message) for message in messages]
+    messages = [mark_end(format, message, how, base_of(turn)) for message in messages]
     # A stop of a waiting answer calls `on_end` again, when the run may be deleted.
     is_waiting = how == "done" and any(map(format.is_waiting, messages))
     lacks_cause = length == turn["place"] and is_unexplained(metadata_of(events))

@@ -11,7 +11,8 @@ from typing import Any
 
 from .._answers.untrusted import tool_name
 from ..chats import Message, Turn
-from ..chats._formats.calls import parts_of
+from ..chats._formats.calls import is_call, parts_of
+from ..chats._formats.repair import is_content
 from ..chats._json import member, omit, parse, serialize
 from ._chunks import Chunk
 from ._ending import mark_ending, unified_reason
@@ -21,6 +22,13 @@ from ._turns import Prompt, to_prompt
 _SDK_VERSION = 7
 
 _STEP_START = {"type": "step-start"}
+
+_CONTINUE = {
+    "id": "continue",
+    "role": "user",
+    "parts": [{"type": "text", "text": "[Continue your last message where it ends.]"}],
+}
+"""If a history ends with the agent's own text, Pydantic AI calls no model."""
 
 
 def pydantic_answer(
@@ -32,7 +40,8 @@ def pydantic_answer(
     it, and the user does not see its text.
 
     The history's system messages follow the agent's instructions. The agent does not receive the
-    data parts of questions.
+    data parts of questions. If the turn continues an answer that ends with text, the model also
+    receives a note that asks it to continue. The chat does not store this note.
 
     Args:
         turn: The argument of `answer`.
@@ -50,6 +59,8 @@ async def _run(
     history = prompt(turn.messages)
     options = _with_history(options, history)
     conversation = [message for message in history if message["role"] != "system"]
+    if conversation and _ends_with_text(conversation[-1]):
+        conversation.append(_CONTINUE)
     messages = [each for message in conversation for each in _for_adapter(message)]
     body = {"trigger": "submit-message", "id": "/".join(turn.name), "messages": messages}
     run_input = adapter_class.build_run_input(serialize(body))
@@ -100,6 +111,13 @@ def _with_history(options: dict[str, Any], history: list[Message]) -> dict[str, 
     called = {tool_name(call) for message in history for call in calls_of(parts_of(message))}
     capabilities = [*(options.get("capabilities") or ()), _quiet_removals_class()(called)]
     return {**options, "instructions": instructions or None, "capabilities": capabilities}
+
+
+def _ends_with_text(message: Message) -> bool:
+    """Whether a message is an answer that leaves the model no tool result to respond to."""
+    content = list(filter(is_content, parts_of(message)))
+    is_due = any(part.get("state") == "approval-responded" for part in content)
+    return message["role"] == "assistant" and not is_due and not any(map(is_call, content[-1:]))
 
 
 class _QuietRemovals:

@@ -22,11 +22,23 @@ import { withResultsInPlace } from "./repeated-ids.ts"
 import type { SdkChat, TransportCall as Call } from "./types.ts"
 import type { View } from "./view.ts"
 
-/**
- * A refused question, as the page shows it after the stored messages. `edit` is the request that
- * `regenerate()` repeats.
- */
-type Unsent = { message: Message; edit?: Intent }
+/** A request, with the newest run that its user had seen. */
+export type Request = Intent & Pick<Shown, "seen">
+
+/** A refused question, as the page shows it after the stored messages. */
+interface Unsent {
+  message: Message
+  /** The request that `regenerate()` repeats. It must not drop the turns that have come since. */
+  edit?: Request
+  /** Whether the list has contained it since the last request, so that only the page can drop it. */
+  isListed?: boolean
+}
+
+const isStoredIn = (stored: Message[], { message, edit }: Unsent) =>
+  stored.some(
+    (other) =>
+      other.id === message.id || (other.id === edit?.message?.id && isSame(other, edit.message)),
+  )
 
 /** By the function `sendMessage`, which identifies a `Chat` behind each kind of wrapper. */
 const pages: WeakMap<Function, Page> = new WeakMap()
@@ -84,7 +96,7 @@ export class Page {
     return ++this.requestCount
   }
 
-  intentOf(call: Call): Intent {
+  requestOf(call: Call): Request {
     const target = targetOf(call)
     if (target.role === "user") this.#asked.add(target.id)
     const intent = intentOf(
@@ -92,26 +104,43 @@ export class Page {
       { ...call, messages: this.inPlace(call.messages) as Call["messages"] },
       this.#asked,
     )
+    // For the other kinds, the SDK itself has shortened the list.
+    if (intent.kind === "ask" || intent.kind === "continue") this.#forgetRemoved(call.messages)
     const edit = this.#unsent.find(({ message }) => message.id === target.id)?.edit
-    if (!edit?.message || intent.kind !== "ask") return intent
+    if (!edit?.message || intent.kind !== "ask") return { ...intent, seen: this.shown.seen }
     return { ...edit, message: { ...target, id: edit.message.id } }
   }
 
   /** Keeps the text of a refused request on the page. */
-  keepUnsent(call: Call, intent?: Intent) {
+  keepUnsent(call: Call, request?: Request) {
     const message = call.messages.length ? targetOf(call) : undefined
     if (message?.role !== "user") return
     const stored = this.shown.messages.find(({ id }) => id === message.id)
     if (stored && isSame(stored, message)) return
-    this.#unsent = this.#unsent.filter((other) => other.message.id !== message.id)
+    this.#unsent = this.#unsent.filter(
+      (other) => other.message.id !== message.id && other.edit?.message?.id !== message.id,
+    )
     if (!stored) {
-      this.#unsent.push({ message, edit: intent?.kind === "edit" ? intent : undefined })
+      this.#unsent.push({ message, edit: request?.kind === "edit" ? request : undefined })
       return
     }
     // The stored question remains in the list, so its new text needs another id.
     const copy = { ...message, id: uniqueId() }
+    const { seen } = request ?? this.shown
     this.#asked.add(copy.id)
-    this.#unsent.push({ message: copy, edit: { kind: "edit", message } })
+    this.#unsent.push({ message: copy, edit: { kind: "edit", message, seen } })
+  }
+
+  /** Forgets the refused questions that the page has removed from its list. */
+  #forgetRemoved(local: Message[]) {
+    this.#unsent = this.#unsent.filter(
+      ({ message, isListed }) => !isListed || local.some(({ id }) => id === message.id),
+    )
+  }
+
+  /** Notes that the SDK or the transport may replace the list. */
+  unlist() {
+    for (const unsent of this.#unsent) unsent.isListed = false
   }
 
   dropUnsent() {
@@ -146,6 +175,7 @@ export class Page {
   update(chat: SdkChat, view: View) {
     const given = chat.messages
     const local = this.inPlace(given)
+    this.#forgetRemoved(given)
     const base = view.messagesBeforeAnswers()
     const open = base.at(-1)
     const { own, all, message } = Page.answers(view, local, open)
@@ -164,7 +194,7 @@ export class Page {
     const hasNews = all.some((answer) => !known.some((other) => isEqual(answer, other)))
 
     this.#isOutdated = false
-    this.#unsent = this.#unsent.filter((unsent) => !base.some(({ id }) => id === unsent.message.id))
+    this.#unsent = this.#unsent.filter((unsent) => !isStoredIn(base, unsent))
     this.shown = { seen, messages: view.messages(), open }
     this.lateResults.watch(open)
     if (keepsList && (hasNews || local !== given)) {
@@ -173,6 +203,7 @@ export class Page {
     } else if (!keepsList) {
       const stored = open ? [...base.slice(0, -1), message] : []
       chat.messages = [...stored, ...this.#unsent.map((unsent) => unsent.message)]
+      for (const unsent of this.#unsent) unsent.isListed = true
     }
     return { hasNews, hasAnswered: own.length > 0, refusal }
   }

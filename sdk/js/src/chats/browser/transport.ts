@@ -10,8 +10,8 @@ import { isEqual } from "../json.ts"
 import { draftOf, runOf } from "../records.ts"
 import type { PartsMessage } from "../types.ts"
 import { bodyOf } from "./body.ts"
-import { intentWithoutList, isMisdirected, openCallChunks, type Intent } from "./intents.ts"
-import { Page } from "./page.ts"
+import { intentWithoutList, isMisdirected, openCallChunks } from "./intents.ts"
+import { Page, type Request } from "./page.ts"
 import type { Session } from "./session.ts"
 import type {
   ConnectOptions,
@@ -97,28 +97,32 @@ export class Transport {
 
   async #claim(call: Call) {
     const page = this.#page
-    let intent
+    let request: Request | undefined
     try {
-      intent = this.#chat ? page.intentOf(call) : intentWithoutList(page.shown, call)
+      request = this.#chat
+        ? page.requestOf(call)
+        : { ...intentWithoutList(page.shown, call), seen: page.shown.seen }
+      page.unlist()
       // The SDK clears its error at each request, but a refused question must not look sent.
-      if (intent.kind === "continue" && page.hasUnsent) this.#session.setRefusal(page.refusal)
+      if (request.kind === "continue" && page.hasUnsent) this.#session.setRefusal(page.refusal)
       else this.clearRefusal()
-      const request = { ...intent, seen: page.shown.seen, body: bodyOf(this.#options, call.body) }
-      const run = await this.#session.send(request, call.headers)
-      if (intent.kind !== "continue" && !page.refusal) page.dropUnsent()
+      const body = bodyOf(this.#options, call.body)
+      const run = await this.#session.send({ ...request, body }, call.headers)
+      if (request.kind !== "continue" && !page.refusal) page.dropUnsent()
       return run
     } catch (error) {
       if (!(error instanceof ChatError && error.code === "stopped"))
-        this.#refuse(call, intent, error as Error)
+        this.#refuse(call, request, error as Error)
       throw error
     }
   }
 
-  #refuse(call: Call, intent: Intent | undefined, error: Error) {
+  #refuse(call: Call, request: Request | undefined, error: Error) {
     const page = this.#page
     const { view } = this.#session
     page.refusal = error
-    if (intent || call.messages.some(({ role }) => role === "user")) page.keepUnsent(call, intent)
+    page.unlist()
+    if (request || call.messages.some(({ role }) => role === "user")) page.keepUnsent(call, request)
     // The next chunk of another request would clear the SDK's error.
     if (page.openRequests > 1) this.#session.setRefusal(error)
     // The SDK has shortened its list for an edit. The next question must not take that for a wish.

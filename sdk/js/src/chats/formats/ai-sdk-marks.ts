@@ -1,7 +1,7 @@
 // The metadata by which an answer says why it is incomplete. `markEnding` writes it, and FORMAT.md
 // describes it.
 
-import { isObject } from "../json.ts"
+import { isObject, type Members } from "../json.ts"
 
 /** The finish reasons of an answer that the provider has ended early without an error. */
 export const CUT: unknown[] = ["length", "content-filter"]
@@ -9,11 +9,14 @@ export const CUT: unknown[] = ["length", "content-filter"]
 /** The finish reasons that name no cause. */
 export const VAGUE: unknown[] = ["error", "other"]
 
+export const isPartial = (metadata: unknown): metadata is Members =>
+  isObject(metadata) && metadata.isPartial === true
+
 export const isRefused = (metadata: unknown) =>
-  isObject(metadata) && metadata.isPartial === true && metadata.finishReason === "refused"
+  isPartial(metadata) && metadata.finishReason === "refused"
 
 export const isCut = (metadata: unknown) =>
-  isObject(metadata) && metadata.isPartial === true && CUT.includes(metadata.finishReason)
+  isPartial(metadata) && CUT.includes(metadata.finishReason)
 
 /**
  * Whether a run has ended without output, for an unknown cause. The mark outlasts a continuation,

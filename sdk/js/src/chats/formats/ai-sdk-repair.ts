@@ -1,9 +1,12 @@
 // Unfinished answers of the AI SDK. The stored message keeps all that the user has seen. The model
 // receives a copy without the parts that providers refuse.
 
-import type { Part } from "../../answers/message.ts"
-import { isObject, omit } from "../json.ts"
-import { isApproved, isCall, needsApproval } from "./ai-sdk-calls.ts"
+import type { Message, Part } from "../../answers/message.ts"
+import { problemOfResult } from "../../answers/untrusted.ts"
+import { isEqual, isObject, omit, pick } from "../json.ts"
+import type { ChatEnding } from "../types.ts"
+import { isApproved, isCall, needsApproval, partsOf } from "./ai-sdk-calls.ts"
+import { isPartial } from "./ai-sdk-marks.ts"
 import { parsePartialObject } from "./partial-json.ts"
 
 const DID_NOT_RUN = "The call was interrupted. The tool did not run."
@@ -39,6 +42,21 @@ export function closePart(part: Part): Part {
   if (!needsApproval(part)) return part
   const approval = { ...part.approval, approved: false, reason: NOT_APPROVED }
   return { ...part, state: "output-denied", approval }
+}
+
+/**
+ * Closes the calls whose approval no run has used. Only a browser's tool can start without a run.
+ * @param stored the same message without these approvals
+ */
+export function closeUnstarted(message: Message, stored: Message, browserTools: readonly string[]) {
+  if (message === stored) return message
+  const before = partsOf(stored)
+  const parts = partsOf(message).map((part, index) =>
+    isApproved(part) && needsApproval(before[index]) && problemOfResult(part, browserTools)
+      ? { input: {}, ...part, state: "output-error", errorText: DID_NOT_RUN }
+      : part,
+  )
+  return { ...message, parts }
 }
 
 /** Whether `closePart` has given a call an error in place of its result. */
@@ -82,6 +100,30 @@ export function isContent(part: Part) {
   if (part.type === "text") return /\S/.test(String(part.text))
   if (!isCall(part)) return part.type === "file"
   return !part.providerExecuted && (part.state !== "input-streaming" || Boolean(part.rawInput))
+}
+
+const contentOf = (message: Message) =>
+  partsOf(message)
+    .filter(isContent)
+    .map(({ text, toolCallId, url }) => text ?? toolCallId ?? url)
+
+/**
+ * Corrects the marks of `markEnding`, which knows neither of a stop nor of earlier runs.
+ * @param base the message that the run has continued
+ */
+export function markEnd(message: Message, how: ChatEnding, base?: Message): Message {
+  if (!isObject(message.metadata)) return message
+  let { metadata } = message
+  if (isPartial(base?.metadata)) {
+    metadata = omit(metadata, "isStopped")
+    // An agent may report a normal end without having called its model.
+    if (metadata.isPartial !== true && isEqual(contentOf(base), contentOf(message))) {
+      const marks = pick(base.metadata, "isPartial", "finishReason")
+      metadata = { ...omit(metadata, "finishReason"), ...marks }
+    }
+  }
+  if (how === "stopped" && isPartial(metadata)) metadata = { ...metadata, isStopped: true }
+  return { ...message, metadata }
 }
 
 /**

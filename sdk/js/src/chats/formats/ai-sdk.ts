@@ -16,7 +16,14 @@ import {
 } from "./ai-sdk-calls.ts"
 import { Draft } from "./ai-sdk-draft.ts"
 import { isCut, isRefused } from "./ai-sdk-marks.ts"
-import { closePart, isContent, partsForModel, repairParts } from "./ai-sdk-repair.ts"
+import {
+  closePart,
+  closeUnstarted,
+  isContent,
+  markEnd,
+  partsForModel,
+  repairParts,
+} from "./ai-sdk-repair.ts"
 
 const isPart = (part: unknown) =>
   isObject(part) &&
@@ -54,6 +61,8 @@ const format: Format = {
   hasContent: (message) => partsOf(message).some(isContent),
   emptyAnswer: (id, metadata) =>
     isRefused(metadata) || isCut(metadata) ? [{ id, role: "assistant", metadata, parts: [] }] : [],
+  markEnd,
+  closeUnstarted,
   forModel(message) {
     if (message?.role !== "assistant") return [message]
     // `toPrompt` needs the mark, even if the answer is empty.

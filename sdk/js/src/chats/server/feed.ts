@@ -7,6 +7,7 @@ import { afterDrain } from "../../answers/running.ts"
 import { isMissing } from "../../answers/stored.ts"
 import { hasCode } from "../../core/failure.ts"
 import { find } from "../../core/incarnation.ts"
+import { sleep } from "../../core/time.ts"
 import { clip, forTab } from "../deltas.ts"
 import { omit } from "../json.ts"
 import { EMPTY, isTurn, type LogRecord, type Turn } from "../records.ts"
@@ -28,11 +29,14 @@ const IDLE_MS = 25_000
  */
 const SETTLE_MS = 1000
 
-/** Heartbeats without data in a run, after which the server may be away. */
-const SILENT_HEARTBEATS = 1.2
+/** Time without data in a run, after which the server is checked. */
+const SILENCE_MS = 1000
 
-/** Time for which the check of the server is repeated. */
-const CHECK_MS = 1000
+/**
+ * Time for which a read is repeated. The response then ends, and the tab's next request fails after
+ * the same time. So the tab soon shows an outage, and then retries by itself.
+ */
+const RETRY_MS = 500
 
 const HEADERS = {
   "Content-Type": "text/event-stream; charset=utf-8",
@@ -50,6 +54,8 @@ type Send = (frame: object) => Promise<void> | undefined
 export class Feed {
   #chat
   #position
+  /** The log, for requests that notice an outage. */
+  #log
   /** Undefined while the chat has no log. */
   #tail: Tail | undefined
   #last = EMPTY
@@ -60,12 +66,15 @@ export class Feed {
   /** The time of the newest data of the run in progress, or of the last check of the server. */
   #heardAt = 0
   #isEnded = false
+  /** Ends the response at once. */
+  #close = () => {}
   /** Ends the current wait. */
   #wait = new AbortController()
 
   constructor(chat: Address, position: Position) {
     this.#chat = chat
     this.#position = position
+    this.#log = { ...chat.log, retryMs: Math.min(chat.log.retryMs, RETRY_MS) }
   }
 
   /** Reads the first frame before it responds, so that a failure has a status. */
@@ -78,7 +87,10 @@ export class Feed {
       this.#wait.abort()
     }
     const timer = setTimeout(end, this.#chat.followMs)
-    const checks = setInterval(() => this.#checkServer().catch(end), heartbeatMs)
+    this.#close = () => {
+      end()
+      outlet.close()
+    }
     outlet.signal.addEventListener("abort", end)
     // After a clean end the tab would use its connection again, and a server that waits for that
     // would never exit.
@@ -91,7 +103,6 @@ export class Feed {
       .catch((error) => hasCode(error, "unavailable") || onError(error))
       .finally(() => {
         clearTimeout(timer)
-        clearInterval(checks)
         leave()
         outlet.close()
       })
@@ -99,14 +110,25 @@ export class Feed {
   }
 
   /**
-   * Rejects if a run is silent because the server is away. The response then ends, and the tab's next
-   * request reports the cause. Otherwise it would look live for as long as the writer retries.
+   * Ends the response if a run is silent because the server is away, until the returned function is
+   * called. Otherwise the tab would look live for as long as the writer retries.
    */
-  async #checkServer() {
-    const silentMs = performance.now() - this.#heardAt
-    if (!isTurn(this.#last) || silentMs < SILENT_HEARTBEATS * this.#chat.answers.heartbeatMs) return
+  #watchServer() {
+    const ended = new AbortController()
+    const watch = async () => {
+      while (!ended.signal.aborted) {
+        const leftMs = this.#heardAt + SILENCE_MS - performance.now()
+        if (leftMs > 0) {
+          await sleep(Math.ceil(leftMs), ended.signal)
+          continue
+        }
+        await find(this.#log)
+        this.#heardAt = performance.now()
+      }
+    }
     this.#heardAt = performance.now()
-    await find({ ...this.#chat.log, retryMs: CHECK_MS })
+    watch().catch(this.#close)
+    return () => ended.abort()
   }
 
   async #start() {
@@ -128,7 +150,8 @@ export class Feed {
       const tail = this.#tail
       const last = this.#last
       let frame
-      if (tail && isTurn(last)) frame = await this.#followRun(tail, last, send)
+      if (tail && isTurn(last))
+        frame = await this.#followRun(tail, last, send).finally(this.#watchServer())
       else if (!this.#position.isLive) return
       else if (tail) frame = await this.#followLog(tail, IDLE_MS)
       else
@@ -151,7 +174,7 @@ export class Feed {
 
   async #readAfter(offset: string, wait?: Wait) {
     const isStart = offset === "-1"
-    const log = await readLog(this.#chat.log, offset, wait)
+    const log = await readLog(this.#log, offset, wait)
     if (!log) return isStart ? { records: [], offset } : this.#snapshot()
     // The tab cannot add up a log whose start is trimmed, or from which records are erased.
     const stored = log.records.filter((record) => record !== null)
@@ -173,7 +196,10 @@ export class Feed {
    * @param last none if there are no new records
    */
   #advance(tail: Tail | undefined, last?: LogRecord) {
-    this.#tail = tail && { incarnation: tail.incarnation, offset: tail.offset }
+    this.#tail = tail && {
+      incarnation: tail.incarnation.through(this.#chat.log),
+      offset: tail.offset,
+    }
     if (!last) return
     this.#last = isTurn(last) ? last : EMPTY
     this.#sent = 0

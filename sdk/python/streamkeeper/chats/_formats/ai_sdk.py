@@ -13,7 +13,7 @@ from .._types import Draft, Message
 from .calls import answer_calls, collect_answers, is_call, last_step, needs_answer, parts_of
 from .draft import PartsDraft
 from .marks import is_cut, is_refused
-from .repair import close_part, is_content, parts_for_model, repair_parts
+from .repair import close_part, close_unstarted, is_content, mark_end, parts_for_model, repair_parts
 
 
 class AiSdk:
@@ -63,6 +63,9 @@ class AiSdk:
         if not (is_refused(metadata) or is_cut(metadata)):
             return []
         return [{"id": id, "role": "assistant", "metadata": metadata, "parts": []}]
+
+    _mark_end = staticmethod(mark_end)
+    _close_unstarted = staticmethod(close_unstarted)
 
     def _for_model(self, message: Message) -> list[Message]:
         if member(message, "role") != "assistant":

@@ -14,14 +14,19 @@ VAGUE = ("error", "other")
 """The finish reasons that name no cause."""
 
 
+def is_partial(metadata: object) -> bool:
+    """Whether the model has not completed the answer."""
+    return member(metadata, "isPartial") is True
+
+
 def is_refused(metadata: object) -> bool:
     """Whether the provider has refused the answer's prompt."""
-    return member(metadata, "isPartial") is True and member(metadata, "finishReason") == "refused"
+    return is_partial(metadata) and member(metadata, "finishReason") == "refused"
 
 
 def is_cut(metadata: object) -> bool:
     """Whether the token limit or a content filter has ended the answer."""
-    return member(metadata, "isPartial") is True and member(metadata, "finishReason") in CUT
+    return is_partial(metadata) and member(metadata, "finishReason") in CUT
 
 
 def is_unexplained(metadata: object) -> bool:

@@ -6,8 +6,13 @@ that providers refuse.
 
 from __future__ import annotations
 
-from .._json import Members, member, merge, omit, serialize
-from .calls import is_approved, is_call, needs_approval
+from collections.abc import Collection
+
+from ..._answers.untrusted import tool_name
+from .._json import Members, member, merge, omit, pick, serialize
+from .._types import Ending, Message
+from .calls import is_approved, is_call, needs_approval, parts_of
+from .marks import is_partial
 from .partial_json import parse_partial_object
 
 NOT_APPROVED = "The call was not approved."
@@ -38,6 +43,21 @@ def close_part(part: Members) -> Members:
     return {**part, "state": "output-denied"} if state == "approval-responded" else part
 
 
+def close_unstarted(message: Message, stored: Message, browser_tools: Collection[str]) -> Message:
+    """Closes the calls whose approval no run has used. Only a browser's tool can start without a
+    run. `stored` is the same message without these approvals.
+    """
+    if message is stored:
+        return message
+    parts = [
+        {"input": {}, **part, "state": "output-error", "errorText": _DID_NOT_RUN}
+        if is_approved(part) and needs_approval(before) and tool_name(part) not in browser_tools
+        else part
+        for part, before in zip(parts_of(message), parts_of(stored), strict=True)
+    ]
+    return {**message, "parts": parts}
+
+
 def repair_parts(parts: list[Members]) -> list[Members]:
     """Closes all parts.
 
@@ -65,6 +85,30 @@ def is_content(part: Members) -> bool:
         return part.get("type") == "file"
     has_input = part.get("state") != "input-streaming" or bool(part.get("rawInput"))
     return has_input and not part.get("providerExecuted")
+
+
+def _content_of(message: Message) -> list[object]:
+    content = filter(is_content, parts_of(message))
+    return [part.get("text") or part.get("toolCallId") or part.get("url") for part in content]
+
+
+def mark_end(message: Message, how: Ending, base: Message | None) -> Message:
+    """Corrects the marks of `mark_ending`, which knows neither of a stop nor of earlier runs.
+
+    `base` is the message that the run has continued.
+    """
+    metadata = message.get("metadata")
+    if not isinstance(metadata, dict):
+        return message
+    if base and is_partial(base.get("metadata")):
+        metadata = omit(metadata, "isStopped")
+        # An agent may report a normal end without having called its model.
+        if not is_partial(metadata) and _content_of(base) == _content_of(message):
+            marks = pick(base["metadata"], "isPartial", "finishReason")
+            metadata = {**omit(metadata, "finishReason"), **marks}
+    if how == "stopped" and is_partial(metadata):
+        metadata = {**metadata, "isStopped": True}
+    return {**message, "metadata": metadata}
 
 
 def parts_for_model(parts: list[Members]) -> list[Members]:

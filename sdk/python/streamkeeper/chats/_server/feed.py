@@ -8,13 +8,14 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from ..._answers.asgi import uvicorn
 from ..._answers.errors import AnswerError
 from ..._answers.events import CONTENT_TYPE, HEARTBEAT
 from ..._answers.reader import Deliver
 from ..._answers.store.follow import Follower
-from ..._answers.store.stream import START, Incarnation, Page
+from ..._answers.store.stream import START, Incarnation, Page, Stream
 from ..._answers.writer import as_event
 from ..._client.tasks import spawn
 from .._deltas import clip, for_tab
@@ -24,7 +25,7 @@ from .._requests import Position
 from .address import Address
 from .history import read_history
 from .http import problem_of
-from .log import Log, read_log
+from .log import Log, find, read_log
 from .new_chats import first_turn
 from .runs import StoredRun, close_run, inspect_run, is_overdue, json_of, read_run
 from .settle import append_end
@@ -36,10 +37,12 @@ _SETTLE_SECONDS = 1.0
 """Time for the writer of a closed run to append its end, before each follower tries. Less adds load
 to a busy one.
 """
-_SILENT_HEARTBEATS = 1.2
-"""Heartbeats without data in a run, after which the server may be away."""
-_CHECK_SECONDS = 1.0
-"""Time for which the check of the server is repeated."""
+_SILENCE_SECONDS = 1.0
+"""Time without data in a run, after which the server is checked."""
+_RETRY_SECONDS = 0.5
+"""Time for which a read is repeated. The response then ends, and the tab's next request fails after
+the same time. So the tab soon shows an outage, and then retries by itself.
+"""
 
 
 class Feed:
@@ -48,6 +51,9 @@ class Feed:
     def __init__(self, chat: Address, position: Position) -> None:
         self._chat = chat
         self._position = position
+        retry_for = min(chat.options.start_timeout, _RETRY_SECONDS)
+        self._log = Stream(replace(chat.options, start_timeout=retry_for), chat.log.url)
+        """The log, for requests that notice an outage."""
         self._tail: Incarnation | None = None
         self._last = EMPTY
         self._sent = 0
@@ -80,26 +86,19 @@ class Feed:
                     if frames.done() or time.monotonic() >= deadline or uvicorn.is_exiting():
                         return
                     await deliver(HEARTBEAT)
-                    if await self._is_server_away():
-                        return
             finally:
                 frames.cancel()
 
         return run
 
-    async def _is_server_away(self) -> bool:
-        """Finds out why a run is silent. If the response ends, the tab's next request reports the
-        cause. Otherwise it would look live for as long as the writer retries.
-        """
-        silence = time.monotonic() - self._heard_at
-        if not is_turn(self._last) or silence < _SILENT_HEARTBEATS * self._chat.options.heartbeat:
-            return False
+    async def _watch_server(self) -> None:
+        """Raises if a run is silent because the server is away."""
         self._heard_at = time.monotonic()
-        try:
-            await self._chat.log.find(_CHECK_SECONDS)
-        except AnswerError:
-            return True
-        return False
+        while True:
+            await asyncio.sleep(self._heard_at + _SILENCE_SECONDS - time.monotonic())
+            if time.monotonic() >= self._heard_at + _SILENCE_SECONDS:
+                await find(self._log)
+                self._heard_at = time.monotonic()
 
     def _report(self, error: Exception) -> None:
         # The tab connects again, and that request reports a server that is still unreachable.
@@ -133,9 +132,7 @@ class Feed:
             # A request for earlier messages follows nothing.
             return None
         if self._tail and is_turn(self._last):
-            return await self._follow_run(
-                self._tail, self._last, await inspect_run(self._chat, self._last), deliver
-            )
+            return await self._follow_run(self._tail, self._last, deliver)
         if not self._position.is_live:
             return None
         if self._tail:
@@ -145,7 +142,7 @@ class Feed:
         log, run = news
         await deliver(as_event(await self._frame(log, START), CONTENT_TYPE))
         return await self._follow_run(
-            log.tail, log.last, StoredRun(run, [Page(b"", run.offset)]), deliver
+            log.tail, log.last, deliver, StoredRun(run, [Page(b"", run.offset)])
         )
 
     async def _snapshot(self) -> Members:
@@ -159,13 +156,13 @@ class Feed:
         }
 
     async def _read_after(self, offset: str, wait: float = 0) -> Members:
-        if log := await read_log(self._chat.log, offset, wait):
+        if log := await read_log(self._log, offset, wait):
             return await self._frame(log, offset)
         return {"offset": START, "records": []} if offset == START else await self._snapshot()
 
     def _advance(self, tail: Incarnation | None, last: Record | None) -> None:
         """Moves to a new end of the log. `last` is `None` if there are no new records."""
-        self._tail = tail
+        self._tail = tail and replace(tail, stream=self._chat.log)
         if last:
             self._last = last if is_turn(last) else EMPTY
             self._sent = 0
@@ -187,9 +184,23 @@ class Feed:
         return {"offset": log.tail.offset, "records": records}
 
     async def _follow_run(
-        self, tail: Incarnation, turn: Record, run: StoredRun | None, deliver: Deliver
+        self, tail: Incarnation, turn: Record, deliver: Deliver, run: StoredRun | None = None
     ) -> Members | None:
-        """Sends the events of a run. Returns the next frame, or `None` to end the response."""
+        """Sends the events of a run. Returns the next frame, or `None` to end the response.
+
+        An outage cancels it. Otherwise the tab would look live for as long as the writer retries.
+        """
+        serving = asyncio.current_task()
+        watching = spawn(self._watch_server(), lambda _: serving and serving.cancel())
+        try:
+            return await self._send_run(tail, turn, deliver, run)
+        finally:
+            watching.cancel()
+
+    async def _send_run(
+        self, tail: Incarnation, turn: Record, deliver: Deliver, run: StoredRun | None
+    ) -> Members | None:
+        run = run or await inspect_run(self._chat, turn)
         while run and not await self._send_events(run, turn, deliver):
             # After a restore the offset is gone, but the run may still contain text.
             run = await inspect_run(self._chat, turn)
