@@ -45,6 +45,12 @@ function script({ role, content }) {
       ...words(content.at(-1).output?.type === "text" ? SENT : "I will leave it at that."),
       finish("stop"),
     ]
+  if (role === "assistant") {
+    // "Try again" continues an answer that has broken off.
+    const written = content.map(({ text }) => text).join("")
+    const rest = SENT.startsWith(written) && SENT.slice(written.length)
+    return [...words(rest || "That is all."), finish("stop")]
+  }
   const question = role === "user" ? (content.at(-1).text ?? "") : ""
   if (/fail/i.test(question))
     return [

@@ -9,12 +9,17 @@ import { chats, route } from "./chat.js"
 /** Each browser is a user. Return the user of your login here. */
 function user(c) {
   const session = getCookie(c, "session")
-  return session ? createHash("sha256").update(session).digest("hex").slice(0, 32) : null
+  return session ? userOf(session) : null
 }
 
+const userOf = (session) => createHash("sha256").update(session).digest("hex").slice(0, 32)
+
 function logIn(c, next) {
-  if (!user(c))
-    setCookie(c, "session", randomUUID(), { httpOnly: true, sameSite: "Lax", maxAge: 365 * 86400 })
+  const session = getCookie(c, "session") || randomUUID()
+  const options = { sameSite: "Lax", maxAge: 365 * 86400 }
+  setCookie(c, "session", session, { ...options, httpOnly: true })
+  // The page keeps the drafts of each user apart. This cookie grants nothing.
+  setCookie(c, "user", userOf(session), options)
   c.header("Cache-Control", "no-store")
   return next()
 }

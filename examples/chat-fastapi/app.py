@@ -7,10 +7,11 @@ from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
-from fastapi import Cookie, Depends, FastAPI, HTTPException, Request, Response
+from fastapi import Cookie, Depends, FastAPI, Request, Response
 from fastapi.responses import FileResponse, PlainTextResponse
 from fastapi.staticfiles import StaticFiles
 from model import agent
+from starlette.exceptions import HTTPException
 
 from streamkeeper import AnswerError, ResumableMiddleware
 from streamkeeper.chats import ChatError, ChatPage, Chats
@@ -43,8 +44,9 @@ async def current_user(session: Annotated[str | None, Cookie()] = None) -> str:
 User = Annotated[str, Depends(current_user)]
 
 
-@app.get("/api/chats/{id}")
-@app.post("/api/chats/{id}")
+# With `path`, an id that contains a slash also reaches `handle`, which explains the refusal.
+@app.get("/api/chats/{id:path}")
+@app.post("/api/chats/{id:path}")
 async def chat(request: Request, id: str, user: User) -> Any:
     name = ["users", user, id]
     return await chats.handle(request, name, partial(pydantic_answer, agent=agent, prompt=prompt))
@@ -91,9 +93,10 @@ async def report(request: Request, error: AnswerError | ChatError | HTTPExceptio
 @app.get("/")
 async def page(session: Annotated[str | None, Cookie()] = None) -> Response:
     response = FileResponse(PAGE / "index.html", headers=NO_STORE)
-    response.set_cookie(
-        "session", session or secrets.token_hex(16), max_age=365 * 86400, httponly=True
-    )
+    session = session or secrets.token_hex(16)
+    response.set_cookie("session", session, max_age=365 * 86400, httponly=True)
+    # The page keeps the drafts of each user apart. This cookie grants nothing.
+    response.set_cookie("user", await current_user(session), max_age=365 * 86400)
     return response
 
 

@@ -6,7 +6,14 @@ import os
 from collections.abc import AsyncIterator
 from itertools import pairwise
 
-from pydantic_ai import Agent, DeferredToolRequests, ModelMessage, ToolReturnPart, UserPromptPart
+from pydantic_ai import (
+    Agent,
+    DeferredToolRequests,
+    ModelMessage,
+    TextPart,
+    ToolReturnPart,
+    UserPromptPart,
+)
 from pydantic_ai.models import Model
 from pydantic_ai.models.function import (
     AgentInfo,
@@ -52,6 +59,10 @@ async def script(
     text = REPLIES.get(topic, ANSWER)
     if isinstance(last, ToolReturnPart):
         text = SENT if last.outcome == "success" else "I will leave it at that."
+    if question.startswith("[continue"):
+        # "Try again" continues an answer that has broken off.
+        written = "".join(part.content for part in messages[-2].parts if isinstance(part, TextPart))
+        text = (SENT.startswith(written) and SENT[len(written) :]) or "That is all."
     if topic == "think":
         for word in REASONING.split():
             await asyncio.sleep(PACE_SECONDS)

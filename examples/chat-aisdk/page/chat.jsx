@@ -1,9 +1,15 @@
 import { useChat } from "@ai-sdk/react"
-import { lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen } from "ai"
-import { useEffect, useMemo, useRef, useState } from "react"
+import {
+  generateId,
+  lastAssistantMessageIsCompleteWithApprovalResponses as sendAutomaticallyWhen,
+} from "ai"
+import { useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react"
 import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { api, chatUrl } from "./api.js"
-import { Message, TextForm, ignoreSecondClick, questionOf } from "./message.jsx"
+import { useDrafts } from "./drafts.js"
+import { TextForm } from "./forms.jsx"
+import { questionOf } from "./message.jsx"
+import { Turns, unlist } from "./turns.jsx"
 
 const SUGGESTIONS = [
   "What happens if I reload?",
@@ -19,13 +25,14 @@ const CONNECTIONS = {
   refused: "No access",
 }
 
-/** The unsent text of each chat that this tab has shown. */
-const drafts = new Map()
-
-export function Chat({ id, title, onChange, onMenu }) {
+export function Chat({ id, title, isCovered, onChange, onMenu }) {
   // These two lines are all that differs from a plain `useChat`.
   const transport = useMemo(() => chatTransport(chatUrl(id)), [id])
   const chat = useFollow(transport, useChat({ id, transport, sendAutomaticallyWhen }))
+
+  // Unlike `chat`, this state contains only what the server has stored.
+  const stored = useSyncExternalStore(transport.subscribe, transport.getState)
+  const drafts = useDrafts(id, stored)
 
   const { messages, status, connection, ending } = chat
   const isBusy = status === "submitted" || status === "streaming"
@@ -38,25 +45,36 @@ export function Chat({ id, title, onChange, onMenu }) {
   }, [onChange, isUnlisted, connection])
 
   const [removalError, setRemovalError] = useState()
-  function remove(message) {
+  function remove(messageId) {
     if (!confirm("Erase this message on all devices?")) return
-    api("DELETE", `${chatUrl(id)}/messages/${encodeURIComponent(message.id)}`).then(
+    api("DELETE", `${chatUrl(id)}/messages/${encodeURIComponent(messageId)}`).then(
       onChange,
       setRemovalError,
     )
   }
 
   const scroller = useRef()
-  function ask(text) {
+  /** With its first id, a question that is sent again is stored only once. */
+  function ask(text, id = generateId()) {
     // In a reversed column, 0 is the end.
     scroller.current.scrollTop = 0
-    chat.sendMessage({ text })
+    drafts.setAsked(id, { text })
+    unlist(chat, id)
+    chat.sendMessage({ id, parts: [{ type: "text", text }] })
+  }
+
+  const input = useRef()
+  /** Most buttons of the log vanish when they are used. A touch must not open the keyboard. */
+  function keepFocus({ target, detail }) {
+    if (target.closest("button")) (detail ? scroller : input).current.focus({ preventScroll: true })
   }
 
   const [isStopping, setStopping] = useState(false)
-  function stop({ detail }) {
-    // Stop takes the place of Send, so it would receive the second half of a double click.
-    if (detail > 1) return
+  /** Send and Stop are one button, so that it keeps the focus. */
+  function sendOrStop(event) {
+    const isSecondClick = event.detail > 1
+    if (isBusy || isSecondClick) event.preventDefault()
+    if (!isBusy || isSecondClick) return
     setStopping(true)
     chat.stop().then(() => setStopping(false))
   }
@@ -67,6 +85,8 @@ export function Chat({ id, title, onChange, onMenu }) {
   // A regeneration without output leaves the old answers, which its ending does not describe.
   const isNewest = isUnanswered || (last !== undefined && last.id === chat.reply)
   const retry = !isBusy && isNewest && chat.error?.code !== "stale" && retryOf(chat)
+  const isUnfinished =
+    retry && ending === "done" && !chat.error && last.id === stored.messages.at(-1)?.id
 
   // After a reload, the list may not reach back to this chat.
   const firstText = messages
@@ -74,7 +94,7 @@ export function Chat({ id, title, onChange, onMenu }) {
     ?.parts.find(({ text }) => text)?.text
 
   return (
-    <main>
+    <main inert={isCovered}>
       <header>
         <button className="menu" onClick={onMenu}>
           Chats
@@ -84,23 +104,26 @@ export function Chat({ id, title, onChange, onMenu }) {
           {CONNECTIONS[connection]}
         </span>
       </header>
-      <div className="scroller" ref={scroller}>
+      <div className="scroller" ref={scroller} tabIndex={-1} onClickCapture={keepFocus}>
         <div role="log" aria-busy={isBusy}>
-          {!messages.length && connection === "live" && <Welcome onAsk={ask} />}
-          {messages.map((message) => (
-            <Message
-              key={message.id}
-              message={message}
-              chat={chat}
-              isBusy={isBusy}
-              onRemove={() => remove(message)}
-            />
-          ))}
+          {!messages.length && !drafts.asked.length && connection === "live" && (
+            <Welcome onAsk={ask} />
+          )}
+          <Turns
+            chat={chat}
+            stored={stored}
+            drafts={drafts}
+            isBusy={isBusy}
+            onAsk={ask}
+            onRemove={remove}
+            onEditorClose={() => input.current.focus()}
+          />
           {isBusy && <p className="writing">{isStopping ? "Stopping…" : activity}</p>}
           {ending === "stopped" && isNewest && <p className="notice">Stopped</p>}
-          {ending === "done" && isUnanswered && !chat.error && (
+          {isUnfinished && (
             <p className="notice">
-              This question has no answer. <button onClick={retry}>Try again</button>
+              {isUnanswered ? "This question has no answer." : "The answer is not finished."}{" "}
+              <button onClick={retry}>Try again</button>
             </p>
           )}
           <Failure
@@ -113,21 +136,18 @@ export function Chat({ id, title, onChange, onMenu }) {
       </div>
       <TextForm
         label="Your message"
-        text={drafts.get(id) ?? ""}
+        text={drafts.text}
+        inputRef={input}
         isBusy={isBusy}
-        onChange={(text) => drafts.set(id, text)}
-        onSubmit={ask}
+        onChange={drafts.setText}
+        onSubmit={(text) => {
+          drafts.setText("")
+          ask(text)
+        }}
       >
-        {isBusy && (
-          <button type="button" onClick={stop}>
-            Stop
-          </button>
-        )}
-        {!isBusy && (
-          <button className="primary" onClick={ignoreSecondClick}>
-            Send
-          </button>
-        )}
+        <button className={isBusy ? "" : "primary"} onClick={sendOrStop}>
+          {isBusy ? "Stop" : "Send"}
+        </button>
       </TextForm>
     </main>
   )
@@ -138,7 +158,9 @@ function retryOf({ messages, ending, sendMessage, regenerate }) {
   const last = messages.at(-1)
   if (last.role === "user") return () => regenerate()
   const calls = last.parts.filter((part) => part.toolCallId)
-  if (ending === "done" && !calls.some(({ state }) => state === "approval-responded")) return null
+  const isAny = (state) => calls.some((call) => call.state === state)
+  const isUnfinished = isAny("approval-responded") || (calls.length && last.metadata?.isPartial)
+  if (ending === "done" && (!isUnfinished || isAny("approval-requested"))) return null
   // A continuation keeps the results of tools. A regeneration would call them again.
   if (calls.length) return () => sendMessage()
   return questionOf(messages, last) && (() => regenerate())

@@ -20,6 +20,14 @@ function App() {
     return () => removeEventListener("hashchange", navigate)
   }, [])
 
+  // Only a narrow window has the drawer.
+  useEffect(() => {
+    const narrow = matchMedia("(width < 44rem)")
+    const close = () => setMenuOpen(false)
+    narrow.addEventListener("change", close)
+    return () => narrow.removeEventListener("change", close)
+  }, [])
+
   const title = list.chats.find((chat) => chat.id === id)?.title
   return (
     <>
@@ -28,6 +36,7 @@ function App() {
         key={id}
         id={id}
         title={title}
+        isCovered={isMenuOpen}
         onChange={list.refresh}
         onMenu={() => setMenuOpen(true)}
       />

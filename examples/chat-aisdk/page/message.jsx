@@ -1,5 +1,5 @@
 import { getToolName, isToolUIPart } from "ai"
-import { useState } from "react"
+import { textOf } from "./drafts.js"
 
 const CALL_STATES = {
   "approval-requested": "Needs your approval",
@@ -8,25 +8,29 @@ const CALL_STATES = {
   "output-error": "Failed",
 }
 
-const stateOf = ({ state, approval }) =>
-  CALL_STATES[state] ?? (approval?.approved === false ? "Denying…" : "Working…")
+/** An approval on this page starts no tool. Only a run does, after the approval is stored. */
+function stateOf({ state, approval, toolCallId }, { status, connection }, running) {
+  if (CALL_STATES[state]) return CALL_STATES[state]
+  if (!approval) return "Working…"
+  if (!approval.approved) return "Denying…"
+  const stored = running?.parts.findLast((part) => part.toolCallId === toolCallId)
+  if (stored && stored.state !== "approval-requested") return "Working…"
+  if (status === "submitted") return "Approving…"
+  return connection === "live" ? "Not started" : "Approval not confirmed"
+}
 
 const show = (value) => (typeof value === "string" ? value : JSON.stringify(value))
-
-/** A button that takes the place of another would receive the second half of a double click. */
-export const ignoreSecondClick = (event) => event.detail > 1 && event.preventDefault()
 
 /** Why an answer is not complete. `markEnding` writes this metadata. */
 function noticeOf(metadata) {
   // Chats that an earlier version of this example has stored have `isFinished`.
   if (!metadata?.isPartial && metadata?.isFinished !== false) return undefined
   if (metadata.finishReason === "refused") return "Refused. Later answers ignore this question."
-  // The metadata of a stopped answer equals that of an answer whose worker has died.
-  return "Incomplete"
+  return metadata.isStopped ? "Stopped" : "Incomplete"
 }
 
 /** Whether more follows a question than its own answer. A new answer to it removes all that. */
-function hasLaterTurns(messages, question) {
+export function hasLaterTurns(messages, question) {
   const later = messages.slice(messages.indexOf(question) + 1)
   return later.length > 1 || later[0]?.role === "user"
 }
@@ -37,14 +41,9 @@ export function questionOf(messages, answer) {
   return answer.role === "assistant" && before?.role === "user" ? before : undefined
 }
 
-export function Message({ message, chat, isBusy, onRemove }) {
+/** @param running the stored form of the answer that is being written, if there is one */
+export function Message({ message, chat, isBusy, running, onEdit, onRemove }) {
   const { id, role, parts, metadata } = message
-  const [isEditing, setEditing] = useState(false)
-  if (isEditing)
-    return (
-      <Editor message={message} chat={chat} isBusy={isBusy} onClose={() => setEditing(false)} />
-    )
-
   // The chat itself shows the state of its newest run.
   const isExplained = id === chat.reply && (isBusy || chat.ending === "stopped")
   const notice = !(isExplained && message === chat.messages.at(-1)) && noticeOf(metadata)
@@ -58,13 +57,22 @@ export function Message({ message, chat, isBusy, onRemove }) {
 
   return (
     <article className={role}>
-      {parts.map((part, index) => (
-        <Part key={index} part={part} onAnswer={chat.addToolApprovalResponse} />
-      ))}
+      {parts.map((part, index) =>
+        isToolUIPart(part) ? (
+          <Call
+            key={index}
+            call={part}
+            label={stateOf(part, chat, running)}
+            onAnswer={chat.addToolApprovalResponse}
+          />
+        ) : (
+          <Part key={index} part={part} />
+        ),
+      )}
       {notice && <p className="notice">{notice}</p>}
       <footer inert={isBusy}>
         {role === "user" && (
-          <button className="quiet" onClick={() => setEditing(true)}>
+          <button className="quiet" onClick={() => onEdit(textOf(message))}>
             Edit
           </button>
         )}
@@ -81,35 +89,27 @@ export function Message({ message, chat, isBusy, onRemove }) {
   )
 }
 
-function Editor({ message, chat, isBusy, onClose }) {
-  const stored = message.parts.map((part) => part.text).join("")
-  const [original] = useState(stored)
-  function save(text) {
-    onClose()
-    chat.sendMessage({ text, messageId: message.id })
-  }
+/** Text that only this tab has. */
+export function Unsent({ label, text, onSend, onErase }) {
   return (
-    <>
-      <TextForm label="Edited message" text={original} isBusy={isBusy} onSubmit={save}>
-        <button type="button" onClick={onClose}>
-          Cancel
+    <article className="user unsent">
+      <p>{text}</p>
+      <footer>
+        <small>{label}</small>
+        {onSend && (
+          <button className="quiet" onClick={onSend}>
+            Send again
+          </button>
+        )}
+        <button className="quiet" onClick={onErase}>
+          Erase
         </button>
-        <button className="primary" disabled={isBusy} onClick={ignoreSecondClick}>
-          Save
-        </button>
-      </TextForm>
-      {stored !== original && (
-        <p className="notice">Saving replaces an edit from another window: “{stored}”</p>
-      )}
-      {hasLaterTurns(chat.messages, message) && (
-        <p className="notice">Saving removes all later questions and answers.</p>
-      )}
-    </>
+      </footer>
+    </article>
   )
 }
 
-function Part({ part, onAnswer }) {
-  if (isToolUIPart(part)) return <Call call={part} onAnswer={onAnswer} />
+function Part({ part }) {
   if (part.type === "text") return <p>{part.text}</p>
   // Encrypted reasoning has no text.
   if (part.type !== "reasoning" || !part.text) return null
@@ -121,14 +121,14 @@ function Part({ part, onAnswer }) {
   )
 }
 
-function Call({ call, onAnswer }) {
+function Call({ call, label, onAnswer }) {
   const rows = Object.entries({ ...call.input, result: call.output, error: call.errorText }).filter(
     ([, value]) => value !== undefined,
   )
   return (
     <section className={`call ${call.state}`}>
       <h2>
-        {getToolName(call)} <span>{stateOf(call)}</span>
+        {getToolName(call)} <span>{label}</span>
       </h2>
       <dl>
         {rows.map(([name, value]) => (
@@ -150,41 +150,5 @@ function Call({ call, onAnswer }) {
         </div>
       )}
     </section>
-  )
-}
-
-export function TextForm({ label, text, isBusy, onChange, onSubmit, children }) {
-  const [value, setValue] = useState(text)
-  function change(next) {
-    setValue(next)
-    onChange?.(next)
-  }
-  function submit(event) {
-    event.preventDefault()
-    if (isBusy || !value.trim()) return
-    change("")
-    onSubmit(value.trim())
-  }
-  function submitOnEnter(event) {
-    // Safari reports the Enter that confirms an input method's text only by this code.
-    const isComposing = event.nativeEvent.isComposing || event.keyCode === 229
-    if (event.key !== "Enter" || event.shiftKey || isComposing) return
-    event.preventDefault()
-    event.target.form.requestSubmit()
-  }
-  return (
-    <form onSubmit={submit}>
-      <textarea
-        name="text"
-        rows={1}
-        aria-label={label}
-        placeholder={label}
-        value={value}
-        onChange={(event) => change(event.target.value)}
-        onKeyDown={submitOnEnter}
-        autoFocus
-      />
-      {children}
-    </form>
   )
 }

@@ -1,5 +1,6 @@
 import { useCallback, useEffect, useRef, useState } from "react"
 import { api, chatUrl } from "./api.js"
+import { forgetDrafts } from "./drafts.js"
 
 /** The first pages of the list, as one. */
 async function readPages(count) {
@@ -27,7 +28,10 @@ export function useChatList() {
   }, [])
   useEffect(() => {
     addEventListener("focus", refresh)
-    otherTabs.onmessage = refresh
+    otherTabs.onmessage = ({ data }) => {
+      if (data.deleted) forgetDrafts(data.deleted)
+      refresh()
+    }
     return () => removeEventListener("focus", refresh)
   }, [refresh])
   // A question moves its chat to the top, or adds it there.
@@ -42,8 +46,14 @@ export function useChatList() {
     pageCount.current++
     refresh()
   }
-  const remove = (id) =>
-    confirm("Delete this chat on all devices?") && api("DELETE", chatUrl(id)).then(changed, fail)
+  function remove(id) {
+    if (!confirm("Delete this chat on all devices?")) return
+    api("DELETE", chatUrl(id)).then(() => {
+      forgetDrafts(id)
+      otherTabs.postMessage({ deleted: id })
+      refresh()
+    }, fail)
+  }
   function rename(id, current) {
     const title = prompt("New title", current)?.trim()
     if (title)
@@ -53,12 +63,24 @@ export function useChatList() {
 }
 
 export function Sidebar({ list, current, isOpen, onClose }) {
+  const firstLink = useRef()
+  // The open drawer takes the focus, and returns it to its button.
+  useEffect(() => {
+    if (!isOpen) return
+    const closeOnEscape = ({ key }) => key === "Escape" && onClose()
+    addEventListener("keydown", closeOnEscape)
+    firstLink.current.focus()
+    return () => {
+      removeEventListener("keydown", closeOnEscape)
+      document.querySelector(".menu").focus()
+    }
+  }, [isOpen])
   return (
     <>
       {isOpen && <button className="backdrop" aria-label="Close the list" onClick={onClose} />}
       <nav aria-label="Chats" className={isOpen ? "open" : ""}>
         <strong>Streamkeeper chat</strong>
-        <a className="new" href="#" onClick={onClose}>
+        <a ref={firstLink} className="new" href="#" onClick={onClose}>
           + New chat
         </a>
         <ul>

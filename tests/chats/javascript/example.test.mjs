@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { createHash, randomUUID } from "node:crypto"
+import { randomUUID } from "node:crypto"
 import { join } from "node:path"
 import { after, test } from "node:test"
 import { Program } from "../../../sdk/js/test/kit/index.mjs"
@@ -78,8 +78,7 @@ async function newChat() {
 
 /** The URL below which the browser's chats are stored. */
 async function ownerUrl() {
-  const [{ value: session }] = await context.cookies()
-  const user = createHash("sha256").update(session).digest("hex").slice(0, 32)
+  const { value: user } = (await context.cookies()).find(({ name }) => name === "user")
   return `${variables.STREAM_URL}/users/${user}`
 }
 
@@ -330,7 +329,7 @@ test("a message can be erased and edited, an answer stopped, and a chat renamed 
   await bothShow("Stopped", "stopped")
   await laptop.reload()
   // The older answer still has its mark.
-  await laptop.getByRole("article").nth(1).getByText("Incomplete").waitFor()
+  await laptop.getByRole("article").nth(1).getByText("Stopped").waitFor()
   phone.removeAllListeners("dialog").on("dialog", (dialog) => dialog.accept("Renamed"))
   await click(phone, "Rename Something else")
   await laptop.getByRole("heading", { name: "Renamed" }).waitFor()
