@@ -24,7 +24,7 @@ use streamkeeper_auth::{Permission, Principal, Rejected};
 use streamkeeper_http::{Access, Action, Authorizer, Caller, Denied, Reservation, Resource};
 use streamkeeper_storage::Storage;
 
-use self::credential::{CLIENT_COOKIES, Credential, OPERATOR_COOKIES};
+use self::credential::Credential;
 pub(crate) use self::credential::{COOKIE_NAME, OPERATOR_COOKIE_NAME};
 pub(crate) use self::keys::Keys;
 use self::quota::CurrentQuotas;
@@ -173,7 +173,7 @@ impl Gatekeeper {
         &self,
         request: &Parts,
     ) -> Result<(Option<String>, Caller), Denied> {
-        let sender = self.inner.sender(request, OPERATOR_COOKIES).await;
+        let sender = self.inner.sender(request, OPERATOR_COOKIE_NAME).await;
         let is_operator = |principal: &Principal| principal.may_all(Permission::Admin, "");
         let detail = match self.inner.decide(Some(&*sender), is_operator) {
             Ok(()) if sender.is_signed() && signed::depends_on_body(request) => signed::BODY,
@@ -198,13 +198,13 @@ impl Gatekeeper {
 
     /// Whether an operator who was admitted to a page is also admitted with the page's forms.
     pub(crate) fn admits_operator_forms(&self, page: &Parts) -> bool {
-        !credential::only_reads(page, OPERATOR_COOKIES)
+        !credential::only_reads(page, OPERATOR_COOKIE_NAME)
             || self.inner.anonymous.may_all(Permission::Admin, "")
     }
 
     /// Whether a visitor who has a permission on a page also has it with the page's forms.
     pub(crate) fn admits_form(&self, page: &Parts, needed: Permission, name: &StreamName) -> bool {
-        !credential::only_reads(page, CLIENT_COOKIES)
+        !credential::only_reads(page, COOKIE_NAME)
             || self.inner.anonymous.may(needed, name.as_str())
     }
 
@@ -284,12 +284,12 @@ impl Inner {
         Denied::InvalidCredential { detail }
     }
 
-    async fn sender(&self, request: &Parts, cookies: &[&str]) -> Arc<Sender> {
+    async fn sender(&self, request: &Parts, cookie_name: &str) -> Arc<Sender> {
         // A credential is then meant for a proxy in front of the server.
         if self.keys.is_none() && self.tokens.is_none() {
             return Arc::new(Sender::Anonymous);
         }
-        let proof = match Credential::of(request, cookies) {
+        let proof = match Credential::of(request, cookie_name) {
             Ok(Some(Credential::Token(token))) => return self.sender_of_token(token).await,
             Ok(Some(Credential::Url(_))) => Proof::of_url(&request.method, &request.uri),
             Ok(None) => match request.extensions.get::<ClientCertificate>() {
@@ -365,7 +365,7 @@ impl Inner {
 #[async_trait]
 impl Authorizer for Gatekeeper {
     async fn authenticate(&self, request: &Parts) -> Result<Caller, Denied> {
-        let caller = self.inner.sender(request, CLIENT_COOKIES).await.caller();
+        let caller = self.inner.sender(request, COOKIE_NAME).await.caller();
         self.admit_entry(&caller, request).map(|()| caller)
     }
 

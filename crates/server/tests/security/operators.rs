@@ -70,7 +70,10 @@ async fn operators_show_a_credential_with_admin_for_everything() {
             let challenge = "Bearer error=\"insufficient_scope\"";
             assert_eq!(denied.headers()["www-authenticate"], challenge, "{path}");
         }
-        let cookie = format!("streamkeeper_token={}", admin.reveal());
+        let of_streams = format!("streamkeeper_token={}", admin.reveal());
+        let signed_out = send(get(&server, path).header("cookie", of_streams)).await;
+        assert_eq!(signed_out.status(), 401, "{path}");
+        let cookie = format!("streamkeeper_operator={}", admin.reveal());
         let both_cookies = format!(
             "streamkeeper_token={}; streamkeeper_operator={}",
             root.reveal(),

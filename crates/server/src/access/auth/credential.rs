@@ -11,14 +11,9 @@ use streamkeeper_auth::signed_url::SignedUrl;
 pub(crate) const COOKIE_NAME: &str = "streamkeeper_token";
 
 /// The cookie of the observer's sign-in. Browsers share cookies between the ports of a host, so with
-/// one name each listener's sign-in would replace the other's.
+/// one name each listener's sign-in would replace the other's. Each listener accepts only its own
+/// cookie, so that signing out ends the access.
 pub(crate) const OPERATOR_COOKIE_NAME: &str = "streamkeeper_operator";
-
-/// The cookies that the listener for clients accepts.
-pub(super) const CLIENT_COOKIES: &[&str] = &[COOKIE_NAME];
-
-/// The cookies that the listener for operators accepts, the preferred one first.
-pub(super) const OPERATOR_COOKIES: &[&str] = &[OPERATOR_COOKIE_NAME, COOKIE_NAME];
 
 /// The prefix of a token in the `Authorization` header.
 const SCHEME: &[u8] = b"Bearer ";
@@ -34,8 +29,8 @@ pub(super) enum Credential<'a> {
 
 impl<'a> Credential<'a> {
     /// Extracts the credential: from the `Authorization` header, or else the signature in the URL,
-    /// or else the first of `cookies` that the request has.
-    pub(super) fn of(request: &'a Parts, cookies: &[&str]) -> Result<Option<Self>, Rejected> {
+    /// or else the listener's cookie.
+    pub(super) fn of(request: &'a Parts, cookie_name: &str) -> Result<Option<Self>, Rejected> {
         let mut headers = request.headers.get_all(AUTHORIZATION).iter();
         if let Some(header) = headers.next() {
             let text = header.to_str().map_err(|_| Rejected::Malformed)?;
@@ -51,15 +46,14 @@ impl<'a> Credential<'a> {
             return Ok(Some(Self::Url(url)));
         }
         let reads = matches!(request.method, Method::GET | Method::HEAD);
-        let token = cookies.iter().find_map(|name| cookie(request, name));
-        Ok(token.filter(|_| reads).map(Self::Token))
+        Ok(cookie(request, cookie_name).filter(|_| reads).map(Self::Token))
     }
 }
 
 /// Whether the credential of a page is one that its browser cannot use for changes: a cookie, or the
 /// signature of the page's address.
-pub(super) fn only_reads(page: &Parts, cookies: &[&str]) -> bool {
-    !page.headers.contains_key(AUTHORIZATION) && Credential::of(page, cookies) != Ok(None)
+pub(super) fn only_reads(page: &Parts, cookie_name: &str) -> bool {
+    !page.headers.contains_key(AUTHORIZATION) && Credential::of(page, cookie_name) != Ok(None)
 }
 
 /// Fast path: extracts a bearer token in its usual spelling.
@@ -92,7 +86,7 @@ mod tests {
             .iter()
             .fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
         let parts = request.body(()).expect("a request").into_parts().0;
-        Ok(Credential::of(&parts, CLIENT_COOKIES)?.map(|credential| match credential {
+        Ok(Credential::of(&parts, COOKIE_NAME)?.map(|credential| match credential {
             Credential::Token(token) => token.to_owned(),
             Credential::Url(url) => format!("signed by {}", url.key),
         }))
