@@ -22,6 +22,7 @@ use streamkeeper_protocol::stream::{
 use streamkeeper_protocol::{ETag, InvalidName};
 use streamkeeper_storage::StorageError;
 
+pub(crate) use self::response::shortened;
 use crate::access::Denied;
 use crate::fairness::budget::BudgetExhausted;
 use crate::header;

@@ -84,8 +84,8 @@ impl Caching {
 }
 
 /// A response with a JSON body, which caches do not store.
-pub(crate) fn json(status: StatusCode, body: Vec<u8>) -> Response {
-    let mut response = with_body(status, body.into());
+pub(crate) fn json(status: StatusCode, body: impl Into<Bytes>) -> Response {
+    let mut response = with_body(status, Body::from(body.into()));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response.headers_mut().insert(CACHE_CONTROL, Caching::NoStore.header());
     response
@@ -93,7 +93,7 @@ pub(crate) fn json(status: StatusCode, body: Vec<u8>) -> Response {
 
 /// 200 with the number and the size of the messages that a request has removed.
 pub(crate) fn removed(messages: u64, bytes: u64) -> Response {
-    json(StatusCode::OK, format!("{{\"messages\":{messages},\"bytes\":{bytes}}}").into())
+    json(StatusCode::OK, format!("{{\"messages\":{messages},\"bytes\":{bytes}}}"))
 }
 
 /// A response without headers.

@@ -3,6 +3,7 @@
 mod backlog;
 mod failure;
 mod list;
+mod memory;
 mod work;
 
 use std::sync::Arc;
@@ -96,7 +97,7 @@ impl Call<'_> {
                 let description = self.subscriptions.get_page(&self.id()?, page).await?;
                 self.check_page(&description).await?;
                 self.check_pattern(&description.config)?;
-                Ok(self.describe(StatusCode::OK, &description).await)
+                self.describe(StatusCode::OK, &description).await
             }
             (ControlAction::Subscription, &Method::DELETE) => self.delete().await,
             (ControlAction::Backlog, &Method::GET | &Method::HEAD) => self.backlog().await,
@@ -128,8 +129,12 @@ impl Call<'_> {
                         &self.subscriptions.get_page(&self.id()?, page).await?.config,
                     )?;
                 }
-                let claimed = self.subscriptions.claim(&self.id()?, claim).await?;
-                Ok(json(StatusCode::OK, claimed.to_json()))
+                let mut claimed = self.subscriptions.claim(&self.id()?, claim).await?;
+                if self.api.budget.is_full() {
+                    // The other streams cause another wake.
+                    self.shorten(&mut claimed.streams, |stream| &stream.path);
+                }
+                Ok(self.confirm(claimed.to_json()))
             }
             (ControlAction::Ack, &Method::POST) => {
                 let ack = AckRequest::from_json(&body)?;
@@ -197,7 +202,7 @@ impl Call<'_> {
             self.check_page(&created.description).await?;
         }
         let status = if created.fresh { StatusCode::CREATED } else { StatusCode::OK };
-        Ok(self.describe(status, &created.description).await)
+        self.describe(status, &created.description).await
     }
 
     async fn delete(&self) -> Result<Response, Failure> {
@@ -212,17 +217,24 @@ impl Call<'_> {
         Ok(response::empty(StatusCode::NO_CONTENT))
     }
 
-    async fn describe(&self, status: StatusCode, description: &Description) -> Response {
+    async fn describe(
+        &self,
+        status: StatusCode,
+        description: &Description,
+    ) -> Result<Response, Failure> {
         let signing = self.subscriptions.webhooks().map(|webhooks| Signing {
             kid: webhooks.kid(),
             jwks_url: self.route.jwks_url(self.request, &self.api.options),
         });
         let backlog = self.known_backlog(&description.id).await;
-        let mut response = json(status, description.to_json(signing.as_ref(), backlog));
+        let body = description.to_json(signing.as_ref(), backlog);
+        let is_stored = status == StatusCode::CREATED;
+        let mut response = if is_stored { self.confirm(body) } else { self.report(body)? };
+        *response.status_mut() = status;
         // Workers begin with this request, and recognize Streamkeeper by the header.
         let extensions = header::extensions(&self.api.options);
         response.headers_mut().insert(header::STREAM_EXTENSIONS, extensions);
-        response
+        Ok(response)
     }
 
     fn keys(&self) -> Response {

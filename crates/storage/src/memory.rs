@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 pub const MEDIUM_BYTES: u64 = 2 << 20;
 
 /// The largest buffers of each size class but the last.
-const CLASS_BYTES: [u64; 2] = [256 << 10, MEDIUM_BYTES];
+const CLASS_BYTES: [u64; 3] = [64 << 10, 256 << 10, MEDIUM_BYTES];
 const CLASSES: usize = CLASS_BYTES.len() + 1;
 
 /// Divisor: the part of the total that each class can always use.
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn readers_of_one_size_do_not_block_those_of_another() {
-        let sizes = [100 << 10, MIB, 16 * MIB];
+        let sizes = [10 << 10, 100 << 10, MIB, 16 * MIB];
         for stalled in sizes {
             let memory = MemoryPool::new(20 * MIB);
             let _all: Vec<_> = (0..1000).map(|_| memory.reserve(stalled, 3)).collect();

@@ -1,9 +1,16 @@
-//! The memory budget of large responses: data that was read but not yet sent to its clients.
+//! The memory budget of responses: data that is ready but not yet sent to its clients.
+//!
+//! Large pages wait for their memory before they are read. A response that is built in one piece is
+//! counted when it is complete: with [`Budget::try_keep`] if it can be refused, and otherwise with
+//! [`Budget::keep`]. All of those belong to the pool's first class, so stalled readers of large
+//! pages cannot take all of their room, nor the reverse.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::Version;
 use streamkeeper::Streamkeeper;
 use streamkeeper::server::{ReadAccount, ReadMemory, SMALL_PAGE_BYTES, ServerExt};
 use streamkeeper_scheduling::{OthersFirst, yield_once};
@@ -14,9 +21,17 @@ use tokio::time::timeout;
 
 use crate::config::MAX_WAIT;
 
-/// Responses that buffer at most this many bytes never wait for memory, and are counted only if
-/// they come from the cache of pages. The connection limit bounds their number.
+/// Reads of at most this many bytes never wait for memory.
 pub(crate) const SMALL_BYTES: u64 = SMALL_PAGE_BYTES;
+
+/// Responses of at most this many bytes are not counted. Their requests take as much memory.
+pub(crate) const TINY_BYTES: u64 = 4 << 10;
+
+/// The size of a response that is sent even if the budget is full. The limit of connections bounds
+/// the number of such responses, but an HTTP/2 connection can have hundreds.
+pub(crate) fn assured_bytes(version: Version) -> u64 {
+    if version < Version::HTTP_2 { SMALL_BYTES } else { TINY_BYTES }
+}
 
 /// Divisor: the part of the free memory that is a fair share.
 const SHARE_PART: u64 = 16;
@@ -109,11 +124,61 @@ impl Budget {
 
     /// Waits for memory. Cancel safe.
     pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryPermit, BudgetExhausted> {
-        if let Some(permit) = self.try_reserve(bytes) {
+        self.wait(bytes, 1).await
+    }
+
+    async fn wait(&self, bytes: u64, copies: u64) -> Result<MemoryPermit, BudgetExhausted> {
+        if let Some(permit) = self.memory.try_reserve(bytes, copies) {
             return Ok(permit);
         }
         before_queueing().await;
-        timeout(self.max_wait, self.memory.reserve(bytes, 1)).await.map_err(|_| BudgetExhausted)
+        let permit = timeout(self.max_wait, self.memory.reserve(bytes, copies));
+        permit.await.map_err(|_| BudgetExhausted)
+    }
+
+    /// Whether responses should omit what is optional.
+    pub(crate) fn is_full(&self) -> bool {
+        self.memory.free() == 0
+    }
+
+    /// Counts memory for a response in one piece, even beyond the limit.
+    pub(crate) fn count(&self, bytes: u64) -> MemoryPermit {
+        self.memory.reserve_now(1, bytes)
+    }
+
+    /// Like [`count`](Self::count), but fails without room, unless the size is assured. `None` if
+    /// the response is too small to count.
+    pub(crate) fn try_count(
+        &self,
+        version: Version,
+        bytes: u64,
+    ) -> Result<Option<MemoryPermit>, BudgetExhausted> {
+        if bytes <= assured_bytes(version) {
+            return Ok((bytes > TINY_BYTES).then(|| self.count(bytes)));
+        }
+        self.memory.try_reserve(1, bytes).map(Some).ok_or(BudgetExhausted)
+    }
+
+    /// Like [`count`](Self::count), but waits for room. Cancel safe.
+    pub(crate) async fn count_in_turn(&self, bytes: u64) -> Result<MemoryPermit, BudgetExhausted> {
+        self.wait(1, bytes).await
+    }
+
+    /// Counts a body that must be sent, until its client has received it.
+    pub(crate) fn keep(&self, body: Vec<u8>) -> Bytes {
+        let bytes = body.len() as u64;
+        if bytes <= TINY_BYTES {
+            return body.into();
+        }
+        attach_permit(body.into_boxed_slice().into(), self.count(bytes).share())
+    }
+
+    /// Counts a body until its client has received it, or refuses it.
+    pub(crate) fn try_keep(&self, version: Version, body: Bytes) -> Result<Bytes, BudgetExhausted> {
+        Ok(match self.try_count(version, body.len() as u64)? {
+            Some(permit) => attach_permit(body, permit.share()),
+            None => body,
+        })
     }
 }
 
@@ -156,8 +221,6 @@ impl Pacer {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]

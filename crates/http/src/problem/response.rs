@@ -12,6 +12,21 @@ use streamkeeper_protocol::batch_request::EntryResult;
 use crate::problem::PROBLEM_JSON;
 use crate::{Problem, RequestContext, header};
 
+/// The bytes that remain of the beginning and the end of a long detail.
+const KEPT_START: usize = 2048;
+const KEPT_END: usize = 1024;
+
+/// Removes the middle of a long detail. It may quote a whole request, and errors are not counted as
+/// memory.
+pub(crate) fn shortened(detail: String) -> String {
+    if detail.len() <= KEPT_START + KEPT_END {
+        return detail;
+    }
+    let start = &detail[..detail.floor_char_boundary(KEPT_START)];
+    let end = &detail[detail.ceil_char_boundary(detail.len() - KEPT_END)..];
+    format!("{start} … {end}")
+}
+
 #[derive(Serialize)]
 struct ProblemBody<'a> {
     r#type: &'static str,
@@ -49,7 +64,7 @@ impl Problem {
         let headers = self.headers.into_iter().collect();
         EntryResult {
             code: Some(self.code.into()),
-            detail: Some(self.detail.into()),
+            detail: Some(shortened(self.detail.into())),
             ..EntryResult::of(self.status.as_u16(), header::texts(&headers), &[])
         }
     }
@@ -97,11 +112,12 @@ impl Problem {
     }
 
     fn with_id(self, request_id: Option<&str>) -> Response {
+        let detail = shortened(self.detail.into());
         let body = ProblemBody {
             r#type: "about:blank",
             title: self.status.canonical_reason().unwrap_or("Error"),
             status: self.status.as_u16(),
-            detail: &self.detail,
+            detail: &detail,
             code: self.code,
             request_id,
         };

@@ -7,7 +7,7 @@ use serde::Serialize;
 use streamkeeper::StreamName;
 
 use crate::access::Denied;
-use crate::fairness::budget::{MemoryPermit, SMALL_BYTES};
+use crate::fairness::budget::MemoryPermit;
 use crate::request::query::{DEFAULT_LIMIT, MAX_LIMIT, Query};
 use crate::request::target::Target;
 use crate::{Api, Problem, header, response};
@@ -32,21 +32,20 @@ struct Entry<'a> {
 
 /// Returns a page of names. The response omits the folder, and the prefix of the caller's names.
 pub(crate) async fn handle(api: &Api, target: &Target, query: Query) -> Result<Response, Problem> {
-    let mut permit: Option<MemoryPermit> = None;
+    let mut turn: Option<MemoryPermit> = None;
     let body = loop {
-        let body = Bytes::from(encoded(api, target, &query).await?);
-        let bytes = body.len() as u64;
-        if bytes <= SMALL_BYTES {
-            break body;
-        }
-        if let Some(permit) = permit.take().or_else(|| api.budget.try_reserve(bytes)) {
+        let body = Bytes::from(encoded(api, target, &query).await?.into_boxed_slice());
+        if let Some(permit) = turn.take() {
             break permit.attach_to(vec![body]).remove(0);
         }
-        // The list does not wait in memory for its permit.
-        drop(body);
-        permit = Some(api.budget.reserve(bytes).await?);
+        let bytes = body.len() as u64;
+        match api.budget.try_keep(target.request.version, body) {
+            Ok(body) => break body,
+            // The list does not wait in memory for its permit.
+            Err(_) => turn = Some(api.budget.count_in_turn(bytes).await?),
+        }
     };
-    let mut response = response::json(StatusCode::OK, Vec::new()).map(|_| body.into());
+    let mut response = response::json(StatusCode::OK, body);
     response.headers_mut().insert(header::STREAM_EXTENSIONS, header::extensions(&api.options));
     Ok(response)
 }

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use axum::response::Response;
 use bytes::Bytes;
-use http::StatusCode;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
+use http::{StatusCode, Version};
 use streamkeeper::server::{PageReader, Reservation, ServerExt, Stamp};
 use streamkeeper::{Page, ReadFrom, StreamName};
 use streamkeeper_protocol::ETag;
@@ -101,6 +101,7 @@ pub(super) struct PageRead {
     has_whole_lines: bool,
     accepts_gzip: bool,
     conditions: Conditions,
+    version: Version,
 }
 
 /// A rendered page whose beginning and end are known.
@@ -129,6 +130,7 @@ impl PageRead {
             is_live,
             accepts_gzip: !is_live && gzip::is_accepted(target.headers()),
             conditions: Conditions::of(target.headers(), is_live),
+            version: target.request.version,
             authorization: target.authorization,
             renderer,
         }
@@ -235,7 +237,7 @@ impl PageRead {
 
     /// 200 with the messages of a page, or 304.
     pub(super) fn respond(self, open: OpenPage, caching: Caching) -> Result<Response, Problem> {
-        let OpenPage { page, large } = open;
+        let OpenPage { page, mut large } = open;
         let selected = large.as_ref().filter(|_| self.renderer.selects()).and_then(|it| it.length);
         let bytes = selected.unwrap_or(page.next_offset.position() - page.start.position());
         let may_compress = self.may_compress(&page, bytes);
@@ -257,9 +259,13 @@ impl PageRead {
             if gzip.is_some() {
                 response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static(GZIP));
             }
+            if let Some(large) = &mut large {
+                large.count_if_small(self.version)?;
+            }
+            let keep = |body| self.renderer.api.budget.try_keep(self.version, body);
             *response.body_mut() = match (large, gzip) {
-                (None, None) => joined(&page).into(),
-                (None, Some(gzip)) => gzip.whole(joined(&page)).into(),
+                (None, None) => keep(joined(&page))?.into(),
+                (None, Some(gzip)) => keep(gzip.whole(joined(&page)))?.into(),
                 (Some(large), None) => body::offer(large, response.extensions_mut()),
                 (Some(large), Some(gzip)) => body::compressed(large, gzip),
             };

@@ -31,7 +31,6 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::response::Response;
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{ALLOW, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::request::Parts;
@@ -44,16 +43,15 @@ use streamkeeper_protocol::batch_request::{
 use self::entries::BatchContext;
 pub use self::entries::{EntryResults, StreamEntries};
 pub use self::live::{LineObserver, LiveBatchOpened};
-use crate::fairness::budget::{SMALL_BYTES, attach_permit};
+use crate::fairness::budget::TINY_BYTES;
 use crate::request::body::{ArrivingBatch, EarlierBatches, ReadBody};
 use crate::request::strict_headers;
 use crate::request::target::Target;
 use crate::write::post;
 use crate::{Api, Problem, header, response};
 
-/// Answers of a live batch up to this size are not counted as memory. The number of its lines limits
-/// them.
-const SMALL_LINE_BYTES: u64 = 256;
+/// Usual memory of an entry's result with its encoding, in bytes.
+const RESULT_BYTES: u64 = 512;
 
 /// Brings the entries of a batch to the servers that have their streams. A request has it as an
 /// extension, in an `Arc`. Without one, all entries are run here.
@@ -90,13 +88,33 @@ pub(super) fn handle(
 
 async fn answer(api: &Arc<Api>, batch: Box<Target>, body: ReadBody) -> Result<Response, Problem> {
     check_head(&batch.request)?;
-    let BatchRequest { entries } =
-        BatchRequest::parse(&body.bytes).map_err(|error| refusal(error, "nothing was done"))?;
+    let parse =
+        || BatchRequest::parse(&body.bytes).map_err(|error| refusal(error, "nothing was done"));
+    let mut request = parse()?;
+    // Once the entries are stored, their results can neither be refused nor wait for memory.
+    let bytes = results_bytes(&request.entries);
+    let room = match api.budget.try_count(batch.request.version, bytes) {
+        Ok(room) => room,
+        Err(_) => {
+            // Only the body is counted while the batch waits.
+            drop(request);
+            let room = api.budget.count_in_turn(bytes).await?;
+            batch.authorization.check_valid(api)?;
+            request = parse()?;
+            Some(room)
+        }
+    };
     // From here on, each entry has its own permit.
     drop(body);
-    let results = run_entries(api, batch, entries).await;
+    let results = run_entries(api, batch, request.entries).await;
+    drop(room);
     let body = encode_results(api, results, Framing::Body);
-    Ok(response::json(StatusCode::OK, Vec::new()).map(|_| body.into()))
+    Ok(response::json(StatusCode::OK, api.budget.keep(body)))
+}
+
+/// The memory that is reserved for the results of some entries, in bytes.
+fn results_bytes(entries: &[BatchEntry]) -> u64 {
+    entries.len() as u64 * RESULT_BYTES
 }
 
 /// Runs the entries of a request, or of a line of a live batch.
@@ -204,7 +222,7 @@ enum Framing {
 }
 
 /// Counts the results, and encodes them in the order of their entries.
-fn encode_results(api: &Api, mut results: EntryResults, framing: Framing) -> Bytes {
+fn encode_results(api: &Api, mut results: EntryResults, framing: Framing) -> Vec<u8> {
     for (class, label) in [(2, "2xx"), (4, "4xx"), (5, "5xx")] {
         let count = results.iter().filter(|(_, result)| result.status / 100 == class).count();
         metrics::counter!("streamkeeper_batch_entries_total", "status" => label)
@@ -213,26 +231,15 @@ fn encode_results(api: &Api, mut results: EntryResults, framing: Framing) -> Byt
     results.sort_by_cached_key(|(index, _)| *index);
     let mut results: Vec<_> = results.into_iter().map(|(_, result)| result).collect();
     let encoded = framing.encode(&results);
-    if encoded.len() as u64 <= framing.uncounted_bytes() {
+    if encoded.len() as u64 <= TINY_BYTES || !api.budget.is_full() {
         return encoded;
-    }
-    // The entries are stored, so the response can neither fail nor wait for memory.
-    if let Some(permit) = api.budget.try_reserve(encoded.len() as u64) {
-        return attach_permit(encoded, permit.share());
     }
     results.iter_mut().for_each(|result| result.detail = None);
     framing.encode(&results)
 }
 
 impl Framing {
-    fn uncounted_bytes(self) -> u64 {
-        match self {
-            Self::Body => SMALL_BYTES,
-            Self::Line(_) => SMALL_LINE_BYTES,
-        }
-    }
-
-    fn encode(self, results: &[EntryResult]) -> Bytes {
+    fn encode(self, results: &[EntryResult]) -> Vec<u8> {
         #[derive(Serialize)]
         struct Answer<'a> {
             #[serde(skip_serializing_if = "Option::is_none")]
@@ -247,6 +254,6 @@ impl Framing {
         // Texts and numbers can always be written.
         let mut encoded = serde_json::to_vec(&Answer { id, results }).unwrap_or_default();
         encoded.extend(end);
-        encoded.into()
+        encoded
     }
 }

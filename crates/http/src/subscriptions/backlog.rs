@@ -9,7 +9,7 @@ use super::Call;
 use super::failure::Failure;
 use crate::Action;
 use crate::request::query::{DEFAULT_LIMIT, Query};
-use crate::response::{self, json};
+use crate::response;
 
 impl Call<'_> {
     pub(super) async fn backlog(&self) -> Result<Response, Failure> {
@@ -30,7 +30,7 @@ impl Call<'_> {
                 stream.error = None;
             }
         }
-        Ok(json(StatusCode::OK, page.to_json()))
+        self.report(page.to_json())
     }
 
     /// The response contains no message. Callers read what they skip, with their own permissions.

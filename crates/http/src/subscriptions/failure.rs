@@ -20,7 +20,7 @@ use streamkeeper::{
 use streamkeeper_protocol::InvalidName;
 
 use crate::Problem;
-use crate::problem::PROBLEM_JSON;
+use crate::problem::{PROBLEM_JSON, shortened};
 use crate::response::json;
 
 /// Why a control request is refused.
@@ -133,6 +133,7 @@ impl Failure {
                 },
             }),
             Self::Refused { status, code, detail, header } => {
+                let detail = shortened(detail);
                 let shouted = code.to_ascii_uppercase();
                 let error = Error { code: &shouted, message: Some(&detail), ..blank };
                 let title = status.canonical_reason().unwrap_or("Error");

@@ -1,7 +1,6 @@
 //! GET of all subscriptions: lists them page by page. An extension.
 
 use axum::response::Response;
-use http::StatusCode;
 use serde::Serialize;
 use streamkeeper::SubscriptionError;
 use streamkeeper::protocol::subscription::{
@@ -12,7 +11,6 @@ use super::Call;
 use super::failure::Failure;
 use crate::access::Denied;
 use crate::request::query::{DEFAULT_LIMIT, MAX_LIMIT, Query};
-use crate::response::json;
 use crate::{Operation, Problem};
 
 /// Maximum number of subscriptions that a request checks for a caller with few permissions.
@@ -62,7 +60,7 @@ impl Call<'_> {
         let (subscriptions, is_last) = self.entries(&prefix, after, limit).await?;
         let next = subscriptions.last().map(|entry| entry.id.clone()).filter(|_| !is_last);
         let listed = Listed { subscriptions, next };
-        Ok(json(StatusCode::OK, serde_json::to_vec(&listed).unwrap_or_default()))
+        self.report(serde_json::to_vec(&listed).unwrap_or_default())
     }
 
     /// Returns the subscriptions that the caller may read, and whether they are the last ones.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use http::StatusCode;
 use streamkeeper::StreamName;
 use streamkeeper::protocol::subscription::{SubscriptionId, WorkRequest};
 use streamkeeper::server::SubscriptionScope;
@@ -14,8 +13,7 @@ use super::failure::Failure;
 use crate::read::page::granted::add_batches;
 use crate::request::body::ReadBody;
 use crate::request::lease::Lease;
-use crate::response::{self, json};
-use crate::{LiveEnd, Problem};
+use crate::{LiveEnd, Problem, response};
 
 /// Maximum size of the body in bytes. It suffices for 1,000 errors that consist of escapes.
 const MAX_BODY_BYTES: usize = 2 << 20;
@@ -44,16 +42,25 @@ impl Call<'_> {
             () = LiveEnd::wait(end.as_deref()), if waits => None,
         };
         let Some(mut response) = response else { return Ok(response::no_content()) };
+        let mut batches = None;
         if let Some(page_size) = page_size {
             let time = Duration::from_millis(response.lease_ms) / READS_IN_LEASE;
             let granted = &mut response.granted;
-            add_batches(self.api, self.authorization, self.request, granted, page_size, time).await;
+            let Self { api, authorization, request, .. } = *self;
+            batches =
+                Some(add_batches(api, authorization, request, granted, page_size, time).await);
         }
         if lease.has_ended() {
             return Ok(response::no_content());
         }
         self.check_streams(response.granted.iter().map(|hold| &hold.stream).collect()).await?;
-        Ok(json(StatusCode::OK, response.to_json()))
+        drop(batches);
+        // The lease is renewed, so the response cannot be refused. The next one has the other grants.
+        if self.api.budget.is_full() {
+            self.shorten(&mut response.granted, |hold| &hold.stream);
+            response.granted.iter_mut().for_each(|hold| hold.batch = None);
+        }
+        Ok(self.confirm(response.to_json()))
     }
 
     /// Authorizes the caller for all streams that the subscription can link. The linked streams are

@@ -106,7 +106,7 @@ pub struct LimitConfig {
     #[arg(long, value_name = "SIZE", value_parser = value::bytes(128 << 20, value::LARGEST))]
     pub memory: Option<u64>,
 
-    /// Maximum bytes of responses that clients have not read yet. Small responses do not count
+    /// Maximum bytes of responses that clients have not read yet
     #[arg(
         long,
         default_value = "256MiB",

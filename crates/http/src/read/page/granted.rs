@@ -1,5 +1,5 @@
 //! Reads the batches that a response to `work` carries. A batch only saves the worker a read, so it
-//! is omitted whenever it is not at hand.
+//! is omitted whenever it is not at hand, or the memory for responses is used up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use streamkeeper::{Offset, ReadFrom, StreamName};
 use tokio::time::{Instant, timeout_at};
 
 use super::{joined, lines};
-use crate::fairness::budget::{Form, SMALL_BYTES};
+use crate::fairness::budget::{Form, MemoryPermit, SMALL_BYTES};
 use crate::read::render::Renderer;
 use crate::request::authorization::Authorization;
 use crate::request::query::Projection;
 use crate::{Action, Api};
 
-/// Size of the batches of a response at which no further one is read, in bytes.
-const MAX_BYTES: usize = 4 << 20;
+/// Encoded size of the batches of a response at which no further one is read, in bytes.
+const MAX_BYTES: u64 = 4 << 20;
 
 /// Maximum number of concurrent reads for a response.
 const READS_AT_ONCE: usize = 32;
@@ -28,7 +28,8 @@ const READS_AT_ONCE: usize = 32;
 /// is in an archive must not delay the others.
 const PATIENCE: Duration = Duration::from_millis(50);
 
-/// Adds to the holds the batches that the caller may read, for at most the given time.
+/// Adds to the holds the batches that the caller may read, for at most the given time. Returns
+/// their memory.
 pub(crate) async fn add_batches(
     api: &Arc<Api>,
     authorization: &Authorization,
@@ -36,7 +37,7 @@ pub(crate) async fn add_batches(
     holds: &mut [GrantedHold],
     page_size: u64,
     time: Duration,
-) {
+) -> MemoryPermit {
     let end = Instant::now() + time;
     let most = page_size.min(api.options.page_bytes);
     let subscriptions = api.keeper.subscriptions();
@@ -56,10 +57,12 @@ pub(crate) async fn add_batches(
     let mut reads = reads.buffer_unordered(READS_AT_ONCE);
     let mut found = Vec::new();
     let mut bytes = 0;
-    while bytes < MAX_BYTES {
+    let mut permit = api.budget.count(bytes);
+    while bytes < MAX_BYTES && !api.budget.is_full() {
         let deadline = end.min(Instant::now() + PATIENCE);
         let Ok(Some(read)) = timeout_at(deadline, reads.next()).await else { break };
-        bytes += read.as_ref().map_or(0, |(_, (batch, _))| batch.body.len());
+        bytes += read.as_ref().map_or(0, |(_, (batch, _))| encoded_bytes(&batch.body));
+        permit.resize(bytes);
         found.extend(read);
     }
     drop(reads);
@@ -71,6 +74,17 @@ pub(crate) async fn add_batches(
             hold.batch = Some(batch);
         }
     }
+    permit
+}
+
+/// The greatest size of a text as a JSON string.
+fn encoded_bytes(text: &str) -> u64 {
+    let encoded = |byte| match byte {
+        b'"' | b'\\' | b'\n' => 2,
+        ..0x20 => 6,
+        _ => 1,
+    };
+    text.bytes().map(encoded).sum()
 }
 
 async fn read(

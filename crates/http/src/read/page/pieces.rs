@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use http::Version;
 use streamkeeper::server::{PageReader, Reservation};
 use streamkeeper::{Page, SharedChunk};
 use streamkeeper_storage::FilePart;
@@ -13,7 +14,7 @@ use streamkeeper_storage::memory::MEDIUM_BYTES;
 use tokio::task::JoinSet;
 
 use super::kept::FileCopy;
-use crate::fairness::budget::{Pacer, SMALL_BYTES, Work};
+use crate::fairness::budget::{BudgetExhausted, Pacer, SMALL_BYTES, Work, attach_permit};
 use crate::read::render::Renderer;
 use crate::request::authorization::lapsed;
 use crate::request::lease::Lease;
@@ -150,6 +151,25 @@ impl PagePieces {
             pieces.length = Some(pieces.ready.iter().map(PagePiece::length).sum());
         }
         pieces
+    }
+
+    /// Counts data that was too small for a reservation of its own, or refuses the page.
+    pub(super) fn count_if_small(&mut self, version: Version) -> Result<(), BudgetExhausted> {
+        let bytes: u64 = self.ready.iter().map(PagePiece::length).sum();
+        // A page with a copy comes from the cache, which has counted it.
+        if bytes > SMALL_BYTES || self.copy.is_some() {
+            return Ok(());
+        }
+        let Some(permit) = self.renderer.api.budget.try_count(version, bytes)? else {
+            return Ok(());
+        };
+        let permit = permit.share();
+        for piece in &mut self.ready {
+            if let PagePiece::Memory(data) = piece {
+                *data = attach_permit(std::mem::take(data), permit.clone());
+            }
+        }
+        Ok(())
     }
 
     /// Omits the bytes of the messages at these positions that lie before or after the page.

@@ -6,12 +6,14 @@
 //! ```
 //!
 //! Each line is authenticated and run like a request of its own. It takes its place in the channel
-//! before it is read, so a client that reads no answers can send no lines.
+//! before it is read, and a [share](shares) of the memory for responses before it runs. So a client
+//! that reads no answers can send no lines.
 //!
 //! The lines run in a task, because a stalled connection stops polling its body. A line would then
 //! keep its permits, and delay the handover of a shard.
 
 mod lines;
+mod shares;
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -35,6 +37,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::lines::Lines;
+use self::shares::{Share, Shares};
 use super::{EntryResults, Framing, convert};
 use crate::request::authorization::Authorization;
 use crate::request::body::{ArrivingBatch, EarlierBatches, Ticket};
@@ -145,13 +148,21 @@ struct LiveBatch {
 /// The place of an answer in the channel.
 type Place = OwnedPermit<Bytes>;
 
+/// A line that may run.
+struct AdmittedLine {
+    line: BatchLine,
+    place: Place,
+    share: Share,
+}
+
 impl LiveBatch {
     async fn serve(self, body: BoxedBody, answers: Sender<Bytes>) {
         let Ok(last_place) = answers.clone().reserve_owned().await else { return };
         let lines = Lines::new(&self.api, &self.head, body);
+        let shares = Shares::new(&self.api.budget);
         // A stream keeps its progress when another branch is selected.
         let mut batches = Box::pin(stream::unfold(lines, async |mut lines| {
-            let batch = next_batch(&mut lines, &answers).await.transpose()?;
+            let batch = next_batch(&mut lines, &answers, &shares).await.transpose()?;
             Some((batch, lines))
         }));
         let mut running = FuturesUnordered::new();
@@ -167,9 +178,9 @@ impl LiveBatch {
                     Place::send(place, answer);
                 }
                 batch = batches.next() => match batch {
-                    Some(Ok((line, place))) => {
-                        running_ids.push(line.id);
-                        running.push(self.answer(line, place));
+                    Some(Ok(admitted)) => {
+                        running_ids.push(admitted.line.id);
+                        running.push(self.answer(admitted));
                     }
                     Some(Err(problem)) => {
                         last_place.send(end_line(problem, &running_ids));
@@ -184,8 +195,8 @@ impl LiveBatch {
         }
     }
 
-    async fn answer(&self, line: BatchLine, place: Place) -> (u64, Bytes, Place) {
-        let BatchLine { id, entries } = line;
+    async fn answer(&self, admitted: AdmittedLine) -> (u64, Bytes, Place) {
+        let AdmittedLine { line: BatchLine { id, entries }, place, share } = admitted;
         let begun = Instant::now();
         let results = match self.head_for(&entries).await {
             Ok(head) => super::run_entries(&self.api, head, entries).await,
@@ -195,7 +206,7 @@ impl LiveBatch {
         if let Some(observer) = &self.observer {
             observer.answered(begun.elapsed());
         }
-        (id, answer, place)
+        (id, share.attach_to(answer), place)
     }
 
     /// Authenticates a line as a request. So it counts against the sender's rate, and has the grants
@@ -229,13 +240,16 @@ impl LiveBatch {
 async fn next_batch(
     lines: &mut Lines<'_>,
     answers: &Sender<Bytes>,
-) -> Result<Option<(BatchLine, Place)>, Problem> {
-    while let Ok(place) = answers.clone().reserve_owned().await
-        && let Some(line) = lines.next().await?
-    {
+    shares: &Shares<'_>,
+) -> Result<Option<AdmittedLine>, Problem> {
+    while let Ok(place) = answers.clone().reserve_owned().await {
+        shares.wait_for_room().await;
+        let Some(line) = lines.next().await? else { break };
         if !line.trim_ascii().is_empty() {
             let refusal = |error| super::refusal(error, "this line and later ones were not run");
-            return Ok(Some((BatchLine::parse(&line).map_err(refusal)?, place)));
+            let line = BatchLine::parse(&line).map_err(refusal)?;
+            let share = shares.take(super::results_bytes(&line.entries));
+            return Ok(Some(AdmittedLine { line, place, share }));
         }
         place.send(Bytes::from_static(b"\n"));
     }

@@ -128,5 +128,5 @@ impl Running {
 fn erased(report: ErasePrefixReport) -> Response {
     let Some(warning) = report.warning else { return response::removed(0, 0) };
     let body = json!({ "messages": 0, "bytes": 0, "warning": warning });
-    response::json(StatusCode::OK, body.to_string().into())
+    response::json(StatusCode::OK, body.to_string())
 }
