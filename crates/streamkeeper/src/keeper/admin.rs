@@ -13,6 +13,7 @@ use streamkeeper_protocol::StreamName;
 
 use self::observation::{Process, ProcessPage, QuarantinedStream, StreamProcess, Tree};
 use super::Streamkeeper;
+use crate::registry::SlotSnapshot;
 
 impl Streamkeeper {
     /// Returns the live supervision tree. Queries only supervisors, no stream.
@@ -62,11 +63,17 @@ impl Streamkeeper {
     pub fn processes(&self, after: Option<&StreamName>, limit: usize) -> ProcessPage {
         let (page, more) = self.system.registry.slots.snapshot(after, limit.max(1));
         let next = page.last_key_value().filter(|_| more).map(|(name, _)| name.clone());
-        let streams = page.into_iter().map(|(name, slot)| StreamProcess::of(name, slot));
+        let streams = page.into_iter().map(|(name, slot)| self.process_of(name, slot));
         ProcessPage { streams: streams.collect(), next }
     }
 
-    /// Returns the number of live readers of a stream; zero if it has no actor.
+    fn process_of(&self, name: StreamName, slot: SlotSnapshot) -> StreamProcess {
+        let mut process = StreamProcess::of(name, slot);
+        process.followers += self.system.subscriptions.watches().of(&process.name);
+        process
+    }
+
+    /// Returns the number of live readers of this stream alone; zero if it has no actor.
     pub(crate) fn readers_of(&self, name: &StreamName) -> usize {
         let handle = self.system.registry.slots.peek(name);
         handle.map_or(0, |handle| {

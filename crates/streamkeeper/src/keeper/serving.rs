@@ -168,7 +168,7 @@ impl ServerExt for Streamkeeper {
     }
 
     fn reader_count(&self) -> usize {
-        self.system.registry.slots.readers()
+        self.system.registry.slots.readers() + self.system.subscriptions.watches().total()
     }
 
     fn has_task(&self, name: &StreamName) -> bool {

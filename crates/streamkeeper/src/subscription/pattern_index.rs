@@ -11,6 +11,7 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{Pattern, PatternTrie, Seen, SubscriptionId};
 
 use super::tail_updates::{Incarnation, Published, TailUpdate, TailUpdates};
+use super::watch::WatchCounts;
 use crate::stream::{Hooks, View};
 use crate::trace_parent::TraceContext;
 
@@ -28,6 +29,8 @@ pub(crate) struct PatternIndex {
     index: RwLock<Interests>,
     /// The interests of readers, which do not depend on that supervisor.
     of_readers: RwLock<Interests>,
+    /// The exact numbers of those readers. Their patterns may cover more streams than they follow.
+    pub(super) watches: WatchCounts,
 }
 
 type Interests = PatternTrie<Interested, Arc<TailUpdates>>;

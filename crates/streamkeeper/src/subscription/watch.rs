@@ -1,11 +1,15 @@
 //! [`StreamWatch`]: reports changed streams to a reader of this system.
 
+mod counts;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::subscription::{Pattern, Seen};
 
+pub(crate) use self::counts::WatchCounts;
+use super::SubscriptionSystem;
 use super::pattern_index::{Interested, PatternIndex};
 use super::tail_updates::TailUpdates;
 
@@ -21,9 +25,17 @@ pub(crate) struct StreamWatch {
     names: BTreeSet<StreamName>,
 }
 
+impl SubscriptionSystem {
+    /// The numbers of readers that watch streams.
+    pub(crate) fn watches(&self) -> &WatchCounts {
+        &self.patterns.watches
+    }
+}
+
 impl StreamWatch {
     pub(super) fn new(patterns: Arc<PatternIndex>) -> Self {
         let who = patterns.new_reader();
+        patterns.watches.add_watch();
         let updates = TailUpdates::of_feed();
         Self { patterns, updates, who, prefixes: Vec::new(), names: BTreeSet::new() }
     }
@@ -32,6 +44,7 @@ impl StreamWatch {
     pub(crate) fn add_prefix(&mut self, prefix: &str) {
         let Some(pattern) = covering(prefix) else { return };
         self.patterns.add(&self.who, &self.updates, Some(&pattern), []);
+        self.patterns.watches.add_prefix(prefix);
         self.prefixes.push((prefix.to_owned(), pattern));
     }
 
@@ -40,7 +53,11 @@ impl StreamWatch {
         let new: Vec<_> = names.into_iter().filter(|name| !self.has(name)).cloned().collect();
         if !new.is_empty() {
             self.patterns.add(&self.who, &self.updates, None, &new);
-            self.names.extend(new);
+            for name in new {
+                if self.names.insert(name.clone()) {
+                    self.patterns.watches.add_name(&name);
+                }
+            }
         }
     }
 
@@ -77,6 +94,8 @@ impl StreamWatch {
 
 impl Drop for StreamWatch {
     fn drop(&mut self) {
+        let prefixes = self.prefixes.iter().map(|(prefix, _)| prefix);
+        self.patterns.watches.remove_watch(prefixes, self.names.iter());
         for (_, pattern) in &self.prefixes {
             self.patterns.remove(&self.who, Some(pattern), []);
         }

@@ -110,7 +110,7 @@ impl Streamkeeper {
     /// actor.
     pub fn process(&self, name: &StreamName) -> Option<StreamProcess> {
         let slot = self.system.registry.slots.inspect(name)?;
-        Some(StreamProcess::of(name.clone(), slot))
+        Some(self.process_of(name.clone(), slot))
     }
 
     /// Returns the statistics of the storage, if it provides any.

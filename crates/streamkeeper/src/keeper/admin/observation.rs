@@ -67,7 +67,8 @@ pub struct StreamProcess {
     /// The number of waiting long-polls; some clients may have disconnected since.
     pub waiters: usize,
     /// The number of followers: SSE connections, [`Follower`](crate::server::Follower)s and
-    /// [`Listener`](crate::Listener)s.
+    /// [`Listener`](crate::Listener)s. It includes those that follow many streams, by name or by
+    /// prefix.
     pub followers: usize,
     /// Readable bytes, including those of a fork's source; `None` without an actor.
     pub bytes: Option<u64>,

@@ -247,7 +247,8 @@ pub trait ServerExt: sealed::Sealed {
     /// clock has jumped.
     fn machine_time(&self) -> Timestamp;
 
-    /// Returns the number of live readers: long-polls, SSE connections, followers and listeners.
+    /// Returns the number of live readers: long-polls, SSE connections, followers and listeners. A
+    /// reader of many streams counts once.
     fn reader_count(&self) -> usize;
 
     /// Whether the task of a stream is running.
