@@ -15,17 +15,36 @@ const BYTES_PER_MILLISECOND = 10
 /** The server has answered that it does not store the request. */
 class Refusal extends Error {}
 
+const target = query ? `${url}?${query}` : url
+
+/** Milliseconds between two requests to a silent server. */
+const PROBE_PAUSE = 1000
+
+let isSilent = false
+/** Tells the page that the server is silent, until it answers again. The reader would notice that much later. */
+async function reportSilence() {
+  if (isSilent) return
+  const report = (detail) => dispatchEvent(new CustomEvent("silence", { detail: (isSilent = detail) }))
+  const probe = () => fetch(target, { method: "HEAD", cache: "no-store", signal: AbortSignal.timeout(TIMEOUT) })
+  report(true)
+  while (!(await probe().catch(() => null))) await new Promise((resolve) => setTimeout(resolve, PROBE_PAUSE))
+  report(false)
+}
+
 /** Returns a successful response. @param {Record<string, string>} headers @param {string | File} [body] */
 async function post(headers, body) {
   const bytes = body?.size ?? body?.length ?? 0
-  const response = await fetch(query ? `${url}?${query}` : url, {
+  const response = await fetch(target, {
     method: "POST",
     // The message is meant for this stream, not for a later one with its name.
     headers: { ...headers, "stream-incarnation": incarnation },
     body,
     redirect: "error",
     signal: AbortSignal.timeout(TIMEOUT + Math.ceil(bytes / BYTES_PER_MILLISECOND)),
-  }).catch((cause) => Promise.reject(new Error("the server does not answer", { cause })))
+  }).catch((cause) => {
+    reportSilence()
+    throw new Error("the server does not answer", { cause })
+  })
   if (response.ok && response.headers.has("stream-next-offset")) return response
   const problem = await response.json().catch(() => null)
   const reason = problem?.detail ?? `a proxy responds in place of the server, with status ${response.status}`

@@ -4,7 +4,12 @@ import { reloadWhenCreated } from "./waiting.js"
 
 const page = document.getElementById("missing")
 const { url } = page.dataset
-reloadWhenCreated(url).catch(({ message }) => page.querySelector("p").replaceChildren(message))
+reloadWhenCreated(url).catch(({ code, message }) => {
+  // The server answers this page's address with the form.
+  const signIn = Object.assign(document.createElement("a"), { href: location.href.split("#")[0], textContent: "Sign in" })
+  const cause = code === "unauthorized" ? ["Your key or link is no longer valid. ", signIn] : [message]
+  page.querySelector("p").replaceChildren(...cause)
+})
 
 const form = document.getElementById("create")
 const answer = document.getElementById("answer")

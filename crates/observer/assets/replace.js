@@ -39,18 +39,51 @@ function rememberScroll(box) {
   }
 }
 
+const CONTROLS = "a[href], button, summary, select, input:not([type=hidden]), [tabindex], [role=log]"
+const OFFSETS = /\d{16}_\d{16}/g
+
+/** Describes a control by its place and its purpose. The text of a link or a summary may contain a changing figure. */
+function describe(control) {
+  const purpose = control.getAttribute("href") ?? control.ariaLabel ?? (control.matches("button") && control.textContent)
+  return JSON.stringify([control.closest("[id]").id, control.localName, purpose])
+}
+
+/** Returns the controls by their descriptions, in the order of the page. Equal descriptions are numbered. */
+function controlsOf(live, describe) {
+  const groups = Map.groupBy(live.querySelectorAll(CONTROLS), describe)
+  const keys = new Map([...groups].flatMap(([text, equal]) => equal.map((control, number) => [control, text + number])))
+  return new Map([...live.querySelectorAll(CONTROLS)].map((control) => [keys.get(control), control]))
+}
+
+/**
+ * Returns a function that focuses the successor of the focused control. If that is gone, it takes the nearest earlier
+ * control, so that the next Tab continues from the same place.
+ */
+function rememberFocus(live) {
+  const focused = document.activeElement?.closest(CONTROLS)
+  if (!live.contains(focused)) return () => {}
+  // The links of a stream's row change when its cursor moves.
+  const ways = [describe, (control) => describe(control).replace(OFFSETS, "")]
+  const keys = ways.map((way) => [...controlsOf(live, way).keys()])
+  const position = [...live.querySelectorAll(CONTROLS)].indexOf(focused)
+  return () => {
+    const successors = ways.map((way) => controlsOf(live, way))
+    for (let at = position; at >= 0; at--) {
+      const successor = successors[0].get(keys[0][at]) ?? successors[1].get(keys[1][at])
+      successor?.focus({ preventScroll: true })
+      if (successor === document.activeElement) return
+    }
+  }
+}
+
 /** @param {HTMLElement} live The part of the page that changes. @param {HTMLElement} content Its newer version. */
 export function replace(live, content) {
   const boxes = () => [...live.querySelectorAll("[role=log], .scroll")]
   const scrolls = boxes().map(rememberScroll)
-  const focused = document.activeElement
-  const focusedPart = focused?.closest("#live [id]")
+  const restoreFocus = rememberFocus(live)
   keepOpenParts(live, content)
   keepTypedText(live, content)
   live.replaceChildren(...content.childNodes)
   for (const restore of scrolls) restore(boxes())
-  const part = focusedPart && successorIn(live, focusedPart)
-  if (!part) return
-  const successor = focused.isConnected ? focused : (part.querySelector(":scope > summary") ?? part)
-  successor.focus({ preventScroll: true })
+  restoreFocus()
 }

@@ -313,21 +313,21 @@ const view = views[mode]()
 // ---- Reading.
 
 /** `failure` is the error of the current outage, and `end` the status after the last request. */
-const state = { isPaused: false, isFull: false, isUpToDate: false, isOffline: false, failure: undefined, end: undefined }
+const state = { isPaused: false, isFull: false, isUpToDate: false, isOffline: false, isSilent: false, failure: undefined, end: undefined }
 let onChange = () => {}
 let updatedAt = new Date()
 const age = element("span", "muted", "")
 by("status").after(age)
 
 /** @returns {[text: string, kind: string]} */
-function describe({ isPaused, isFull, isUpToDate, isOffline, failure, end }) {
+function describe({ isPaused, isFull, isUpToDate, isOffline, isSilent, failure, end }) {
   if (end) return [end, "ended"]
   if (isPaused) return ["Paused", "paused"]
   if (isFull) return ["More messages", "paused"]
   if (document.hidden) return ["Paused while this tab is hidden", "paused"]
   if (isOffline) return ["Offline", "down"]
-  if (!failure) return isUpToDate ? ["Live", "live"] : ["Connecting", ""]
-  return [`Disconnected, trying again: ${failure.status ? `status ${failure.status}` : "the server does not answer"}`, "down"]
+  if (!failure && !isSilent) return isUpToDate ? ["Live", "live"] : ["Connecting", ""]
+  return [`Disconnected, trying again: ${failure?.status ? `status ${failure.status}` : "the server does not answer"}`, "down"]
 }
 
 /** @param {Partial<typeof state>} changes */
@@ -343,6 +343,7 @@ function update(changes) {
 
 // The reader notices a lost network only after a silence. New data disproves it: a local server needs no network.
 for (const event of ["offline", "online"]) addEventListener(event, () => update({ isOffline: event === "offline" }))
+addEventListener("silence", ({ detail }) => update({ isSilent: detail }))
 
 // A tab that is shown again is not live before it has caught up.
 document.addEventListener("visibilitychange", () => update({ isUpToDate: false }))

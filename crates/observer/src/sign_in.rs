@@ -29,7 +29,12 @@ pub(crate) fn refusal(
     let Some(cookie) = gate.sign_in_cookie() else { return layout::refusal(path, refused) };
     let has_sent =
         has_cookie(&request.headers, cookie) || request.headers.contains_key(AUTHORIZATION);
+    let is_link = !request.headers.contains_key(AUTHORIZATION)
+        && parameters(request).any(|(name, _)| name.starts_with(SIGNATURE_PREFIX));
     let problem = match refused.status() {
+        StatusCode::UNAUTHORIZED if is_link => Some(
+            "This link has expired, was revoked, or is incomplete. Ask for a new one, or sign in.",
+        ),
         StatusCode::UNAUTHORIZED if has_sent && request.method.is_safe() => {
             Some("The server has refused your key or token. It is wrong, expired or revoked.")
         }
@@ -100,12 +105,15 @@ fn has_cookie(headers: &HeaderMap, name: &str) -> bool {
     cookies.any(|cookie| cookie.split_once('=').is_some_and(|(found, _)| found.trim() == name))
 }
 
+fn parameters(request: &Parts) -> form_urlencoded::Parse<'_> {
+    form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes())
+}
+
 /// Returns the address of a page, as seen from the form's target. It omits a signature, which would
 /// be refused again.
 fn way_back(request: &Parts, path: &str) -> String {
     let path = path.trim_start_matches('/');
-    let pairs = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
-    let kept = pairs.filter(|(name, _)| !name.starts_with(SIGNATURE_PREFIX));
+    let kept = parameters(request).filter(|(name, _)| !name.starts_with(SIGNATURE_PREFIX));
     // Encodes colons and slashes too, so that the result passes `is_relative`.
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish();
     if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }

@@ -7,6 +7,7 @@ use streamkeeper::server::ServerExt;
 
 use super::chart::Chart;
 use super::history::Point;
+use super::subscriptions::Attention;
 use super::{Mounted, ObservedCluster, ObservedNode, ObserverState, Usage, events, standouts};
 use crate::format;
 use crate::table::{self, Column};
@@ -20,12 +21,13 @@ pub(super) async fn show(State((state, base)): State<Mounted>, request: Request)
 }
 
 async fn content(state: &ObserverState) -> Html {
+    let attention = Attention::find(&state.keeper).await;
     let tree = state.keeper.tree().await;
     let readers = state.keeper.reader_count();
     let uptime = state.keeper.now().since(state.started);
     let streams = tree.streams;
     html! {
-        (health(state))
+        (health(state, &attention))
         dl.facts.figures {
             @if let Some(stats) = state.keeper.storage_stats() {
                 div { dt { "Streams" } dd { a href="streams?all=1" { (format::count(stats.streams)) } } }
@@ -88,7 +90,7 @@ fn charts(state: &ObserverState) -> Html {
     }
 }
 
-fn health(state: &ObserverState) -> Html {
+fn health(state: &ObserverState, attention: &Attention) -> Html {
     let findings = state.source.findings();
     let system = state.keeper.health().err();
     let is_well = system.is_none() && !findings.iter().any(|finding| finding.stops_work);
@@ -98,7 +100,7 @@ fn health(state: &ObserverState) -> Html {
             div.title {
                 h1 { "Observer" }
                 @if !is_well { p.badge.bad { "Unhealthy: some requests fail" } }
-                @else if !quarantined.is_empty() || !findings.is_empty() { p.badge.warn { "Working, with warnings" } }
+                @else if !quarantined.is_empty() || !findings.is_empty() || attention.is_needed() { p.badge.warn { "Working, with warnings" } }
                 @else { p.badge.good { "Healthy" } }
                 @for (name, value) in state.source.facts() { span.muted { (name) ": " (value) } }
             }
@@ -116,6 +118,7 @@ fn health(state: &ObserverState) -> Html {
                 @for finding in &findings {
                     li.bad[finding.stops_work].warn[!finding.stops_work] { code { (finding.code) } " " (finding.detail) }
                 }
+                (attention.items())
             }
         }
     }

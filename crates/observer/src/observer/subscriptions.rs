@@ -1,5 +1,6 @@
 //! Subscriptions: their delivery method and their backlog.
 
+mod attention;
 mod backlog;
 mod history;
 mod skip;
@@ -16,6 +17,7 @@ use streamkeeper::protocol::subscription::{
     Backlog, BacklogQuery, Delivery, Description, LinkPage, LinkType, SubscriptionId,
 };
 
+pub(super) use self::attention::Attention;
 pub(super) use self::history::BacklogHistory;
 pub use self::skip::NextMessage;
 use super::{Buttons, Mounted, ObserverState, parameter, unavailable};
@@ -146,13 +148,15 @@ async fn one(
     let after = parsed(request, "pending-after");
     let query = BacklogQuery { stream: None, after, limit: STREAMS };
     let pending = subscriptions.backlog_page(id, query).await.map_err(refusal)?;
+    let lease = format::duration(found.config.lease_ttl);
     Ok(html! {
         div.title { h1 { (id) } (backlog::badges(&found, Some(pending.backlog))) }
         @if let Some(description) = &found.config.description { p { (description) } }
         dl.facts {
             div { dt { "Wakes workers by" } dd { (delivery(&found)) } }
             @if let Some(pattern) = &found.config.pattern { div { dt { "Pattern" } dd { code { (pattern) } } } }
-            div { dt { "Lease" } dd { (format::duration(found.config.lease_ttl)) } }
+            @if found.config.is_webhook() { div { dt { "Lease" } dd { (lease) } } }
+            @else { div { dt { "Default lease" } dd { (lease) ", unless a worker sets its own" } } }
             div.wide { dt { "Created" } dd { (format::utc(found.created_at)) " UTC" } }
         }
         @if let Some(failure) = failure(state, id) { p.notice { "Last webhook error: " (failure) } }

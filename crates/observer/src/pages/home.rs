@@ -37,7 +37,12 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
     }
     // A visitor who is refused gets the page without streams.
     let tenant = site.gate.identify(&mut request).await.unwrap_or_default();
-    let listing = listing(&site, &request, &tenant).await;
+    let prefix = trimmed(&parameter(&request, "prefix").unwrap_or_default()).to_owned();
+    let listing = match site.gate.admit(&request, Wish::List(&format!("{tenant}{prefix}"))).await {
+        Ok(()) => listing(&site, &request, &tenant, prefix).await.map_or(List::None, List::Shown),
+        Err(refused) if refused.status() == http::StatusCode::NOT_FOUND => List::None,
+        Err(_) => List::Refused { prefix },
+    };
     let is_open = match StreamName::new(&format!("{tenant}{EXAMPLE}")) {
         Ok(name) => site.gate.admit(&request, Wish::Create(&name)).await.is_ok(),
         Err(_) => true,
@@ -47,7 +52,7 @@ pub(super) async fn show(State(site): State<Arc<Site>>, request: Request) -> Res
         title: "Streamkeeper",
         script: Some("home.js"),
         navigation: sign_in::sign_out_button(&*site.gate, &request, "/"),
-        content: content(&site, &request, listing.as_ref(), is_open),
+        content: content(&site, &request, &listing, is_open),
     }
     .render()
 }
@@ -103,6 +108,17 @@ fn text(site: &Site) -> String {
     )
 }
 
+/// The list of streams that a visitor receives.
+enum List {
+    Shown(Streams),
+    /// The visitor may not list this prefix, but perhaps a longer one.
+    Refused {
+        prefix: String,
+    },
+    /// The server lists no streams.
+    None,
+}
+
 /// A part of the list of streams.
 struct Streams {
     /// The names begin with this text.
@@ -123,12 +139,10 @@ fn folder(name: &StreamName, skip: usize) -> Option<&str> {
     Some(&name.as_str()[..=skip + name.as_str().get(skip..)?.find('/')?])
 }
 
-/// Returns the requested part of the list; `None` if the visitor may not see names.
-async fn listing(site: &Site, request: &Parts, tenant: &str) -> Option<Streams> {
-    site.gate.admit(request, Wish::List(tenant)).await.ok()?;
+/// Returns the requested part of the list; `None` if the storage fails.
+async fn listing(site: &Site, request: &Parts, tenant: &str, prefix: String) -> Option<Streams> {
     let full = |name: &str| format!("{tenant}{name}");
     let shown = |name: &StreamName| StreamName::new(name.as_str().strip_prefix(tenant)?).ok();
-    let prefix = trimmed(&parameter(request, "prefix").unwrap_or_default()).to_owned();
     let start = full(&prefix);
     let mut next =
         parameter(request, "after").and_then(|after| StreamName::new(&full(&after)).ok());
@@ -159,9 +173,15 @@ async fn listing(site: &Site, request: &Parts, tenant: &str) -> Option<Streams> 
     Some(Streams { prefix, rows, next: next.as_ref().and_then(shown) })
 }
 
-fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: bool) -> Html {
+fn content(site: &Site, request: &Parts, list: &List, is_open: bool) -> Html {
+    let (streams, prefix) = match list {
+        List::Shown(streams) => (Some(streams), Some(&streams.prefix)),
+        List::Refused { prefix } => (None, Some(prefix)),
+        List::None => (None, None),
+    };
     // Commands to try come first until there are streams.
-    let is_new = streams.is_none_or(|list| list.rows.is_empty() && list.prefix.is_empty());
+    let is_new =
+        prefix.is_none_or(String::is_empty) && streams.is_none_or(|list| list.rows.is_empty());
     html! {
         section.hero {
             h1 { "This is a server of durable streams" }
@@ -174,14 +194,22 @@ fn content(site: &Site, request: &Parts, streams: Option<&Streams>, is_open: boo
         section id="list" {
             h2 { "Streams" }
             form.search action="./" method="get" role="search" {
-                label for="prefix" { @if streams.is_some() { "Name, or its beginning" } @else { "Name" } }
+                label for="prefix" { @if prefix.is_some() { "Name, or its beginning" } @else { "Name" } }
                 div.row {
-                    input id="prefix" name="prefix" value=[streams.map(|list| &list.prefix)] placeholder="chat/1" autocomplete="off" spellcheck="false";
+                    input id="prefix" name="prefix" value=[prefix] placeholder="chat/1" autocomplete="off" spellcheck="false";
                     @if streams.is_some() { button type="submit" { "Search" } }
                     button formaction="streams" { "Open" }
+                    @if let List::Refused { .. } = list { button type="submit" { "Search" } }
                 }
             }
-            @if let Some(streams) = streams { (table(site, streams)) }
+            @match list {
+                List::Shown(streams) => (table(site, streams)),
+                List::Refused { prefix } => p.hint {
+                    "You may not list " @if prefix.is_empty() { "all streams" } @else { "the streams that begin with " code { (prefix) } }
+                    ". If you have a grant for a prefix, such as " code { "team/" } ", search for that prefix."
+                },
+                List::None => {},
+            }
         }
         @if !is_new { (commands(site, request, is_open)) }
         section {

@@ -2,7 +2,7 @@
 
 use maud::{Html, html};
 use streamkeeper::protocol::subscription::{
-    Backlog, BacklogPage, Delivery, Description, PendingStream, Status, SubscriptionId,
+    Backlog, BacklogPage, Description, PendingStream, Status, SubscriptionId,
 };
 
 use super::history::Sample;
@@ -12,17 +12,26 @@ use crate::observer::Buttons;
 use crate::observer::chart::Chart;
 use crate::table::{self, Column};
 
+pub(super) fn is_failing(subscription: &Description, backlog: Backlog) -> bool {
+    subscription.status == Status::Failed || backlog.failing > 0
+}
+
+/// Whether work is pending, and nothing will call a worker for it.
+pub(super) fn lacks_worker(subscription: &Description, backlog: Backlog) -> bool {
+    let is_due = backlog.runnable > 0 || is_failing(subscription, backlog);
+    !backlog.is_empty() && is_due && backlog.workers == 0 && !subscription.config.is_webhook()
+}
+
 /// Renders the state of a subscription. It is green only while a worker lives and nothing fails.
 pub(super) fn badges(subscription: &Description, backlog: Option<Backlog>) -> Html {
     let Some(backlog) = backlog else { return html! { span.badge.warn { "unknown" } } };
-    let is_webhook = matches!(subscription.config.delivery, Delivery::Webhook { .. });
-    let is_failing = subscription.status == Status::Failed || backlog.failing > 0;
+    let is_failing = is_failing(subscription, backlog);
     let has_worker = backlog.workers > 0;
     html! {
         @if is_failing { span.badge.bad { "failing" } " " }
         @match (backlog.is_empty(), has_worker) {
             (false, _) if backlog.runnable == 0 && !is_failing => span.badge.muted { "nothing due" },
-            (false, false) if !is_webhook => span.badge.warn { "no worker" },
+            _ if lacks_worker(subscription, backlog) => span.badge.warn { "no worker" },
             _ if is_failing => {},
             (false, false) => span.badge.warn { "waiting" },
             (false, true) => span.badge.good { "working" },
