@@ -5,6 +5,7 @@ import { followMany } from "./streams.js"
 import { openWriter } from "./writer.js"
 
 const NAMES = ["ada", "bob", "cleo"]
+const SILENCE_MS = 10_000
 const copyOf = (template) => document.getElementById(template).content.firstElementChild.cloneNode(true)
 
 /** The element of each question, by its id. An answer can arrive before its question. */
@@ -28,6 +29,14 @@ function showOutput({ type, question, text }) {
   turn.dataset.last = type
   const state = type === "end" ? "Finished" : "Not finished yet"
   turn.querySelector("small").textContent = (turn.dataset.restarted ?? "") + state
+  clearTimeout(turn.silence)
+  if (type !== "end") turn.silence = setTimeout(showSilence, SILENCE_MS, turn)
+}
+
+/** A skip writes nothing, so the page sees only that the text has stopped. */
+function showSilence(turn) {
+  turn.querySelector("small").textContent = "The answer has stopped. It starts again, unless it was skipped"
+  markSkipped()
 }
 
 /** Questions are answered in order, so an unfinished one before a later answer was skipped. */

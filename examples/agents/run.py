@@ -19,6 +19,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 BASE = os.environ.get("STREAM_URL", "http://localhost:4437/v1/stream")
 SERVER = urlsplit(BASE)
+OBSERVER = f"127.0.0.1:{os.environ.get('OBSERVER_PORT', '4438')}"
 
 commands: dict[str, list[str]] = {}
 processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -68,11 +69,13 @@ def is_server_listening() -> bool:
 def start_server() -> None:
     binary = os.environ.get("STREAMKEEPER_BIN")
     program = [binary] if binary else ["cargo", "run", "--"]
-    start("server", [*program, "--listen", f"127.0.0.1:{SERVER.port}"])
+    observer = ["--admin-listen", OBSERVER, "--admin-actions"]
+    start("server", [*program, "--listen", f"127.0.0.1:{SERVER.port}", *observer])
     while not is_server_listening():
         if processes["server"].poll() is not None:
             sys.exit("the server has not started")
         time.sleep(0.1)
+    print(f"the observer is at http://{OBSERVER}/observer/", flush=True)
 
 
 def run() -> None:
