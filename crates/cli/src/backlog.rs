@@ -14,7 +14,7 @@ const NONE: &str = "-";
 
 /// The summary in one line, without the workers.
 pub(crate) fn summary(backlog: &Backlog) -> String {
-    let Backlog { streams, bytes, running, failing, oldest, is_full, .. } = *backlog;
+    let Backlog { streams, bytes, running, runnable, failing, oldest, is_full, .. } = *backlog;
     if streams == 0 {
         return "none".to_owned();
     }
@@ -22,7 +22,8 @@ pub(crate) fn summary(backlog: &Backlog) -> String {
     let streams = counted(streams as u64, "stream");
     let bytes = ByteSize::b(bytes);
     let oldest = rounded(oldest);
-    format!("{bound}{streams}, {bytes}; {running} running, {failing} failing; oldest {oldest}")
+    let states = format!("{runnable} runnable, {running} running, {failing} failing");
+    format!("{bound}{streams}, {bytes}; {states}; oldest {oldest}")
 }
 
 pub(crate) fn summary_json(backlog: &Backlog) -> Value {
@@ -56,6 +57,7 @@ pub(crate) fn subscriptions(found: &[ListedSubscription]) -> Vec<String> {
             }),
             cell(|backlog| ByteSize::b(backlog.bytes).to_string()),
             cell(|backlog| rounded(backlog.oldest)),
+            cell(|backlog| backlog.runnable.to_string()),
             cell(|backlog| backlog.running.to_string()),
             cell(|backlog| backlog.failing.to_string()),
             cell(|backlog| backlog.workers.to_string()),
@@ -63,8 +65,8 @@ pub(crate) fn subscriptions(found: &[ListedSubscription]) -> Vec<String> {
         ]
     };
     let headings = [
-        "ID", "TYPE", "STATUS", "PENDING", "SIZE", "OLDEST", "RUNNING", "FAILING", "WORKERS",
-        "PATTERN",
+        "ID", "TYPE", "STATUS", "PENDING", "SIZE", "OLDEST", "RUNNABLE", "RUNNING", "FAILING",
+        "WORKERS", "PATTERN",
     ];
     table(headings, found.iter().map(row))
 }
@@ -115,9 +117,10 @@ mod tests {
     fn a_full_subscription_reports_a_lower_bound() {
         let backlog = json!({
             "streams": 100_000, "bytes": 2048, "running": 2, "failing": 1, "workers": 1,
-            "oldest_ms": 7_509_999, "full": true,
+            "runnable": 7, "oldest_ms": 7_509_999, "full": true,
         });
-        let expected = "more than 100000 streams, 2.0 KiB; 2 running, 1 failing; oldest 2h 5m";
+        let expected =
+            "more than 100000 streams, 2.0 KiB; 7 runnable, 2 running, 1 failing; oldest 2h 5m";
         assert_eq!(summary(&from_value(backlog).expect("a backlog")), expected);
         assert_eq!(summary(&Backlog::default()), "none");
     }
