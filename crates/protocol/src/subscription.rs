@@ -68,8 +68,8 @@ pub use description::{Acknowledged, Claimed, Description, LinkInfo, LinkPage, Si
 pub use description::{MAX_LINKS_PAGE, MAX_WAKE_STREAMS, StreamInfo};
 pub use event::{Release, SubscriptionEvent};
 pub use holds::{
-    Failures, GrantedBatch, GrantedHold, Hold, HoldResult, Outcome, Removal, Removals, Subject,
-    WorkRejection, WorkRequest, WorkResponse,
+    Erasure, Failures, GrantedBatch, GrantedHold, Hold, HoldResult, Outcome, Removal, Removals,
+    Subject, WorkRejection, WorkRequest, WorkResponse,
 };
 pub use id::{InvalidId, MAX_ID_BYTES, SubscriptionId};
 pub use index::PatternTrie;

@@ -164,6 +164,11 @@ impl SubscriptionSystem {
         self.remote_streams.is_none()
     }
 
+    /// The other systems; `None` if this is the only one.
+    pub(crate) fn remote_streams(&self) -> Option<&dyn SubscribedStreams> {
+        self.remote_streams.as_deref()
+    }
+
     /// The last failed webhook call of a subscription since its actor was started here.
     pub(crate) fn last_failure(&self, id: &SubscriptionId) -> Option<WebhookFailure> {
         self.actor_table.last_failure(id)

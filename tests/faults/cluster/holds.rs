@@ -96,3 +96,27 @@ async fn open_requests_delay_neither_a_handover_nor_the_node_that_forwards_them(
     worker.finish(&hold, &tail).await;
     assert_eq!(subscription.cursor(&stream).await, Some(tail));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_ends_when_another_nodes_stream_is_erased_and_deleted() {
+    let Some(cluster) = Cluster::start(LONG_LEASE) else { return };
+    let [first, _second, _third] = cluster.three().await;
+    let (subscription, stream) = Map::of(&first).await.spread(&first, ["n3", "n1", "n2"]);
+    subscription.create_pull_wake(LONG_WORK).await;
+    let path = format!("{MOUNT}/{}", subscription.stream(&stream));
+    let erase = Request::new("PATCH", &path).header("Stream-Erase", "-1..now");
+    let mut worker = Holder::new(&subscription, "w");
+    for is_erased in [false, true] {
+        let tail = subscription.append(&stream).await;
+        let hold = worker.next(json!({})).await;
+        if is_erased {
+            subscription.send(&erase).await.expect(200);
+            assert_eq!(worker.work(json!({})).await["held"], json!([hold["fence"]]));
+        }
+        subscription.send(&Request::new("DELETE", &path)).await.expect(204);
+        eventually("the end", async || subscription.cursor(&stream).await.is_none()).await;
+        let held = worker.work(json!({"capacity": 0})).await["held"].take();
+        assert_eq!(held, if is_erased { json!([]) } else { json!([hold["fence"]]) });
+        worker.finish(&hold, &tail).await;
+    }
+}

@@ -12,7 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use streamkeeper::protocol::stream::StreamState;
-use streamkeeper::protocol::subscription::Tail;
+use streamkeeper::protocol::subscription::{Erasure, Tail};
 use streamkeeper::server::{ServerExt, SubscribedStreams, TailFeed, WakeEvent, WantedStreams};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
 use streamkeeper::{StreamName, Streamkeeper};
@@ -166,6 +166,10 @@ impl SubscribedStreams for Remote {
 
     async fn write(&self, event: &WakeEvent) -> Result<(), String> {
         self.streams.subscriptions().write(event).await
+    }
+
+    async fn erased(&self, _: &Erasure) -> Result<(), StorageError> {
+        unreachable!("the second system has no streams to erase")
     }
 }
 

@@ -62,7 +62,10 @@ async fn a_failing_stream_is_shown_with_its_error_until_it_is_retried() {
     let error = "no\nin/forged\x1b]0;title\x07";
     fail_with(&server, error).await;
     let printed = server.does(&["sub", "show", "s"]);
-    assert!(printed.contains("\nbacklog: 1 stream, 17 B; 0 running, 1 failing; "), "{printed}");
+    assert!(
+        printed.contains("\nbacklog: 1 stream, 17 B; 0 runnable, 0 running, 1 failing; "),
+        "{printed}"
+    );
     assert!(printed.ends_with("\n  error: no in/forged\\u001b]0;title\\u0007\n"), "{printed}");
     let before = &shown(&server, &[])["pending"][0];
     assert_eq!((&before["failures"], &before["error"]), (&json!(1), &json!(error)));
@@ -99,6 +102,21 @@ fn pending_streams_are_shown_oldest_first_across_pages() {
     assert_eq!(most.len(), 1001);
     let said = text(&server.run(&["sub", "show", "s"]).stderr);
     assert!(said.starts_with("982 more pending streams"), "{said}");
+}
+
+#[test]
+fn an_erasure_aborts_the_handler_of_a_deleted_stream() {
+    let server = server();
+    let script = "cat; echo; exec sleep 600";
+    let mut work = server.command(&["sub", "work", "s", "--single", "--", "sh", "-c", script]);
+    let mut work = Started(work.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    let mut lines = BufReader::new(work.0.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), r#"["first"]"#);
+    server.does(&["delete", "--prefix", "in/", "--yes"]);
+    server.does(&["erase", "--deleted", "in/"]);
+    // The only slot is free once the first command has ended.
+    server.takes(&["append", "in/b", "--json"], b"\"next\"\n");
+    assert_eq!(lines.next().unwrap().unwrap(), r#"["next"]"#);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use http::{HeaderName, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use streamkeeper::protocol::stream::{Fork, ForkRejection, StreamId, SubOffsetRejection};
-use streamkeeper::protocol::subscription::Seen;
+use streamkeeper::protocol::subscription::{Erasure, Seen};
 use streamkeeper::server::{WakeEvent, WantedStreams};
 use streamkeeper::storage::StorageError;
 use streamkeeper::{CreateError, ForkFrom, StreamName, TraceContext, Unavailable};
@@ -63,6 +63,13 @@ pub(crate) struct Envelope<Q> {
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("no answer from another node: {0}")]
 pub(crate) struct Unanswered(pub(crate) String);
+
+impl Unanswered {
+    /// Whether the other node has an earlier release, which does not know the request.
+    pub(crate) fn is_unknown_request(&self) -> bool {
+        self.0.starts_with(&StatusCode::NOT_IMPLEMENTED.to_string())
+    }
+}
 
 /// Sends a response as a whole.
 pub(crate) fn answered(answer: &impl Serialize) -> Response {
@@ -159,6 +166,7 @@ pub(crate) enum TailQuestion {
     News(FeedId),
     Page { wanted: WantedStreams, after: Option<StreamName> },
     Wake(WakeEvent),
+    Erased(Erasure),
 }
 
 /// Identifies the feed of a node.
@@ -223,6 +231,13 @@ impl News {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn only_the_refusal_of_an_earlier_release_is_an_unknown_request() {
+        let unknown = read::<()>(StatusCode::NOT_IMPLEMENTED.into_response()).await;
+        assert!(unknown.expect_err("refused").is_unknown_request());
+        assert!(!read::<()>(ask_again("501")).await.expect_err("refused").is_unknown_request());
+    }
 
     #[test]
     fn news_has_the_whole_trace_of_a_request() {

@@ -5,6 +5,7 @@
 //! News       what has changed since the last time; waits for it
 //! Page       where streams end now
 //! Wake       an event for a wake stream
+//! Erased     an erasure, for the subscriptions of this node
 //! ```
 //!
 //! Each node has one feed here. If the feed or one of its responses is lost, that node starts
@@ -43,6 +44,12 @@ impl Node {
                 Err(why) => ask_again(why),
             },
             TailQuestion::Wake(event) => answered(&self.keeper.subscriptions().write(&event).await),
+            TailQuestion::Erased(erasure) => {
+                let subscriptions = self.keeper.subscriptions();
+                let ShardReport { terms, streams: told } =
+                    self.with_terms(subscriptions.erased_here(&erasure)).await;
+                told.map_or_else(ask_again, |streams| answered(&ShardReport { terms, streams }))
+            }
         }
     }
 

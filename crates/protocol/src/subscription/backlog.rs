@@ -1,7 +1,7 @@
 //! The backlog, an extension: what a subscription has not processed yet, and why.
 //!
 //! The sums and the order are kept up to date with each change of a cursor or a tail. So no answer
-//! visits a stream that it does not list, except those of the current wake.
+//! visits a stream that it does not list, except those that are running.
 
 mod report;
 mod waits;
@@ -44,11 +44,13 @@ impl<'a> BacklogView<'a> {
         // The failures of a webhook delay all streams alike.
         let is_webhook_failing = state.config.is_webhook() && state.failures > 0;
         let is_backing_off = state.config.is_webhook() && !state.may_retry(now);
+        // Notices and the batches of deleted streams are held too, but are no pending data.
+        let held = state.holds.keys().filter(|stream| waits.get(stream).is_some()).count();
         Backlog {
             streams: waits.len(),
             bytes: waits.bytes(),
-            running: state.holds.len() + self.wake_streams.count_in_lease(self.ledger),
-            runnable: if is_backing_off { 0 } else { self.sharing.runnable() },
+            running: held + self.wake_streams.count_in_lease(self.ledger),
+            runnable: if is_backing_off { 0 } else { held + self.sharing.ready() },
             failing: if is_webhook_failing { waits.len() } else { self.sharing.failing(state) },
             workers: self.sharing.living_workers() + usize::from(state.has_lease()),
             oldest: waits.earliest().map_or(Duration::ZERO, |since| now.since(since)),

@@ -17,6 +17,7 @@
 //! groups.rs      the order in which groups of streams take turns
 //! workers.rs     the leases and the open requests of workers
 //! errors.rs      the errors that handlers have reported
+//! erasure.rs     which holds an erasure ends
 //! skips.rs       which messages an operator may skip without force
 //! grants.rs      the order in which workers receive holds, and what a hold covers
 //! responses.rs   what a worker learns of its holds
@@ -38,6 +39,7 @@
 //! [`Tracker::settle`]: super::Tracker::settle
 //! [`Tracker::take_responses`]: super::Tracker::take_responses
 
+mod erasure;
 mod errors;
 mod grants;
 mod groups;
@@ -49,6 +51,7 @@ mod skips;
 mod stored;
 mod workers;
 
+pub use self::erasure::Erasure;
 pub use self::request::{
     GrantedBatch, GrantedHold, HoldResult, Outcome, WorkRejection, WorkRequest, WorkResponse,
 };

@@ -101,11 +101,6 @@ impl Ledger {
         self.tails.of(stream, self.linked_life(stream)?)
     }
 
-    /// Like [`linked_tail`](Self::linked_tail), but also one that must be observed again.
-    fn last_tail(&self, stream: &StreamName) -> Option<&Tail> {
-        self.tails.last_of(stream, self.linked_life(stream)?)
-    }
-
     /// The offset that reads return for a position in a linked stream.
     pub(super) fn offset(&self, stream: &StreamName, position: u64) -> Offset {
         let epochs = self.linked_tail(stream).and_then(|tail| tail.epochs.clone());
@@ -129,7 +124,8 @@ impl Ledger {
     pub(super) fn removal(&self, stream: &StreamName) -> Option<Removal> {
         let link = self.state.links.get(stream)?;
         let life = link.life?;
-        let Some(tail) = self.last_tail(stream) else {
+        // A former tail proves nothing, because the report of a later append may be lost.
+        let Some(tail) = self.linked_tail(stream) else {
             return Some(Removal { offset: self.offset(stream, link.acked), end: None });
         };
         let epochs = tail.epochs.clone().unwrap_or_else(|| Epochs::of(life));
@@ -155,7 +151,7 @@ impl Ledger {
         }
     }
 
-    /// Forgets all tails. The backlog and [`removal`](Self::removal) still use the former ones.
+    /// Forgets all tails. The backlog still uses the former ones.
     pub(super) fn forget_tails(&mut self) {
         self.tails.outdate();
         self.pending.clear();

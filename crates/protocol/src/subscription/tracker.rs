@@ -10,10 +10,10 @@ use super::membership::Membership;
 use super::wake_streams::WakeStreams;
 use super::{
     AckRejection, AckRequest, Attempt, Backlog, BacklogPage, BacklogQuery, ClaimRejection,
-    DeliveryOutcome, Description, Grant, LinkPage, LinkType, NewSubscription, Phase, RandomBits,
-    Release, ReleaseRequest, SeekRejection, SeekRequest, Seen, SnapshotPart, SubscriptionConfig,
-    SubscriptionEffect, SubscriptionEvent, SubscriptionId, SubscriptionState, Tail, WorkRejection,
-    WorkRequest, WorkResponse, ack, delivery, lease,
+    DeliveryOutcome, Description, Erasure, Grant, LinkPage, LinkType, NewSubscription, Phase,
+    RandomBits, Release, ReleaseRequest, SeekRejection, SeekRequest, Seen, SnapshotPart,
+    SubscriptionConfig, SubscriptionEffect, SubscriptionEvent, SubscriptionId, SubscriptionState,
+    Tail, WorkRejection, WorkRequest, WorkResponse, ack, delivery, lease,
 };
 use crate::{StreamName, Timestamp};
 
@@ -167,6 +167,7 @@ impl Tracker {
     /// Updates the pending work, the backlog and the queue for a stream whose cursor or tail has
     /// changed.
     fn compare(&mut self, stream: &StreamName) {
+        self.sharing.end_if_erased(&mut self.ledger, stream);
         self.ledger.compare(stream);
         self.sharing.requeue(&self.ledger, stream);
     }
@@ -422,6 +423,12 @@ impl Tracker {
     /// The last error that a worker has reported for the next batch of a stream.
     pub fn error_of(&self, stream: &StreamName) -> Option<&str> {
         self.sharing.error_of(stream)
+    }
+
+    /// Ends each hold whose stream is both deleted and erased, now or at its deletion. The
+    /// deletions before the erasure must have been [observed](Self::see).
+    pub fn erased(&mut self, erasure: &Erasure) {
+        self.sharing.erased(&mut self.ledger, erasure);
     }
 
     /// Drops all errors, and those that running handlers will report, because messages were erased.

@@ -1,6 +1,7 @@
 //! Subscriptions: durable cursors that wake workers (PROTOCOL.md sections 6 and 7).
 
 mod backlog;
+mod erasures;
 mod errors;
 mod subscribed_streams;
 mod work;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Attempt, DeliveryOutcome, Description, LinkPage, SnapshotPart, SubscriptionEvent,
+    Attempt, DeliveryOutcome, Description, Erasure, LinkPage, SnapshotPart, SubscriptionEvent,
     SubscriptionState, Tracker,
 };
 
@@ -48,6 +48,12 @@ impl Decider {
 
     pub(super) fn exists(&self) -> bool {
         self.tracker.is_some()
+    }
+
+    /// Whether a worker holds a stream whose name an erasure covers.
+    pub(super) fn has_hold_in(&self, erasure: &Erasure) -> bool {
+        let mut held = self.tracker.iter().flat_map(|tracker| tracker.state().holds.keys());
+        held.any(|stream| erasure.covers(stream))
     }
 
     /// Subscribes to the streams, and starts a lookup of their tails.
@@ -153,6 +159,11 @@ impl Decider {
                 apply_lookup(tracker, tails, &ended);
                 operations::delete_if_idle(tracker, has_waited, reply, context.now())
             }
+            (AwaitingTails::Erased { erasure, reply }, Some(tracker)) => {
+                apply_lookup(tracker, tails, &ended);
+                tracker.erased(&erasure);
+                NextStep::Decide(PendingReply::new(reply, Ok(())))
+            }
             (AwaitingTails::Add { streams, reply }, Some(tracker)) => {
                 self.work.change_scope(tracker);
                 operations::add_streams(tracker, streams, tails);
@@ -244,7 +255,7 @@ impl Decider {
         if tracker.state().wake().is_none() || self.work.has_open() {
             self.tails.listen(context);
         } else {
-            self.tails.stop_listening();
+            self.tails.listen_for_urgent(context);
         }
     }
 

@@ -5,6 +5,8 @@
 //! all other requests at once with the storage error, and retries at growing intervals. This is not
 //! a crash: nothing has to be restarted, and no lease is lost.
 
+use std::time::Duration;
+
 use streamkeeper_protocol::subscription::{Description, LinkPage, SubscriptionState};
 use streamkeeper_storage::StorageError;
 
@@ -14,6 +16,13 @@ use super::message::{Message, Reply, Request};
 use crate::error::Unavailable;
 use crate::stream::wait_before;
 
+/// Time between two questions to a full storage.
+const SPACE_POLL: Duration = Duration::from_secs(1);
+
+/// Number of these questions after which the subscription tries to write anyway. Of several
+/// storages, another one than its own may be full.
+const MAX_SPACE_POLLS: u32 = 60;
+
 /// The result of loading a subscription from storage.
 pub(crate) type Loaded = Result<Option<(EventLog, SubscriptionState)>, StorageError>;
 
@@ -22,6 +31,8 @@ pub(crate) type Loaded = Result<Option<(EventLog, SubscriptionState)>, StorageEr
 pub(super) struct Degradation {
     /// Number of failures since the last durable commit.
     failures: u32,
+    /// Number of times that storage has said that it is full, since the last failure.
+    space_polls: u32,
     /// The error for rejected write requests.
     why: Option<Unavailable>,
     describing: Vec<(LinkPage, Reply<Description>)>,
@@ -42,6 +53,7 @@ impl Degradation {
         waiting: impl Iterator<Item = Request>,
     ) {
         self.why = Some(error.into());
+        self.space_polls = 0;
         for request in waiting {
             self.defer_or_reject(request);
         }
@@ -73,6 +85,20 @@ impl Degradation {
         let attempt = self.failures.saturating_sub(1);
         let wait = wait_before(attempt, context.system().runtime.next_u64());
         context.send_after(wait, || Message::Resume);
+    }
+
+    /// Sends [`Message::Resume`] again later if storage is still full, and returns whether it is.
+    /// Each attempt would look up all streams, and its failure would replay the log.
+    pub(super) fn waits_for_space(&mut self, context: &ActorContext) -> bool {
+        let health = context.system().runtime.storage.health();
+        let waits = self.space_polls < MAX_SPACE_POLLS
+            && matches!(self.why, Some(Unavailable::Storage(StorageError::Full)))
+            && health.writable() == Err(StorageError::Full);
+        if waits {
+            self.space_polls += 1;
+            context.send_after(SPACE_POLL, || Message::Resume);
+        }
+        waits
     }
 
     /// Keeps a request for a description, and rejects any other with the storage error.

@@ -9,8 +9,8 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
     AckRejection, AckRequest, Attempt, Backlog, BacklogPage, BacklogQuery, ClaimRejection,
-    DeliveryOutcome, Description, Grant, LinkPage, NewSubscription, ReleaseRequest, SeekRejection,
-    SeekRequest,
+    DeliveryOutcome, Description, Erasure, Grant, LinkPage, NewSubscription, ReleaseRequest,
+    SeekRejection, SeekRequest,
 };
 use streamkeeper_storage::StorageError;
 
@@ -81,6 +81,10 @@ pub(crate) enum Request {
     Seek {
         request: SeekRequest,
         reply: Reply<(), SeekRejection>,
+    },
+    Erased {
+        erasure: Erasure,
+        reply: Reply<()>,
     },
     /// Deletes the subscription, unless it has a backlog or workers.
     DeleteIfIdle {
@@ -190,6 +194,7 @@ macro_rules! with_reply {
             Request::Describe { reply: $reply, .. } => $body,
             Request::Backlog { reply: $reply, .. } => $body,
             Request::Seek { reply: $reply, .. } => $body,
+            Request::Erased { reply: $reply, .. } => $body,
             Request::DeleteIfIdle { reply: $reply, .. } => $body,
             Request::Delete { reply: $reply, .. } => $body,
             Request::AddStreams { reply: $reply, .. } => $body,

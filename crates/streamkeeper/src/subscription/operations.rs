@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use streamkeeper_protocol::stream::StreamId;
 use streamkeeper_protocol::subscription::{
-    Description, LinkPage, MAX_LINKED_STREAMS, NewSubscription, StartFrom, Tracker,
+    Description, Erasure, LinkPage, MAX_LINKED_STREAMS, NewSubscription, StartFrom, Tracker,
 };
 use streamkeeper_protocol::{StreamName, Timestamp};
 
@@ -14,7 +14,7 @@ use super::message::{
 };
 use super::tail_lookup::TailLookup;
 use super::tails::{TailFollower, apply_lookup};
-use super::work::WorkRequests;
+use super::work::{TailsKnown, WorkRequests};
 use crate::error::Unavailable;
 
 /// What the actor must do next for an operation.
@@ -54,6 +54,8 @@ pub(super) enum AwaitingTails {
     },
     /// Adds streams to the subscription.
     Add { streams: BTreeSet<StreamName>, reply: Reply<(), TooManyStreams> },
+    /// Ends the holds of deleted streams that were erased.
+    Erased { erasure: Erasure, reply: Reply<()> },
     /// Deletes the subscription, unless it has a backlog or workers.
     DeleteIfIdle { has_waited: bool, reply: Reply<(), NotIdle> },
 }
@@ -98,6 +100,7 @@ impl AwaitingTails {
             Self::Load => {}
             Self::Create { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
             Self::Add { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
+            Self::Erased { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
             Self::DeleteIfIdle { reply, .. } => reply.send(Err(Refusal::Unavailable(why))),
         }
     }
@@ -130,6 +133,15 @@ pub(super) fn apply(
         }
         Request::Seek { request, reply } => {
             PendingReply::new(reply, tracker.seek(&request, now).map_err(Refusal::Rejected))
+        }
+        Request::Erased { erasure, reply } => {
+            if erasure.is_of_deleted() && !matches!(tails.known(context), TailsKnown::ForAll) {
+                // The subscription may not have heard of the deletion yet.
+                tails.refresh(context, tracker);
+                return NextStep::AwaitTails(AwaitingTails::Erased { erasure, reply });
+            }
+            tracker.erased(&erasure);
+            PendingReply::new(reply, Ok(()))
         }
         Request::DeleteIfIdle { has_waited, reply } => {
             if let Err(busy) = check_idle(tracker, has_waited, now) {

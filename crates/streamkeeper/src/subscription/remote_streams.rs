@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use streamkeeper_protocol::StreamName;
-use streamkeeper_protocol::subscription::{Pattern, Tail};
+use streamkeeper_protocol::subscription::{Erasure, Pattern, Tail};
 use streamkeeper_storage::StorageError;
 
 use super::wake_event::WakeEvent;
@@ -34,6 +34,10 @@ pub trait SubscribedStreams: Send + Sync + 'static {
     /// [`Subscriptions::write`](crate::Subscriptions::write) does there. Returns the reason if that
     /// fails. The same event may be written more than once.
     async fn write(&self, event: &WakeEvent) -> Result<(), String>;
+
+    /// Calls [`Subscriptions::erased_here`](crate::Subscriptions::erased_here) on all systems,
+    /// including this one. Fails if a subscription may have missed it.
+    async fn erased(&self, erasure: &Erasure) -> Result<(), StorageError>;
 }
 
 /// A selection of streams, by pattern and by name.

@@ -106,6 +106,13 @@ impl State {
             (Message::Committed(outcome), Activity::Committing(_)) => self.committed(outcome)?,
             (Message::TailsFound(tails), Activity::AwaitingTails(_)) => self.tails_found(tails)?,
             (Message::RefreshTails, _) => self.decider.outdate_tails(),
+            // Neither a full disk nor a long lookup delays an erasure that concerns no hold.
+            (Message::Request(Request::Erased { erasure, reply }, _), activity)
+                if !matches!(activity, Activity::Reloading)
+                    && !self.decider.has_hold_in(&erasure) =>
+            {
+                reply.send(Ok(()));
+            }
             (message, Activity::Reloading | Activity::Degraded) => self.handle_degraded(message)?,
             (work @ Message::Request(Request::Work { .. }, _), _) => self.inbox.push(work),
             (Message::Request(Request::Scope { reply }, _), _) if self.decider.exists() => {
@@ -302,8 +309,10 @@ impl State {
         match (message, &self.activity) {
             (Message::Reloaded(loaded), Activity::Reloading) => return self.reloaded(*loaded),
             (Message::Resume, Activity::Degraded) => {
-                self.activity = Activity::Idle;
-                self.begin(false);
+                if !self.degradation.waits_for_space(&self.context) {
+                    self.activity = Activity::Idle;
+                    self.begin(false);
+                }
             }
             (Message::Request(Request::Describe { page, reply }, _), Activity::Degraded) => {
                 self.decider.send_description(&self.context, &page, reply);

@@ -3,13 +3,17 @@
 //!
 //! A stream keeps a [`TailUpdate`] for each interested subscription and updates its position. The
 //! first change queues the update in the subscription's [`TailUpdates`]. Until the subscription
-//! takes it from the queue, each further change costs two atomic operations. A subscription gets a
-//! message only while it listens, that is, while a worker could begin with new data.
+//! takes it from the queue, each further change costs one lock that nobody else waits for.
+//!
+//! A subscription receives a message for an append only while it listens, that is, while a worker
+//! could begin with new data. A new stream and an end are *urgent*, and always cause a message: unless
+//! the subscription stores them, a restart loses the notice of removed data.
 //!
 //! Another system with subscriptions receives its updates in the same way, once for all of them.
 
+use std::mem::replace;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use ractor::ActorRef;
@@ -30,15 +34,29 @@ pub(crate) struct TailUpdate {
     stream: StreamName,
     /// `None` if the stream does not exist.
     incarnation: Option<Incarnation>,
-    position: AtomicU64,
-    /// The time of the first append that the subscription has not taken, in milliseconds.
-    appended_at: AtomicI64,
+    progress: Mutex<Progress>,
+}
+
+/// What a stream has reported. One lock keeps a position together with its time.
+#[derive(Debug, Default)]
+struct Progress {
+    /// `None` before the first report.
+    position: Option<u64>,
+    /// The time of the first append that the subscription has not taken, or else of the last one.
+    appended_at: Timestamp,
+    /// Whether there is such an append. A start or a trim only repeats the time of an old one.
+    has_append: bool,
     /// Whether the incarnation has ended, after `position`.
-    has_ended: AtomicBool,
+    has_ended: bool,
     /// Whether the subscription has taken that end.
-    is_finished: AtomicBool,
-    /// Whether the update is in the queue.
-    queued: AtomicBool,
+    is_finished: bool,
+    is_queued: bool,
+}
+
+/// What the queue must do about a report.
+struct Reported {
+    must_queue: bool,
+    is_urgent: bool,
 }
 
 /// The properties of an incarnation that do not change while its actor runs.
@@ -79,35 +97,42 @@ enum Consumer {
 #[derive(Debug, Default)]
 struct Pending {
     updates: Vec<Arc<TailUpdate>>,
-    /// The changes of streams on other systems. A subscription takes them when there are many.
+    /// The changes of streams on other systems. Each is urgent, because it may be of a new stream.
     remote: Vec<(StreamName, Seen)>,
+    is_urgent: bool,
     trace: Option<Arc<TraceContext>>,
 }
 
 impl TailUpdate {
     pub(crate) fn new(stream: &StreamName, incarnation: Option<Incarnation>) -> Arc<Self> {
-        Arc::new(Self {
-            stream: stream.clone(),
-            incarnation,
-            position: AtomicU64::new(0),
-            appended_at: AtomicI64::new(0),
-            has_ended: AtomicBool::new(false),
-            is_finished: AtomicBool::new(false),
-            queued: AtomicBool::new(false),
-        })
+        Arc::new(Self { stream: stream.clone(), incarnation, progress: Mutex::default() })
+    }
+
+    fn record(&self, state: Published) -> Reported {
+        let mut progress = self.progress.lock();
+        let before = progress.position.replace(state.position);
+        if !progress.has_append && !state.has_ended {
+            progress.appended_at = state.appended_at;
+        }
+        progress.has_append |= before.is_some_and(|before| before < state.position);
+        progress.has_ended = state.has_ended;
+        Reported {
+            must_queue: !replace(&mut progress.is_queued, true),
+            is_urgent: self.incarnation.is_some() && (before.is_none() || state.has_ended),
+        }
     }
 
     /// Takes the update from its queue. `shows_last_tail` puts the tail before the end of an
     /// incarnation, which tells a subscription whether pending data has ended with it.
     fn read(&self, shows_last_tail: bool) -> impl Iterator<Item = (StreamName, Seen)> + use<> {
-        let appended_at = Timestamp::from_millis(self.appended_at.load(Ordering::Acquire));
-        // Clear the flag before reading the position: a later change then queues the update again.
-        self.queued.swap(false, Ordering::AcqRel);
-        let has_ended = self.has_ended.load(Ordering::Acquire);
-        let position = self.position.load(Ordering::Acquire);
+        let mut progress = self.progress.lock();
+        progress.is_queued = false;
+        progress.has_append = false;
+        let Progress { appended_at, has_ended, .. } = *progress;
+        let position = progress.position.unwrap_or(0);
         let seen = match self.incarnation.clone() {
             None => [Some(Seen::Absent), None],
-            Some(_) if has_ended && self.is_finished.swap(true, Ordering::AcqRel) => [None, None],
+            Some(_) if has_ended && replace(&mut progress.is_finished, true) => [None, None],
             Some(Incarnation { life, epochs, is_json }) => {
                 let epochs = Some(epochs);
                 let tail = Seen::At(Tail { life, position, epochs, appended_at, is_json });
@@ -150,25 +175,19 @@ impl TailUpdates {
         state: Published,
         trace: Option<&Arc<TraceContext>>,
     ) {
-        update.position.store(state.position, Ordering::Release);
-        update.has_ended.store(state.has_ended, Ordering::Release);
-        let is_queued = update.queued.swap(true, Ordering::AcqRel);
-        if !is_queued {
-            update.appended_at.store(state.appended_at.as_millis(), Ordering::Release);
-        }
-        if is_queued && trace.is_none() {
+        let Reported { must_queue, is_urgent } = update.record(state);
+        if !must_queue && !is_urgent && trace.is_none() {
             return;
         }
-        let waiting = {
-            let mut pending = self.pending.lock();
-            pending.trace = trace.cloned().or_else(|| pending.trace.take());
-            if is_queued {
-                return;
-            }
-            pending.updates.push(update.clone());
-            pending.updates.len()
-        };
-        self.wake_consumer(waiting);
+        let mut pending = self.pending.lock();
+        pending.trace = trace.cloned().or_else(|| pending.trace.take());
+        pending.updates.extend(must_queue.then(|| update.clone()));
+        let is_full = must_queue && pending.updates.len().is_multiple_of(UPDATES_BEFORE_MESSAGE);
+        let becomes_urgent = is_urgent && !replace(&mut pending.is_urgent, true);
+        drop(pending);
+        if must_queue || becomes_urgent {
+            self.wake_consumer(is_full || becomes_urgent);
+        }
     }
 
     /// Reports the state of a stream on another system to a subscription. Feeds ignore it: each
@@ -182,18 +201,17 @@ impl TailUpdates {
         if matches!(self.consumer, Consumer::Feed(_)) {
             return;
         }
-        let waiting = {
-            let mut pending = self.pending.lock();
-            pending.trace = trace.cloned().or_else(|| pending.trace.take());
-            pending.remote.push((stream.clone(), seen));
-            pending.remote.len()
-        };
-        self.wake_consumer(waiting);
+        let mut pending = self.pending.lock();
+        pending.trace = trace.cloned().or_else(|| pending.trace.take());
+        pending.remote.push((stream.clone(), seen));
+        let becomes_urgent = !replace(&mut pending.is_urgent, true);
+        drop(pending);
+        self.wake_consumer(becomes_urgent);
     }
 
-    fn wake_consumer(&self, waiting: usize) {
-        let is_full = waiting.is_multiple_of(UPDATES_BEFORE_MESSAGE);
-        if self.listening.swap(false, Ordering::AcqRel) || is_full {
+    /// Wakes the consumer if it listens, or if the updates cannot wait.
+    fn wake_consumer(&self, cannot_wait: bool) {
+        if self.listening.swap(false, Ordering::AcqRel) || cannot_wait {
             match &self.consumer {
                 // If the actor has ended, it reads the tails from storage at its next start.
                 Consumer::Subscription(actor) => drop(actor.cast(Message::TailsMoved)),
@@ -205,7 +223,7 @@ impl TailUpdates {
     /// Takes all updates, with the trace of the latest one. Updates of the same stream are in
     /// order.
     pub(crate) fn take(&self) -> (Vec<(StreamName, Seen)>, Option<Arc<TraceContext>>) {
-        let Pending { updates, remote, trace } = std::mem::take(&mut *self.pending.lock());
+        let Pending { updates, remote, trace, .. } = std::mem::take(&mut *self.pending.lock());
         let is_subscription = matches!(self.consumer, Consumer::Subscription(_));
         let local = updates.iter().flat_map(|update| update.read(is_subscription));
         (local.chain(remote).collect(), trace)
@@ -245,8 +263,13 @@ impl TailUpdates {
         pending.updates.is_empty() && pending.remote.is_empty()
     }
 
-    /// Turns messages off.
+    /// Turns messages off, except those for urgent updates.
     pub(crate) fn stop_listening(&self) {
         self.listening.store(false, Ordering::Release);
+    }
+
+    /// Whether an urgent update is queued.
+    pub(crate) fn is_urgent(&self) -> bool {
+        self.pending.lock().is_urgent
     }
 }

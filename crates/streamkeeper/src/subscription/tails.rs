@@ -110,13 +110,18 @@ impl TailFollower {
     /// Asks for [`Message::TailsMoved`] at the next update, or now if updates are queued.
     pub(super) fn listen(&self, context: &ActorContext) {
         if !self.interest.updates.listen() {
-            self.stop_listening();
+            self.interest.updates.stop_listening();
             context.send(Message::TailsMoved);
         }
     }
 
-    pub(super) fn stop_listening(&self) {
+    /// Like [`listen`](Self::listen), but only for new streams and for ends.
+    pub(super) fn listen_for_urgent(&self, context: &ActorContext) {
         self.interest.updates.stop_listening();
+        // The actor drops the message that arrives during a commit.
+        if self.interest.updates.is_urgent() {
+            context.send(Message::TailsMoved);
+        }
     }
 
     /// Applies the queued updates, if there are any. Returns the incarnations whose end they

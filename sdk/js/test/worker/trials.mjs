@@ -4,7 +4,7 @@ import { after, describe, test } from "node:test"
 import { Program, shareOf } from "../kit/index.mjs"
 import { Site, trials } from "./site.mjs"
 
-for (const topic of ["access", "batches", "fleets", "faults", "outputs"])
+for (const topic of ["access", "batches", "fleets", "faults", "outputs", "erasures"])
   await import(`./trials/${topic}.mjs`)
 
 const shared = await Program.server().start()

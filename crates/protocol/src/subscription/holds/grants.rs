@@ -89,5 +89,6 @@ pub(super) fn next_hold(
         exclusive: worker.is_exclusive(),
         offset,
         subject,
+        is_erased: false,
     })
 }

@@ -89,9 +89,12 @@ impl Queue {
     }
 
     /// Makes the streams whose pauses have ended wait for a worker.
-    pub(super) fn end_due_pauses(&mut self, state: &SubscriptionState, now: Timestamp) {
+    pub(super) fn end_due_pauses(&mut self, ledger: &Ledger, now: Timestamp) {
+        let state = ledger.state();
         while let Some((turn, stream)) = self.next_due(now) {
-            self.place(state, &stream, Lane::of_data(state, &stream), turn);
+            let has_data = ledger.waits().get(&stream).is_some();
+            let lane = if has_data { Lane::of_data(state, &stream) } else { Lane::Notices };
+            self.place(state, &stream, lane, turn);
         }
     }
 
@@ -181,18 +184,10 @@ impl Queue {
         self.paused.first_key_value().map(|(turn, _)| turn.since)
     }
 
-    /// Whether a stream with pending data waits for a worker.
-    pub(super) fn has_ready_data(&self) -> bool {
-        self.counts[Lane::Ready as usize] + self.counts[Lane::Suspects as usize] > 0
-    }
-
-    /// The number of streams that are held, or whose data waits for a worker. Notices do not count,
-    /// because workers of the protocol never take them.
-    pub(super) fn runnable(&self) -> usize {
-        [Lane::Ready, Lane::Suspects, Lane::Held]
-            .map(|lane| self.counts[lane as usize])
-            .iter()
-            .sum()
+    /// The number of streams whose pending data waits for a worker. Notices do not count, because
+    /// workers of the protocol never take them.
+    pub(super) fn ready(&self) -> usize {
+        self.counts[Lane::Ready as usize] + self.counts[Lane::Suspects as usize]
     }
 
     /// Whether all streams pause.

@@ -9,7 +9,9 @@ use super::queue::Queue;
 use super::responses::response;
 use super::skips::SkipEvidence;
 use super::workers::Workers;
-use super::{HoldResult, Outcome, Subject, WorkRejection, WorkRequest, WorkResponse};
+use super::{
+    Erasure, Hold, HoldResult, Outcome, Subject, WorkRejection, WorkRequest, WorkResponse,
+};
 use crate::subscription::ack::check_offset;
 use crate::subscription::ledger::Ledger;
 use crate::subscription::{
@@ -78,7 +80,7 @@ impl Sharing {
             self.finish(ledger, &stream, offset, until, now);
         }
         self.expire_workers(ledger, now);
-        self.queue.end_due_pauses(ledger.state(), now);
+        self.queue.end_due_pauses(ledger, now);
         self.grant(ledger, now);
     }
 
@@ -144,11 +146,37 @@ impl Sharing {
         self.skips.note_seek(stream, seek.from, seek.to);
     }
 
+    /// Ends the holds of deleted streams that an erasure covers, and marks those of streams whose
+    /// messages it has erased.
+    pub(in crate::subscription) fn erased(&mut self, ledger: &mut Ledger, erasure: &Erasure) {
+        let holds = ledger.state().holds.iter().filter(|(stream, _)| erasure.covers(stream));
+        let holds: Vec<_> = holds.map(|(stream, hold)| (stream.clone(), hold.clone())).collect();
+        for (stream, hold) in holds {
+            if hold.subject.is_orphaned() {
+                self.release(ledger, &stream, returned(&stream, None));
+            } else if hold.subject == Subject::Batch && !erasure.is_of_deleted() && !hold.is_erased
+            {
+                let hold = Hold { is_erased: true, ..hold };
+                ledger.emit(SubscriptionEvent::Granted { stream, hold });
+            }
+        }
+    }
+
+    /// Ends a marked hold if its stream has ended.
+    pub(in crate::subscription) fn end_if_erased(
+        &mut self,
+        ledger: &mut Ledger,
+        stream: &StreamName,
+    ) {
+        let hold = ledger.state().holds.get(stream);
+        if hold.is_some_and(|hold| hold.is_erased && hold.subject.is_orphaned()) {
+            self.release(ledger, stream, returned(stream, None));
+        }
+    }
+
     /// Whether a worker of the protocol could begin now.
     pub(in crate::subscription) fn is_claimable(&self, ledger: &Ledger) -> bool {
-        !ledger.pending().is_empty()
-            && ledger.state().holds.is_empty()
-            && self.queue.has_ready_data()
+        !ledger.pending().is_empty() && ledger.state().holds.is_empty() && self.queue.ready() > 0
     }
 
     /// Whether nothing is held, and nothing waits for a worker.
@@ -156,9 +184,9 @@ impl Sharing {
         self.queue.is_idle()
     }
 
-    /// The number of streams that are held, or whose data waits for a worker.
-    pub(in crate::subscription) fn runnable(&self) -> usize {
-        self.queue.runnable()
+    /// The number of streams whose data waits for a worker.
+    pub(in crate::subscription) fn ready(&self) -> usize {
+        self.queue.ready()
     }
 
     /// The number of streams whose last attempt has failed.
@@ -303,10 +331,15 @@ impl Sharing {
         let Some(worker) = self.workers.get(&hold.worker) else { return };
         let retry_at = now.plus(worker.pause(ledger.state().failures_of(stream)));
         let is_alone = worker.has_alone(hold.fence);
-        if hold.subject == Subject::Batch {
+        let subject = hold.subject;
+        if subject == Subject::Batch {
             self.errors.record(stream, error);
         }
         self.fail_hold(ledger, stream, false, retry_at, is_alone, now);
+        if matches!(subject, Subject::Notice { .. }) {
+            // No failure is stored for a notice, but its worker must not receive it in a loop.
+            self.queue.pause(ledger.state(), stream, retry_at);
+        }
     }
 
     /// Only a failure at the current cursor counts.

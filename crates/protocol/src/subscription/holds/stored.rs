@@ -29,6 +29,9 @@ pub struct Hold {
     pub offset: Offset,
     /// What the result of the hold applies to.
     pub subject: Subject,
+    /// Whether messages of the stream were erased during the hold. It then ends with the stream.
+    #[serde(rename = "erased", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_erased: bool,
 }
 
 /// What the result of a hold applies to.
@@ -46,6 +49,13 @@ pub enum Subject {
     Removed,
     /// A batch whose cursor no longer exists. The result is ignored.
     Nothing,
+}
+
+impl Subject {
+    /// Whether it is a batch whose stream has ended, or is no longer linked.
+    pub(super) fn is_orphaned(self) -> bool {
+        matches!(self, Self::Removed | Self::Nothing)
+    }
 }
 
 /// The failed attempts at the cursor of a stream.

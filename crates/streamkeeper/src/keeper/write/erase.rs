@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Weak;
 
 use streamkeeper_protocol::stream::StreamId;
+use streamkeeper_protocol::subscription::Erasure;
 use streamkeeper_protocol::{Filter, Offset, ReadFrom, StreamName};
 use streamkeeper_storage::{Eraser, StorageError};
 
@@ -236,7 +237,14 @@ impl Streamkeeper {
             search.erase_in(stream, &mut found).await?;
         }
         metrics::counter!("streamkeeper_erased_messages_total").increment(found.messages);
+        // This is last, so that each later hold reads blanks.
+        self.tell_subscriptions(Erasure::Messages(name.clone())).await?;
         Ok(found)
+    }
+
+    /// Ends the holds whose handlers could store the erased data again.
+    async fn tell_subscriptions(&self, erasure: Erasure) -> Result<(), EraseError> {
+        Ok(self.subscriptions().erased(erasure).await.map_err(ReadError::from)?)
     }
 
     fn eraser(&self) -> Result<&dyn Eraser, EraseError> {

@@ -10,19 +10,24 @@ use streamkeeper::protocol::stream::StreamId;
 use streamkeeper::protocol::subscription::{
     HoldResult, MAX_LINKED_STREAMS, NewSubscription, Outcome, Seen, Tail, WorkRequest, WorkResponse,
 };
-use streamkeeper::{CreateRequest, DeleteSubscriptionError, Timestamp, WorkError};
+use streamkeeper::storage::StorageError;
+use streamkeeper::{
+    CreateRequest, DeleteSubscriptionError, MemoryStorage, Streamkeeper, Timestamp, Unavailable,
+    WorkError,
+};
 use streamkeeper_testkit::until;
+use streamkeeper_testkit_embedded::FaultyStorage;
 use streamkeeper_testkit_embedded::faulty::Fault;
 use tokio::time::sleep;
 use uuid::Uuid;
 
 use crate::subscriptions::kit::{LEASE, SubscriptionSystem, TIMEOUT, name, subscription};
 
-fn request(worker: &str, capacity: usize) -> WorkRequest {
+pub(super) fn request(worker: &str, capacity: usize) -> WorkRequest {
     WorkRequest { worker: worker.to_owned(), capacity, ..WorkRequest::default() }
 }
 
-async fn work(
+pub(super) async fn work(
     system: &SubscriptionSystem,
     request: WorkRequest,
 ) -> Result<WorkResponse, WorkError> {
@@ -30,7 +35,7 @@ async fn work(
     Ok(response.expect("no other request replaces it"))
 }
 
-async fn subscribe(system: &SubscriptionSystem) {
+pub(super) async fn subscribe(system: &SubscriptionSystem) {
     let creation = br#"{"type":"pull-wake","pattern":"e/*","from":"-1","lease_ttl_ms":10000}"#;
     let creation = NewSubscription::from_json(creation).unwrap();
     system.keeper.subscriptions().create(&subscription("s"), creation, None).await.unwrap();
@@ -173,4 +178,54 @@ async fn the_history_of_more_streams_than_the_limit_is_delivered() {
     work(&system, WorkRequest { results, ..request("w", 0) }).await.unwrap();
     let backlog = subscriptions.backlog(&subscription("s")).await.unwrap();
     assert_eq!((backlog.streams, backlog.is_full), (MAX_LINKED_STREAMS, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_waits_since_its_own_append_also_after_a_restart() {
+    const IDLE: Duration = Duration::from_secs(120);
+    let mut system = SubscriptionSystem::new().await;
+    system.create("e/a", "1").await;
+    system.subscribe("s").await;
+    system.restart().await;
+    sleep(IDLE).await;
+    // The subscription is busy, so the start of the stream and both appends share one update.
+    system
+        .lifeline
+        .script(|entry| if entry.name.is_reserved() { Fault::After(LEASE) } else { Fault::None });
+    system.create("e/busy", "").await;
+    sleep(LEASE / 4).await;
+    let appended_at = tokio::time::Instant::now();
+    system.append("e/a").await;
+    sleep(LEASE / 4).await;
+    system.append("e/a").await;
+    system.lifeline.calm();
+    sleep(LEASE).await;
+    let backlog = system.keeper.subscriptions().backlog(&subscription("s")).await.unwrap();
+    assert!(backlog.oldest.abs_diff(appended_at.elapsed()) < LEASE / 10, "{backlog:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_storage_refuses_work_without_reloads_until_it_has_room() {
+    let storage = FaultyStorage::over(Arc::new(MemoryStorage::with_limit(1 << 16)));
+    let keeper = Streamkeeper::builder().shared_storage(storage.clone()).start().await.unwrap();
+    let id = subscription("s");
+    let creation = NewSubscription::from_json(br#"{"type":"pull-wake","pattern":"e/*"}"#).unwrap();
+    keeper.subscriptions().create(&id, creation, None).await.unwrap();
+    keeper.create("e/a", CreateRequest::json().body("1")).await.unwrap();
+    keeper.subscriptions().backlog(&id).await.unwrap();
+    for bits in (0..16).rev() {
+        let filler = CreateRequest::text().body("x".repeat(1 << bits));
+        drop(keeper.create(name(&format!("filler/{bits}")), filler).await);
+    }
+    let loads = storage.loads(&id.stream_name());
+    for _ in 0..50 {
+        let refused = keeper.subscriptions().work(&id, request("w", 1)).await;
+        assert_eq!(refused, Err(Unavailable::Storage(StorageError::Full).into()));
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(storage.loads(&id.stream_name()), loads + 1);
+    keeper.delete("filler/15").await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    let response = keeper.subscriptions().work(&id, request("w", 1)).await;
+    assert_eq!(response.unwrap().unwrap().granted.len(), 1);
 }

@@ -7,5 +7,6 @@ mod holds;
 pub(crate) mod kit;
 mod membership;
 mod pull_wake;
+mod removals;
 mod two_systems;
 mod webhook;

@@ -4,18 +4,20 @@
 use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use streamkeeper::protocol::stream::StreamState;
-use streamkeeper::protocol::subscription::{ClaimRequest, Tail, WorkRequest};
+use streamkeeper::protocol::subscription::{ClaimRequest, Erasure, GrantedHold, Tail, WorkRequest};
 use streamkeeper::server::{ServerExt, SubscribedStreams, TailFeed, WakeEvent, WantedStreams};
-use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError};
+use streamkeeper::storage::{Chunk, Commit, Entry, Eraser, Range, Run, Storage, StorageError};
 use streamkeeper::{
     AppendRequest, ClaimError, CreateRequest, DeleteSubscriptionError, MemoryStorage, ReadFrom,
     StreamName, Streamkeeper, SubscriptionError, Unavailable,
 };
 use streamkeeper_testkit::spawn;
 use streamkeeper_testkit::until;
+use tokio::time::sleep;
 
 use crate::subscriptions::kit::{TIMEOUT, acks, config, json, name, subscription};
 
@@ -63,6 +65,10 @@ impl Storage for Part {
 
     fn run(&self, name: &StreamName) -> Option<Run> {
         self.storage.run(name)
+    }
+
+    fn eraser(&self) -> Option<&dyn Eraser> {
+        self.storage.eraser()
     }
 
     fn commit(&self, entry: Entry) -> Commit {
@@ -155,6 +161,14 @@ impl SubscribedStreams for Both {
         let systems = self.systems.get().expect("both have started");
         systems[self.split.loads(&event.wake_stream)].subscriptions().write(event).await
     }
+
+    async fn erased(&self, erasure: &Erasure) -> Result<(), StorageError> {
+        for system in self.systems.get().expect("both have started") {
+            let told = system.subscriptions().erased_here(erasure).await;
+            told.map_err(|error| StorageError::Unavailable(error.to_string()))?;
+        }
+        Ok(())
+    }
 }
 
 /// Starts both systems, with a wake stream and a subscription `s` on the first one.
@@ -201,6 +215,42 @@ async fn wakes(keeper: &Streamkeeper, count: usize) {
         (page.messages.len() >= count).then_some(())
     })
     .await;
+}
+
+/// Returns all holds of a worker that asks for so many.
+async fn take(keeper: &Streamkeeper, capacity: usize) -> Vec<GrantedHold> {
+    let request = WorkRequest { worker: "w".into(), capacity, ..WorkRequest::default() };
+    let response = keeper.subscriptions().work(&subscription("s"), request).await;
+    response.expect("answered").expect("not replaced").granted
+}
+
+#[tokio::test(start_paused = true)]
+async fn removed_data_is_reported_whether_or_not_its_news_is_lost() {
+    for loses_news in [false, true] {
+        let (split, [here, there]) = two().await;
+        split.loses_news.store(loses_news, Ordering::SeqCst);
+        let end = append(&there, "e/1").await;
+        there.delete("e/1").await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        here.subscriptions().look_again();
+        let [notice] = &take(&here, 9).await[..] else { panic!("one notice") };
+        let known_end = if loses_news { notice.offset.position() } else { end };
+        assert_eq!((notice.offset.position(), notice.removed.unwrap().position()), (2, known_end));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_ends_a_hold_on_the_other_system_before_the_news_of_the_deletion() {
+    let (split, [here, there]) = two().await;
+    append(&there, "e/1").await;
+    wakes(&there, 1).await;
+    assert_eq!(take(&here, 1).await.len(), 1);
+    split.loses_news.store(true, Ordering::SeqCst);
+    there.erase_deleted("e/1").await.unwrap();
+    assert_eq!(take(&here, 0).await.len(), 1, "the stream exists");
+    there.delete("e/1").await.unwrap();
+    there.erase_deleted("e/1").await.unwrap();
+    assert_eq!(take(&here, 0).await, []);
 }
 
 #[tokio::test(start_paused = true)]

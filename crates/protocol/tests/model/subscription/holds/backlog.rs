@@ -66,8 +66,10 @@ impl Server {
         let is_ready =
             |it: &&PendingStream| !state.holds.contains_key(&it.path) && it.retry_in.is_none();
         // A stream that rests is listed without a pause.
-        let most = state.holds.len() + pending.iter().filter(is_ready).count();
-        assert!((state.holds.len()..=most).contains(&backlog.runnable));
+        let held = pending.iter().filter(|it| state.holds.contains_key(&it.path)).count();
+        let most = held + pending.iter().filter(is_ready).count();
+        assert!((held..=most).contains(&backlog.runnable));
+        assert_eq!(backlog.running, pending.iter().filter(|it| it.is_running).count());
         assert!(pending.iter().all(|it| !it.is_deferred || it.waited.is_zero()));
         assert_eq!(backlog.oldest, pending.first().map_or(Duration::ZERO, |it| it.waited));
         assert!(pending.is_sorted_by(|older, newer| older.waited >= newer.waited));

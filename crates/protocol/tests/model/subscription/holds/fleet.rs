@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use streamkeeper_protocol::stream::{Epochs, StreamId};
 use streamkeeper_protocol::subscription::{
-    GrantedHold, HoldResult, Outcome, Phase, RandomBits, SubscriptionConfig, WorkRequest,
+    Erasure, GrantedHold, HoldResult, Outcome, Phase, RandomBits, SubscriptionConfig, WorkRequest,
     WorkResponse,
 };
 use streamkeeper_protocol::{Offset, StreamName};
@@ -25,6 +25,7 @@ enum Step {
     /// An append on another node, of which the subscription hears only later.
     AppendSilently(&'static str),
     Delete(&'static str),
+    Erase(Erasure),
     Pass(i64),
     /// A worker sends a request, which may wait. If `delay` is set, it arrives later or never.
     Send {
@@ -61,6 +62,8 @@ fn step() -> impl Strategy<Value = Step> {
         12 => stream().prop_map(Step::Append),
         3 => stream().prop_map(Step::AppendSilently),
         3 => stream().prop_map(Step::Delete),
+        1 => stream().prop_map(|stream| Step::Erase(Erasure::Messages(name(stream)))),
+        1 => Just(Step::Erase(Erasure::DeletedBelow("e/a/".to_owned()))),
         8 => prop::sample::select(vec![1, 300, 1_000, LEASE]).prop_map(Step::Pass),
         30 => (worker(), any::<bool>(), rarely())
             .prop_map(|(worker, wait, delay)| Step::Send { worker, wait, delay }),
@@ -139,7 +142,7 @@ struct Fleet {
     covered: BTreeMap<StreamId, u64>,
     /// The incarnations whose notice a restore may have lost.
     uncertain: BTreeSet<StreamId>,
-    /// The workers and fences of the holds that an operator has ended.
+    /// The workers and fences of the holds that an operator has ended, or an erasure may end.
     revoked: BTreeSet<(String, u64)>,
 }
 
@@ -168,6 +171,12 @@ impl Fleet {
             Step::Append(stream) => server.append(stream, 1),
             Step::AppendSilently(stream) => server.append_silently(stream, 1),
             Step::Delete(stream) => server.delete(stream),
+            Step::Erase(erasure) => {
+                let holds = server.tracker.state().holds.iter();
+                let covered = holds.filter(|(stream, _)| erasure.covers(stream));
+                self.revoked.extend(covered.map(|(_, hold)| (hold.worker.clone(), hold.fence)));
+                server.erase(&erasure);
+            }
             Step::Pass(millis) => server.pass(millis),
             Step::Send { worker, wait, delay } => {
                 let request = self.workers[worker].request(wait, server.now);

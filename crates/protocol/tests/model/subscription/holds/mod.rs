@@ -2,6 +2,7 @@
 
 mod backlog;
 mod deferrals;
+mod erasures;
 mod fairness;
 mod fleet;
 mod rules;

@@ -248,7 +248,7 @@ fn a_handler_that_deletes_its_finished_stream_causes_no_notice() {
 }
 
 #[test]
-fn a_lookup_reports_a_missing_stream_unless_it_is_known_to_be_finished() {
+fn a_lookup_reports_a_missing_stream_with_an_unknown_end() {
     for restarts in [false, true] {
         let mut server = with(&["e/done", "e/pending"]);
         let hold = server.take("w", 1).remove(0);
@@ -261,11 +261,22 @@ fn a_lookup_reports_a_missing_stream_unless_it_is_known_to_be_finished() {
         }
         let notices = server.take("w", 2);
         let gaps = notices.iter().map(|it| (it.offset.position(), it.removed.unwrap().position()));
-        assert_eq!(
-            Vec::from_iter(gaps),
-            if restarts { vec![(2, 2), (0, 0)] } else { vec![(0, 2)] }
-        );
+        assert_eq!(Vec::from_iter(gaps), [(2, 2), (0, 0)]);
     }
+}
+
+#[test]
+fn a_notice_that_fails_pauses_and_never_counts_as_pending_data() {
+    let mut server = with(&["e/a"]);
+    server.delete("e/a");
+    let notice = server.take("w", 1).remove(0);
+    assert_eq!((server.backlog().running, server.backlog().runnable), (0, 0));
+    server.finish("w", &notice, Failed("no".to_owned()));
+    server.pass(999);
+    assert_eq!(server.take("w", 1), []);
+    server.pass(1);
+    assert_eq!(server.backlog().runnable, 0);
+    assert_eq!(server.take("w", 1)[0].removed, notice.removed);
 }
 
 #[test]

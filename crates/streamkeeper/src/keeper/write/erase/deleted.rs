@@ -2,6 +2,7 @@
 
 use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::StreamState;
+use streamkeeper_protocol::subscription::Erasure;
 
 use super::EraseError;
 use super::forks::first_own;
@@ -16,7 +17,7 @@ pub(super) fn unread_until(state: &StreamState) -> Option<u64> {
 impl Streamkeeper {
     /// Erases all that was deleted under a name: streams that were deleted or have expired, and
     /// messages that were trimmed. Nothing that can be read changes, so the name may be unused, or
-    /// belong to a new stream.
+    /// belong to a new stream. Workers lose their holds on the deleted streams.
     ///
     /// A name that ends with `/` also covers [all names below it](Self::erase_deleted_by_prefix).
     /// One that ends with `*` is refused, because it looks like a pattern.
@@ -44,7 +45,13 @@ impl Streamkeeper {
                 self.erase_deleted_by_prefix(ErasePrefix::new(folder)).await.map(drop)
             }
             pattern if pattern.ends_with('*') => Err(EraseError::Wildcard),
-            _ => self.erase_deleted_of(&name).await,
+            _ => {
+                let erased = self.erase_deleted_of(&name).await;
+                if erased != Err(EraseError::Unsupported) {
+                    self.tell_subscriptions(Erasure::Deleted(name)).await?;
+                }
+                erased
+            }
         }
     }
 

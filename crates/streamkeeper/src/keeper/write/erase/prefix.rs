@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use streamkeeper_protocol::StreamName;
+use streamkeeper_protocol::subscription::Erasure;
 use streamkeeper_storage::{EraseProgress, NamePages, StorageError};
 
 use super::EraseError;
@@ -120,10 +121,13 @@ impl Streamkeeper {
         tokio::task::yield_now().await;
         // This is first, so that a stream that ends in the meantime is erased by one of the others.
         let names = self.partly_deleted(&prefix).await?;
+        // Before the files, which can take minutes. A subscription that fails does not keep them.
+        let told = self.tell_subscriptions(Erasure::DeletedBelow(prefix.clone())).await;
         let erased = eraser.erase_ended_below(&prefix, &*on_progress).await;
         self.clear_caches();
         erased?;
         self.erase_each_deleted(&names).await?;
+        told?;
         Ok(ErasePrefixReport { warning: prefix.contains('*').then(|| NO_WILDCARD.to_owned()) })
     }
 
