@@ -32,8 +32,9 @@ enum Action {
     /// List the subscriptions of a server, with their backlogs
     ///
     /// PENDING is the number of streams with unacknowledged data, and SIZE that data. OLDEST is the
-    /// longest time that one of them has waited without an acknowledgement. RUNNING and FAILING
-    /// count pending streams, too.
+    /// longest time that one of them has waited without an acknowledgement. RUNNABLE, RUNNING
+    /// and FAILING count pending streams, too. One that is not runnable is deferred, or pauses
+    /// after a failure.
     ///
     /// With --output json each line is the object of one subscription.
     #[command(visible_alias = "ls")]
