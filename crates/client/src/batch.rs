@@ -114,9 +114,8 @@ impl DataBatch {
 
     /// Parses the items of a JSON stream, and skips erased messages.
     ///
-    /// An erased message is `null` or `0`, padded with spaces to its former length. One of four
-    /// bytes has no padding. It looks like an appended `null`, and is skipped unless `T` accepts
-    /// `null`.
+    /// An erased message is `null` or `0`, padded with spaces to its former length. Without
+    /// padding, these are values, and are skipped only if `T` does not accept them.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -18,7 +18,8 @@ pub const MIN_LEFT_OUT_BYTES: usize = NULL.len() + 2;
 
 /// Overwrites a stored message of a stream.
 ///
-/// JSON becomes `null`, or `0` if that does not fit; so does each line of newline-delimited JSON.
+/// JSON becomes `null` and spaces, or `0` and spaces if it has at most four bytes. So does each
+/// line of newline-delimited JSON.
 /// Text becomes spaces and keeps the line breaks at its ends, which separate it from other
 /// messages. Other data becomes zeros. In a folded table the message is left out.
 ///
@@ -87,9 +88,10 @@ pub fn leave_out(message: &mut [u8]) {
     write_stored_null(message, TAB);
 }
 
-/// Overwrites a JSON value with `null`, or `0` if that does not fit, and padding.
+/// Overwrites a JSON value with `null` and padding, or with `0` if `null` would leave no room for
+/// the padding, by which readers recognize a blank.
 fn write_null(value: &mut [u8], padding: u8) {
-    let null = if value.len() >= NULL.len() { NULL } else { b"0" };
+    let null = if value.len() > NULL.len() { NULL } else { b"0" };
     value.fill(padding);
     value.iter_mut().zip(null).for_each(|(byte, null)| *byte = *null);
 }
@@ -113,7 +115,8 @@ fn between_breaks(mut text: &mut [u8]) -> &mut [u8] {
 /// Deserializes a JSON message without its comma; `None` if it was [erased](erase).
 ///
 /// Stored JSON has no spaces outside of strings, so padding identifies a blank. A `null`
-/// or `0` without padding counts as erased only if it is no valid `T`.
+/// or `0` without padding counts as erased only if it is no valid `T`: earlier releases have
+/// stored such blanks.
 ///
 /// ```
 /// use streamkeeper_protocol::blank;
@@ -174,7 +177,7 @@ mod tests {
     #[test]
     fn an_erased_message_keeps_its_length_and_stays_valid() {
         for (message, blank) in
-            [("7,", "0,"), ("123,", "0  ,"), ("true,", "null,"), ("{\"a\":1},", "null   ,")]
+            [("7,", "0,"), ("123,", "0  ,"), ("true,", "0   ,"), ("{\"a\":1},", "null   ,")]
         {
             assert_eq!(erased("application/json", false, message), blank);
         }
@@ -184,12 +187,22 @@ mod tests {
     }
 
     #[test]
+    fn the_blank_of_any_length_is_no_value() {
+        for length in 2..20 {
+            let blank = erased("application/json", false, &format!("{},", "1".repeat(length)));
+            let read = value::<serde_json::Value>(blank.trim_suffix(',').as_bytes());
+            assert_eq!(read.unwrap(), None, "{blank:?}");
+        }
+        assert_eq!(value::<serde_json::Value>(b"null").unwrap(), Some(serde_json::Value::Null));
+    }
+
+    #[test]
     fn the_lines_around_an_erased_message_stay_apart() {
         for lines in ["application/x-ndjson", "Application/NDJSON; a=b", "application/jsonl"] {
             for (message, blank) in [
                 ("{\"a\":1}\n", "null   \n"),
                 ("\n[1,\r2]", "\nnull  "),
-                ("true\r\n\r\n12\r\n", "null\r\n\r\n0 \r\n"),
+                ("true\r\n\r\n12\r\n", "0   \r\n\r\n0 \r\n"),
             ] {
                 assert_eq!(erased(lines, false, message), blank, "{lines}");
             }
@@ -217,7 +230,7 @@ mod tests {
     fn an_erased_change_of_a_folded_table_is_left_out() {
         assert!(is_left_out(erased("application/json", true, "{\"a\":1},").as_bytes()));
         assert!(!is_left_out(erased("application/json", false, "{\"a\":1},").as_bytes()));
-        assert_eq!(erased("application/json", true, "true,"), "null,");
+        assert_eq!(erased("application/json", true, "true,"), "0   ,");
     }
 
     #[test]

@@ -29,8 +29,8 @@ fn text_or_bytes<S: Serializer>(data: &Bytes, serializer: S) -> Result<S::Ok, S:
 
 impl Message {
     /// Deserializes the message from JSON, or returns `None` if it was
-    /// [erased](crate::Streamkeeper::erase). An erased message of four bytes looks like `null`, so
-    /// it counts as erased only if that is no valid `T`.
+    /// [erased](crate::Streamkeeper::erase). An appended `null` or `0` counts as erased only if
+    /// it is no valid `T`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -154,7 +154,7 @@ impl Message {
         let end = self.data.len() - if kind == Kind::Binary { 0 } else { breaks };
         self.data[..end].fill(if kind == Kind::Binary { 0 } else { b' ' });
         if matches!(kind, Kind::Json | Kind::Lines) {
-            self.value = if end < 4 { json!(0) } else { Value::Null };
+            self.value = if end <= 4 { json!(0) } else { Value::Null };
             let blank = self.value.to_string();
             self.data[..blank.len()].copy_from_slice(blank.as_bytes());
         }

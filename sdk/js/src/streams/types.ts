@@ -80,10 +80,7 @@ export type Status =
 export interface Content<Message = unknown> {
   /** The member that contains the data. */
   kind: "messages" | "text" | "bytes"
-  /**
-   * The messages of an `application/json` stream, without erased ones. The exceptions are erased
-   * messages of one or four bytes, which cannot be told from the values `0` and `null`.
-   */
+  /** The messages of an `application/json` stream, without erased ones. */
   messages: Message[]
   /**
    * The text of a `text/*` stream, with its line endings. A character that two appends split

@@ -47,8 +47,7 @@ class Data:
 
     @property
     def messages(self) -> list[Any]:
-        """The messages of an `application/json` stream, without erased ones. The exceptions are
-        erased messages of one or four bytes, which cannot be told from the values `0` and `None`.
+        """The messages of an `application/json` stream, without erased ones.
         An integer with more digits than Python converts (4,300) is a `Decimal`.
         """
         messages: list[Any] = self._member("messages", [])
