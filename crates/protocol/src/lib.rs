@@ -38,7 +38,7 @@ pub use header::{
     IdempotencyKey, IfMatch, MaxAge, Producer, ProducerId, ProducerNote, StreamSeq, SubOffset, Ttl,
 };
 pub use json::Fold;
-pub use name::{InvalidName, MAX_NAME_BYTES, RESERVED_SEGMENT, StreamName};
+pub use name::{InvalidName, MAX_NAME_BYTES, RESERVED_SEGMENT, StreamName, TRIAL_SUFFIX};
 pub use offset::{InvalidOffset, Offset, ReadFrom};
 pub use prefix::{InvalidPrefix, Prefix};
 #[doc(hidden)]

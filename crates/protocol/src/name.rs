@@ -13,6 +13,11 @@ use crate::text::is_invisible;
 /// The first segment that belongs to the protocol's own control routes (PROTOCOL.md section 6).
 pub const RESERVED_SEGMENT: &str = "__ds";
 
+/// What an import adds to the name of a stream for its trial copy, which so has the same grants and
+/// quotas.
+#[doc(hidden)]
+pub const TRIAL_SUFFIX: &str = "/streamkeeper-import.tmp";
+
 /// Maximum length of a name in bytes.
 pub const MAX_NAME_BYTES: usize = 1024;
 

@@ -44,8 +44,8 @@ use crate::terminal::notes::{counted, note};
 /// each replacement. Streams with forks are not replaced.
 ///
 /// The check for forks needs read permission, and a Streamkeeper server. The trial copy of NAME is
-/// NAME/streamkeeper-import.tmp. It needs disk space, and subscriptions and readers of a prefix may
-/// see it.
+/// NAME/streamkeeper-import.tmp. It needs disk space, and readers of a prefix may see it. The
+/// patterns of Streamkeeper's subscriptions never match it.
 ///
 /// The import refuses a file that is truncated, damaged, or in a newer format.
 #[derive(Debug, Args)]

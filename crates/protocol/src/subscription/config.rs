@@ -153,10 +153,12 @@ impl SubscriptionConfig {
     }
 
     /// Whether the pattern links the stream. Never links the subscription's own wake stream,
-    /// because each wake would cause another one.
+    /// because each wake would cause another one. Nor does it link the trial copy of an import,
+    /// whose messages workers would process twice.
     pub fn matches(&self, name: &StreamName) -> bool {
         self.wake_stream() != Some(name)
             && !name.is_reserved()
+            && !name.as_str().ends_with(crate::TRIAL_SUFFIX)
             && self.pattern.as_ref().is_some_and(|p| p.matches(name.as_str()))
     }
 

@@ -7,15 +7,12 @@ use streamkeeper_client::{
     AppendError, Client, CreateError, Created, Metadata, RequestError, RetentionLimits, Stream,
     StreamError, WriterError,
 };
-use streamkeeper_protocol::Offset;
+use streamkeeper_protocol::{Offset, TRIAL_SUFFIX};
 
 use crate::log::lines::{StreamLine, Time, without_blanks};
 use crate::messages::items::is_json;
 use crate::terminal::Interruption;
 use crate::terminal::exit::{Code, Failure};
-
-/// Added to the name of a stream for its trial copy, which so has the same grants and quotas.
-pub(super) const TRIAL: &str = "/streamkeeper-import.tmp";
 
 /// One reading of the export. Only the last one deletes streams.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -113,7 +110,7 @@ impl Transfer {
     ) -> Result<Outcome, Failure> {
         let name = &self.line.stream;
         let stream = match pass {
-            Pass::Try => client.stream(&format!("{name}{TRIAL}")),
+            Pass::Try => client.stream(&format!("{name}{TRIAL_SUFFIX}")),
             _ => client.stream(name),
         };
         if let Pass::Try | Pass::Replace = pass {

@@ -4,6 +4,7 @@ use std::process::Output;
 
 use crate::kit::Server;
 use crate::kit::client::text;
+use crate::kit::proxy::Proxy;
 
 /// An export of version 2, with the folded table `table` and a text stream.
 const STORED: &str = include_str!("../../../../storage-log/src/tools/export/version-2.jsonl");
@@ -68,6 +69,25 @@ fn a_fork_is_replaced_and_no_trial_copy_stays() {
 }
 
 #[test]
+fn no_subscription_receives_a_trial_copy() {
+    let server = target(&[]);
+    let export = export();
+    // The deletions fail, so the trial copies remain.
+    let proxy = Proxy::start(&server.url);
+    proxy.set(|head| head.starts_with("DELETE").then_some(("403 Forbidden", "text/plain", "no")));
+    server.does(&["sub", "create", "early", "--pattern", "**", "--from", "now"]);
+    let import = ["log", "import", "-", &proxy.origin, "--replace", "--retry-for", "0s"];
+    assert!(!server.fed(&import, export.as_bytes()).status.success());
+    assert!(server.does(&["list"]).contains("a/streamkeeper-import.tmp"));
+    server.does(&["sub", "create", "late", "--pattern", "*/*", "--from", "-1"]);
+    server.does(&["create", "a/other.tmp", "--data", "work"]);
+    for id in ["early", "late"] {
+        let shown = server.does(&["sub", "show", id, "--output", "json"]);
+        assert!(shown.contains("a/other.tmp") && !shown.contains("import.tmp"), "{shown}");
+    }
+}
+
+#[test]
 fn cut_or_damaged_input_replaces_nothing() {
     let server = target(&[]);
     let export = export();
@@ -101,9 +121,9 @@ fn an_erased_message_does_not_return_as_a_value() {
     let home = tempfile::tempdir().expect("a directory");
     let data = home.path().to_str().expect("a path of UTF-8");
     let source = Server::start(&["--data-dir", data]);
-    let messages = r#"[10,0,null,42,{"user":"bob"},"0 ,",[0,null],"last"]"#;
+    let messages = r#"[10,0,null,42,{"user":"bob"},"0 ,",[0,null],"last","hi",true]"#;
     source.does(&["create", "some", "--json", "--data", messages]);
-    source.does(&["erase", "some", "message:0", "message:3..message:5", "message:7"]);
+    source.does(&["erase", "some", "message:0", "message:3..message:5", "message:7..now"]);
     source.does(&["create", "all", "--json", "--data", "[10,20]", "--closed"]);
     source.does(&["erase", "all", "--all"]);
     let of_url = source.does(&["log", "export", &source.url]);
