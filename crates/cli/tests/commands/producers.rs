@@ -3,14 +3,16 @@
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
+use std::process::Stdio;
 
 use streamkeeper_protocol::stream::{Record, StreamConfig, StreamId};
 use streamkeeper_protocol::{ContentType, Producer, ProducerId, StreamName, Timestamp};
 use streamkeeper_storage::{Entry, Storage};
 use streamkeeper_storage_log::{LogOptions, LogStorage};
+use streamkeeper_testkit::eventually;
 
 use crate::kit::Server;
-use crate::kit::client::{command, read_head, text};
+use crate::kit::client::{Started, command, read_head, text};
 use crate::kit::proxy::Proxy;
 
 /// Appends lines to the JSON stream `log` as the job `job`.
@@ -69,6 +71,67 @@ fn other_input_needs_a_new_name_or_none() {
         server.takes(&["append", "log"], b"4\n");
     }
     assert_eq!(server.does(&["read", "log"]), "1\n2\n3\n4\n4\n");
+}
+
+/// A run of the job whose input stays open.
+struct Running(Started);
+
+impl Running {
+    fn start(url: &str) -> Self {
+        let mut job = command(url, &JOB);
+        Self(Started(job.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it starts")))
+    }
+
+    fn feed(&mut self, lines: &str) {
+        self.0.0.stdin.as_mut().expect("its input").write_all(lines.as_bytes()).expect("it reads");
+    }
+
+    fn end(mut self) -> Option<i32> {
+        self.0.0.wait().expect("it ends").code()
+    }
+}
+
+async fn until_stored(server: &Server, lines: &str) {
+    let is_stored = async || text(&server.run(&["read", "log"]).stdout) == lines;
+    eventually("the job has stored its lines", is_stored).await;
+}
+
+#[tokio::test]
+async fn a_refused_run_leaves_the_running_job_alone() {
+    let server = Server::in_memory(&[]);
+    let mut job = Running::start(&server.url);
+    job.feed("1\n2\n");
+    until_stored(&server, "1\n2\n").await;
+    for other in ["3\n4\n5\n", "1\n3\n", "1\n", ""] {
+        assert_refused(&server, other);
+    }
+
+    // This run agrees with what is stored when it begins, but not with what the job stores next.
+    let proxy = Proxy::start(&server.url);
+    let mut late = Running::start(&proxy.origin);
+    late.feed("1\n");
+    let has_asked = async || proxy.heads().iter().any(|head| head.starts_with("POST"));
+    eventually("the second run has asked", has_asked).await;
+    job.feed("3\n");
+    until_stored(&server, "1\n2\n3\n").await;
+    late.feed("2\n9\n");
+    assert_eq!(late.end(), Some(4));
+
+    job.feed("4\n");
+    assert_eq!(job.end(), Some(0));
+    assert_eq!(server.does(&["read", "log"]), "1\n2\n3\n4\n");
+}
+
+#[tokio::test]
+async fn a_run_with_the_same_input_stops_the_running_job() {
+    let server = Server::in_memory(&[]);
+    let mut job = Running::start(&server.url);
+    job.feed("1\n");
+    until_stored(&server, "1\n").await;
+    server.takes(&JOB, b"1\n2\n");
+    job.feed("2\n");
+    assert_eq!(job.end(), Some(4));
+    assert_eq!(server.does(&["read", "log"]), "1\n2\n");
 }
 
 #[test]

@@ -22,7 +22,7 @@ use self::claim::Claim;
 pub(super) use self::supervised::child_spec;
 use super::fence::{Continuation, Fence};
 use super::machine::{BatchLimits, BatchResult, Machine, Outcome};
-use super::notes::Replay;
+use super::notes::{Progress, Replay};
 use super::open_batch::{Encoding, SealedBatch};
 use super::{Receipt, Unwritten, Writer, WriterError, WriterStats, handler_scope, item};
 use crate::error::is_json;
@@ -86,6 +86,8 @@ struct Core {
     machine: Machine<ReceiptSender>,
     linger_until: Option<Instant>,
     failure: Option<WriterError>,
+    /// The progress with which a strict replay compares its input before it claims its name.
+    offered: Progress,
     /// The end of the stream before the first batch, if the writer has requested it.
     found_offset: Option<StreamOffset>,
     last_offset: Option<StreamOffset>,
@@ -121,6 +123,7 @@ fn new_shared(options: Options) -> Arc<Shared> {
             machine,
             linger_until: None,
             failure: None,
+            offered: Progress::default(),
             found_offset: None,
             last_offset: None,
             incarnation: None,

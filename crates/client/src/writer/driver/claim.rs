@@ -6,6 +6,9 @@
 //!
 //! A fenced writer confirms its hold between the two requests. Any successor receives its hold
 //! after that, so it asks later, and its epoch is higher.
+//!
+//! A strict replay only asks until it has compared its input with all that is stored. So a run with
+//! other input does not supersede the job that is running under its name.
 
 use http::StatusCode;
 
@@ -38,7 +41,7 @@ struct Reply {
 impl Shared {
     /// Claims the producer, unless that is done. Cancel safe: another call asks for a later epoch.
     pub(super) async fn claim(&self) -> Result<Claim, WriterError> {
-        self.claim.get_or_try_init(|| self.new_claim()).await.copied()
+        self.claim.get_or_try_init(|| self.new_claim(None)).await.copied()
     }
 
     /// Like [`claim`](Self::claim), in the task of a handle. Its requests may be retried without a
@@ -57,7 +60,28 @@ impl Shared {
         self.claim_for_handle().await.map(drop)
     }
 
-    async fn new_claim(&self) -> Result<Claim, WriterError> {
+    /// Asks for the stored progress, and claims the producer if the input so far equals it.
+    pub(super) async fn claim_if_compared(&self) -> Result<Progress, WriterError> {
+        let compare =
+            |claim: Claim| self.core.lock().compare_with(claim.stored.unwrap_or_default());
+        let claiming = async {
+            let offer = self.send_claim(0, 0).await.map_err(not_sent)?;
+            let offer = offer.ok_or(WriterError::UnknownCount)?;
+            let stored = compare(self.claim_of(&offer)?)?;
+            if stored != self.core.lock().machine.received() {
+                return Ok(stored);
+            }
+            compare(*self.claim.get_or_try_init(|| self.new_claim(Some(offer))).await?)
+        };
+        tokio::select! {
+            biased;
+            stored = claiming => stored,
+            error = self.until_ended() => Err(error),
+        }
+    }
+
+    /// Begins an epoch. `asked` is the reply to the first request, if that was sent already.
+    async fn new_claim(&self, mut asked: Option<Reply>) -> Result<Claim, WriterError> {
         let options = &self.options;
         if !options.auto_claim && options.replay == Replay::Nothing {
             return Ok(Claim::default());
@@ -65,9 +89,10 @@ impl Shared {
         let mut offers = 0;
         loop {
             offers += 1;
-            let Some(offer) = self.send_claim(0, 0).await.map_err(not_sent)? else {
-                return self.without_claims();
-            };
+            if asked.is_none() {
+                asked = self.send_claim(0, 0).await.map_err(not_sent)?;
+            }
+            let Some(offer) = asked.take() else { return self.without_claims() };
             // A writer that cannot replay is refused before it supersedes another.
             let claim = self.claim_of(&offer)?;
             let Some(offered) = offer.appended.producer_epoch else { return Ok(claim) };

@@ -35,6 +35,14 @@ impl Shared {
         let claim = match (self.replay(), self.claim.get()) {
             (Replay::Nothing, _) => return Ok(Progress::default()),
             (_, Some(claim)) => *claim,
+            (Replay::Strict, None) => {
+                let uncompared = self.core.lock().uncompared()?;
+                return match uncompared {
+                    Some(offered) => Ok(offered),
+                    // Boxed, because the future of a request would enlarge that of every append.
+                    None => Box::pin(self.claim_if_compared()).await,
+                };
+            }
             (_, None) => self.claim_for_handle().await?,
         };
         Ok(claim.stored.unwrap_or_default())
@@ -55,6 +63,25 @@ impl Shared {
 }
 
 impl Core {
+    /// The offered progress, unless the input has reached it. A running job may have stored more
+    /// by then.
+    fn uncompared(&self) -> Result<Option<Progress>, WriterError> {
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        Ok((self.machine.received().items < self.offered.items).then_some(self.offered))
+    }
+
+    /// Continues the comparison up to `stored`. Fails if the skipped items cannot be its beginning.
+    pub(super) fn compare_with(&mut self, stored: Progress) -> Result<Progress, WriterError> {
+        let received = self.machine.received();
+        if stored.items <= received.items && stored != received {
+            return Err(self.refuse_input(stored));
+        }
+        self.offered = stored;
+        Ok(stored)
+    }
+
     /// Skips an item that is stored. Fails at the last one if they differ from the stored ones.
     pub(super) fn skip(&mut self, item: &[u8], replayed: Progress) -> Result<(), WriterError> {
         self.machine.skip(item);
@@ -71,6 +98,7 @@ impl Core {
     }
 
     fn refuse_input(&mut self, replayed: Progress) -> WriterError {
+        self.stats.skipped = 0;
         self.failure.get_or_insert(WriterError::OtherInput { stored: replayed.items }).clone()
     }
 }
