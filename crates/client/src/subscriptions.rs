@@ -4,6 +4,7 @@ mod backlog;
 mod error;
 mod lease;
 mod list;
+mod support;
 mod wire;
 mod worker;
 

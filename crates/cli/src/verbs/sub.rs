@@ -100,7 +100,8 @@ struct Create {
     #[arg(long, value_name = "STREAM", group = "streams")]
     stream: Vec<String>,
     /// Start in streams that already contain data: -1 delivers that data, and now skips it.
-    /// Required if there is such data
+    /// Required if there is such data. It has no effect on an existing subscription, and needs a
+    /// Streamkeeper server
     #[arg(long, value_name = "OFFSET", value_parser = ["-1", "now"], allow_negative_numbers = true)]
     from: Option<String>,
     /// Stream that announces wakes, for workers that only know the protocol; created if it does not
@@ -156,19 +157,43 @@ impl Create {
         for name in &self.stream {
             spec = spec.stream(path(name)?);
         }
+        let subscription = client.subscription(&self.id);
+        let unused_from = self.unused_from(&subscription).await?;
         // Without its wake stream, a subscription could not announce work.
         let new_wakes = match &wakes {
             Some(wakes) => create_wakes(&client, wakes).await?.then_some(wakes),
             None => None,
         };
-        let created = client.subscription(&self.id).create(&spec).await.map_err(Failure::from);
+        let created = subscription.create(&spec).await.map_err(Failure::from);
         let info = created.map_err(|failure| match new_wakes {
             Some(wakes) => {
                 failure.after_changes().then(format!("The wake stream {wakes} was created"))
             }
             None => failure,
         })?;
+        if let Some(from) = unused_from {
+            note(format_args!(
+                "--from {from} has had no effect, because the subscription {} exists already and \
+                 keeps its positions. To start elsewhere, create one with another name",
+                for_shell(&self.id)
+            ));
+        }
         show::print(&info, None, self.connection.output)
+    }
+
+    /// The value of --from, if the subscription exists. Fails if the server would ignore it.
+    async fn unused_from(&self, subscription: &Subscription) -> Result<Option<&str>, Failure> {
+        let Some(from) = self.from.as_deref() else { return Ok(None) };
+        let Some(applies) = subscription.accepts_from().await? else {
+            let refusal = Failure::general(
+                "--from needs a server that lists `holds` in Stream-Extensions. Other servers \
+                 always skip existing data",
+            );
+            return Err(refusal
+                .with_outcome(Some(Outcome::Unchanged))
+                .then("To receive only later data, omit --from"));
+        };
+        Ok((!applies).then_some(from))
     }
 }
 

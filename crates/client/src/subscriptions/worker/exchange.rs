@@ -7,6 +7,7 @@ use http::{Method, StatusCode};
 use super::WorkerExit;
 use super::wire::{Body, Response};
 use crate::request::{Call, Repeatable};
+use crate::subscriptions::support::announces_holds;
 use crate::subscriptions::{Subscription, SubscriptionError, SubscriptionInfo, parse};
 use crate::{RequestContext, RequestError};
 
@@ -75,7 +76,5 @@ async fn diagnose(subscription: &Subscription, context: RequestContext) -> Optio
     if info.kind != "pull-wake" {
         return Some(WorkerExit::NotPullWake(info.id));
     }
-    let extensions = response.header("stream-extensions").unwrap_or_default();
-    let has_holds = extensions.split(',').any(|extension| extension.trim() == "holds");
-    (!has_holds).then_some(WorkerExit::NoHolds { context })
+    (!announces_holds(&response)).then_some(WorkerExit::NoHolds { context })
 }
