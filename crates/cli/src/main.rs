@@ -11,6 +11,7 @@ mod config;
 mod demo;
 mod doctor;
 mod findings;
+mod fork_sources;
 mod help;
 mod hints;
 mod invocation;

@@ -33,7 +33,7 @@ pub use tools::backup::{
     BackupError, BackupReport, HeldFile, HeldFiled, HeldJournal, HeldLog, backup, hold,
 };
 pub use tools::check::{CheckReport, Finding, Repair, Repaired, check, check_in};
-pub use tools::export::{ExportError, ExportReport, export, export_in};
+pub use tools::export::{ExportError, ExportReport, ExportSelection, export, export_in};
 pub use tools::import::{ImportPhase, ImportReport, import};
 #[doc(hidden)]
 pub use tools::{

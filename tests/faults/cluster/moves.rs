@@ -135,7 +135,9 @@ async fn clients_continue_at_their_offsets_after_a_move() {
     run("backup NATS back").unwrap();
     assert_eq!(answers(&serve(&dir.path().join("back"))).await, expected);
     large.send(&large.post("0").producer("p", 0, 40)).await.expect(200);
-    run("log export NATS --prefix fork* -o fork.jsonl --webhook-keys keys.json").unwrap();
+    let export = "log export NATS --prefix fork* -o fork.jsonl --webhook-keys keys.json";
+    refused(run(export), "inherits from `large`");
+    run(&format!("{export} --with-sources")).unwrap();
     let again = run("log export NATS -o again.jsonl --force --webhook-keys keys.json").unwrap_err();
     assert!(again.contains("must not exist yet"), "{again}");
     run("log import fork.jsonl NATS --cluster-name other --shards 1 --webhook-keys keys.json")

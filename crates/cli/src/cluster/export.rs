@@ -12,10 +12,11 @@ use streamkeeper_protocol::StreamName;
 use streamkeeper_protocol::stream::{StreamId, StreamState};
 use streamkeeper_server::config::NatsConfig;
 use streamkeeper_storage::{Chunk, NamePages, Range, Storage, StorageError, durable};
-use streamkeeper_storage_log::ExportReport;
 use streamkeeper_storage_log::lines::{ExportWriter, Exported, LINE_BYTES};
+use streamkeeper_storage_log::{ExportReport, ExportSelection};
 
 use super::losses::{Losses, Unreadable};
+use crate::fork_sources::outside_sources;
 use crate::progress;
 use crate::terminal::exit::Failure;
 use crate::terminal::notes::note;
@@ -55,24 +56,25 @@ pub(crate) struct ClusterExport {
     pub(crate) webhook_keys: Option<Vec<u8>>,
 }
 
-/// Writes the streams with a prefix, and the sources of their forks. Writes the webhook keys to
-/// the file `keys`, if the cluster has any.
+/// Writes the selected streams. Writes the webhook keys to the file `keys`, if the cluster has any.
 pub(crate) async fn export(
     nats: &NatsConfig,
-    prefix: &str,
+    selection: ExportSelection<'_>,
     keys: Option<&Path>,
     output: &mut dyn Write,
 ) -> Result<ExportReport, Failure> {
     let mut export = ClusterExport::begin(nats, &std::env::temp_dir()).await?;
-    if let Some((file, keys)) = keys.zip(export.webhook_keys.as_ref()) {
-        let written = durable::replace(file, keys, durable::PRIVATE);
-        written.map_err(|error| Failure::general(format!("{}: {error}", file.display())))?;
-    }
+    let prefix = selection.prefix;
     // The source of an orphan may be a corrupt stream with another prefix.
     if !export.leave_out_orphans().iter().any(|name| name.as_str().starts_with(prefix)) {
         export.corrupt.retain(|name, _| name.as_str().starts_with(prefix));
     }
     let ancestors = choose(&mut export.outlines, prefix);
+    selection.allow_sources(&ancestors).map_err(|error| outside_sources(&error))?;
+    if let Some((file, keys)) = keys.zip(export.webhook_keys.as_ref()) {
+        let written = durable::replace(file, keys, durable::PRIVATE);
+        written.map_err(|error| Failure::general(format!("{}: {error}", file.display())))?;
+    }
     if !export.corrupt.is_empty() || !export.write(output).await? {
         let failure = export.losses(nats).await.failure().after("the export is incomplete");
         return Err(failure.then("`streamkeeper backup` saves the other streams"));

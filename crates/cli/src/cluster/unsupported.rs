@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use streamkeeper_server::config::NatsConfig;
-use streamkeeper_storage_log::{ExportReport, ImportReport};
+use streamkeeper_storage_log::{ExportReport, ExportSelection, ImportReport};
 
 use super::Action;
 use crate::terminal::exit::Failure;
@@ -20,7 +20,7 @@ pub(super) async fn run(_: Action, _: &NatsConfig) -> Result<(), Failure> {
 
 pub(crate) async fn export(
     _: &NatsConfig,
-    _: &str,
+    _: ExportSelection<'_>,
     _: Option<&Path>,
     _: &mut dyn Write,
 ) -> Result<ExportReport, Failure> {

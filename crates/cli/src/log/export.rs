@@ -8,10 +8,11 @@ use std::process::ExitCode;
 use bytesize::ByteSize;
 use clap::Args;
 use streamkeeper_storage::durable::{self, Draft};
-use streamkeeper_storage_log::{ExportError, ExportReport};
+use streamkeeper_storage_log::{ExportError, ExportReport, ExportSelection};
 
 use super::{Location, ONLY_FOR_CLUSTERS, ended, refused, remote_export};
 use crate::cluster::{self, NatsFlags};
+use crate::fork_sources::outside_sources;
 use crate::progress;
 use crate::remote::connection::{AT_ONCE, Access};
 use crate::remote::name::bounded_prefix;
@@ -42,11 +43,15 @@ pub(crate) struct Export {
     /// Only export the streams below a prefix such as users/ada/. For all names that begin with a
     /// text, add a star: 'logs-*'
     ///
-    /// If one of them is a fork, an export of a directory or a cluster also contains its whole
-    /// source, with the messages that the fork has not inherited. To hand the streams to someone
-    /// who may not read the source, export them from a URL.
+    /// An export of a directory or a cluster refuses a fork that inherits from a stream without the
+    /// prefix. Export it from a URL, where it becomes an independent stream, or add --with-sources.
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
+
+    /// For a directory or a cluster: also export the sources of forks that lack the prefix, with
+    /// all their messages, even those that the forks cannot read
+    #[arg(long, requires = "prefix")]
+    with_sources: bool,
 
     /// Output: a new file, which only you can read, a device, a FIFO, or - for standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
@@ -130,13 +135,18 @@ impl Export {
 
     fn write(&self, prefix: &str, output: &mut impl Write) -> Result<ExportReport, Failure> {
         let mut output = NamedOutput { output, name: self.output.display().to_string() };
+        let selection = ExportSelection { prefix, with_sources: self.with_sources };
         match (self.nats.of(&self.source), Location::of(&self.source)) {
             (Some(nats), _) => {
                 let keys = self.webhook_keys.as_deref();
-                terminal::block_on(cluster::export(&nats, prefix, keys, &mut output))
+                terminal::block_on(cluster::export(&nats, selection, keys, &mut output))
             }
             _ if self.webhook_keys.is_some() => Err(Failure::usage(ONLY_FOR_CLUSTERS)),
-            (_, Location::Directory(dir)) => write_log(dir, prefix, &mut output),
+            (_, Location::Directory(dir)) => write_log(dir, selection, &mut output),
+            _ if self.with_sources => Err(Failure::usage(
+                "--with-sources is only for a directory or a cluster: in an export of a URL, forks \
+                 become independent streams",
+            )),
             (_, Location::Server(url)) => terminal::block_on(async {
                 let client = self.access.concurrent(&self.access.client(url)?, AT_ONCE)?;
                 remote_export::write(&client, prefix, &mut output).await
@@ -145,10 +155,14 @@ impl Export {
     }
 }
 
-fn write_log(dir: &Path, prefix: &str, output: &mut impl Write) -> Result<ExportReport, Failure> {
+fn write_log(
+    dir: &Path,
+    selection: ExportSelection<'_>,
+    output: &mut impl Write,
+) -> Result<ExportReport, Failure> {
     let bar = progress::bytes();
     let mut show = |done, total| progress::show(&bar, done, total);
-    let done = streamkeeper_storage_log::export(dir, prefix, output, &mut show);
+    let done = streamkeeper_storage_log::export(dir, selection, output, &mut show);
     bar.finish_and_clear();
     match done {
         Ok(report) => Ok(report),
@@ -164,6 +178,7 @@ fn write_log(dir: &Path, prefix: &str, output: &mut impl Write) -> Result<Export
         }
         Err(ExportError::Open(error)) => Err(Failure::general(refused(dir, &error))),
         Err(ExportError::Write(error)) => Err(error.into()),
+        Err(error @ ExportError::OutsideSources { .. }) => Err(outside_sources(&error)),
         Err(error) => Err(Failure::general(format!("{}: {error}", dir.display()))),
     }
 }

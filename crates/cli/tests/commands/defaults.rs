@@ -160,3 +160,78 @@ fn tail_from_a_position_fails_if_messages_after_it_were_trimmed() {
     }
     assert_eq!(server.does(&["tail", "a", "--from", "-1"]), "40\n");
 }
+
+#[test]
+fn the_export_of_a_prefix_contains_no_source_outside_it() {
+    let home = tempfile::tempdir().unwrap();
+    let data = home.path().join("data").display().to_string();
+    let file = home.path().join("ada.jsonl").display().to_string();
+    let server = Server::start(&["--data-dir", &data]);
+    server.does(&["create", "bob/chat", "--data", "shared"]);
+    server.does(&["fork", "bob/chat", "bob/draft"]);
+    server.does(&["fork", "bob/draft", "ada/copy"]);
+    server.does(&["append", "bob/chat", "secret"]);
+    server.does(&["delete", "bob/chat"]);
+    let export = |source: &str, prefix, more: &[&str]| {
+        let mut export = command("", &["log", "export", source, "--prefix", prefix]);
+        export.args(more);
+        export
+    };
+    let of_url = succeeded(&mut export(&server.url, "ada/", &[]));
+    assert!(of_url.contains("ada/copy") && !of_url.contains("bob/"), "{of_url}");
+    let needless = export(&server.url, "ada/", &["--with-sources"]).output().unwrap();
+    assert_eq!(needless.status.code(), Some(2));
+    drop(server);
+
+    for output in ["-", &file] {
+        let refused = export(&data, "ada/", &["-o", output]).output().unwrap();
+        let said = text(&refused.stderr);
+        assert_eq!((refused.status.code(), &*refused.stdout), (Some(1), &b""[..]), "{said}");
+        for expected in ["`bob/chat`", "--with-sources", "from the URL"] {
+            assert!(said.contains(expected), "{said}");
+        }
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1);
+    }
+    assert!(succeeded(&mut export(&data, "ada/", &["--with-sources"])).contains("bob/chat"));
+    assert!(succeeded(&mut export(&data, "bob/", &[])).contains("bob/draft"));
+}
+
+#[test]
+fn sub_create_says_when_from_has_had_no_effect() {
+    let server = with_streams(&["in/a"]);
+    let create = ["sub", "create", "s", "--pattern", "in/*"];
+    let from = |start| server.takes(&[&create[..], &["--from", start]].concat(), b"");
+    assert_eq!(from("now"), "");
+    assert!(from("-1").contains("--from -1 has had no effect"));
+    assert_eq!(server.takes(&create, b""), "");
+}
+
+#[test]
+fn sub_create_refuses_from_on_a_server_without_holds() {
+    let server = Server::in_memory(&[]);
+    let proxy = Proxy::start(&server.url);
+    let create = |id| {
+        command(&proxy.origin, &["sub", "create", id, "--pattern", "in/*", "--wake-stream", "w"])
+    };
+    let assert_refused = || {
+        let refused = create("s").args(["--from", "-1"]).output().unwrap();
+        let said = text(&refused.stderr);
+        assert!(refused.status.code() == Some(1) && said.contains("omit --from"), "{said}");
+    };
+    // The response of the protocol's reference server.
+    let missing = r#"{"error":{"code":"SUBSCRIPTION_NOT_FOUND"}}"#;
+    let missing = ("404 Not Found", "application/json", missing);
+    proxy.set(move |head| head.starts_with("GET").then_some(missing));
+    assert_refused();
+    proxy.set(|_| None);
+    proxy.drop_header("stream-extensions");
+    assert_refused();
+    assert_eq!(server.run(&["sub", "show", "s"]).status.code(), Some(3));
+    assert_eq!(server.does(&["list"]), "");
+    succeeded(&mut create("s"));
+    assert_refused();
+
+    // A gateway that answers preflights itself hides nothing.
+    proxy.set(|head| head.starts_with("OPTIONS").then_some(("200 OK", "text/plain", "")));
+    succeeded(create("t").args(["--from", "-1"]));
+}

@@ -108,7 +108,7 @@ fn data_survives_an_export_and_an_import() {
     succeeds(&["log", "export", "data", "--output", "data.jsonl"], home);
     assert_eq!(fs::read(home.join("data.jsonl")).expect("the export"), export);
     assert_eq!(fs::read_dir(home).expect("a directory").count(), 2);
-    let forks = succeeds(&["log", "export", "data", "--prefix", "forks/"], home);
+    let forks = succeeds(&["log", "export", "data", "--prefix", "forks/", "--with-sources"], home);
     assert!(String::from_utf8_lossy(&forks.stderr).contains("inherit from it: `a`"));
 
     succeeds(&["log", "import", "data.jsonl", "copy"], home);

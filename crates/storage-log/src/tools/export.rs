@@ -69,6 +69,38 @@ use crate::env::{Env, RealEnv};
 use crate::tools::check::{Catalog, Depth, Stream, check_loaded, holes, intact, start};
 use crate::tools::lines::{ExportWriter, Exported, Gap};
 
+/// The streams to export. A text converts to the streams with that prefix, without other sources.
+#[derive(Debug, Clone, Copy)]
+pub struct ExportSelection<'a> {
+    /// The beginning of their names.
+    pub prefix: &'a str,
+    /// Whether to include the streams without the prefix whose data a fork inherits. They are
+    /// exported whole, with the messages that no exported fork can read.
+    pub with_sources: bool,
+}
+
+impl<'a> From<&'a str> for ExportSelection<'a> {
+    fn from(prefix: &'a str) -> Self {
+        Self { prefix, with_sources: false }
+    }
+}
+
+impl ExportSelection<'_> {
+    /// Checks that an export may contain these sources, whose names lack the prefix.
+    ///
+    /// # Errors
+    ///
+    /// There are any, and [`with_sources`](Self::with_sources) is not set.
+    pub fn allow_sources(&self, sources: &[String]) -> Result<(), ExportError> {
+        match sources.first() {
+            Some(first) if !self.with_sources => {
+                Err(ExportError::OutsideSources { count: sources.len(), first: first.clone() })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// The totals of an export, without the server's memos.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExportReport {
@@ -97,6 +129,17 @@ pub enum ExportError {
         /// The first finding.
         first: String,
     },
+    /// Forks inherit data from streams that lack the prefix. Nothing was written.
+    #[error(
+        "a fork inherits from `{first}`, which lacks the prefix (such sources: {count}). The export \
+         would contain all its messages, even those that the fork cannot read"
+    )]
+    OutsideSources {
+        /// Number of those streams.
+        count: usize,
+        /// The name of the first one.
+        first: String,
+    },
     /// The messages of a stream cannot be read.
     #[error("stream `{stream}`: {error}; see `streamkeeper log check`")]
     Read {
@@ -110,23 +153,22 @@ pub enum ExportError {
     Write(#[from] io::Error),
 }
 
-/// Exports the streams of a log whose names begin with a prefix, and the ancestors whose data they
-/// inherit. No server may have the log open; no file of it is changed. Reports progress as the
-/// message bytes written and the total.
-pub fn export(
+/// Exports the selected streams of a log. No server may have the log open; no file of it is changed.
+/// Reports progress as the message bytes written and the total.
+pub fn export<'a>(
     dir: &Path,
-    prefix: &str,
+    selection: impl Into<ExportSelection<'a>>,
     output: &mut impl Write,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<ExportReport, ExportError> {
-    export_in(Arc::new(RealEnv), dir, prefix, output, progress)
+    export_in(Arc::new(RealEnv), dir, selection, output, progress)
 }
 
 /// Runs [`export`] on another file system.
-pub fn export_in(
+pub fn export_in<'a>(
     env: Arc<dyn Env>,
     dir: &Path,
-    prefix: &str,
+    selection: impl Into<ExportSelection<'a>>,
     output: &mut impl Write,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<ExportReport, ExportError> {
@@ -135,7 +177,9 @@ pub fn export_in(
     if let Some(first) = findings.first() {
         return Err(ExportError::Damaged { count: findings.len(), first: first.to_string() });
     }
-    let (chosen, ancestors) = choose(&catalog, prefix);
+    let selection = selection.into();
+    let (chosen, ancestors) = choose(&catalog, selection.prefix);
+    selection.allow_sources(&ancestors)?;
     let streams = || chosen.iter().filter_map(|id| catalog.stream(*id));
     let sizes =
         streams().filter_map(|stream| Some(size(&catalog, stream, stream.state().as_ref()?)));

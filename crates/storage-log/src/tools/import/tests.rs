@@ -11,11 +11,12 @@ use super::{ImportError, import, import_in};
 use crate::env::Env;
 use crate::testing::SimEnv;
 use crate::testing::fixture::{Fixture, contents};
-use crate::{ExportReport, export, export_in};
+use crate::{ExportReport, ExportSelection, export, export_in};
 
 fn exported(dir: &Path, prefix: &str) -> (String, ExportReport) {
     let mut lines = Vec::new();
-    let report = export(dir, prefix, &mut lines, &mut |_, _| {}).unwrap();
+    let selection = ExportSelection { prefix, with_sources: true };
+    let report = export(dir, selection, &mut lines, &mut |_, _| {}).unwrap();
     (String::from_utf8(lines).unwrap(), report)
 }
 
