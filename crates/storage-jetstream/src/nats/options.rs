@@ -81,7 +81,7 @@ pub enum ConnectError {
     /// A server has a version with faults that lose data.
     #[error(
         "the NATS server {server} has version {version}, which can lose acknowledged data: \
-         upgrade it to 2.15.4 or newer, or to 2.14.11 (the minimum is 2.15.1 or 2.14.8)"
+         upgrade it to 2.15.4 or newer (the minimum is 2.15.1 or 2.14.8)"
     )]
     #[non_exhaustive]
     Version {
