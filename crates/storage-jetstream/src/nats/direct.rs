@@ -56,7 +56,7 @@ const LARGEST_MESSAGE: u64 = 1 << 20;
 /// A request for one message counts as this many bytes at least, which limits their number.
 const LEAST_COST: u64 = 256 << 10;
 
-/// Number of requests before a key of a bucket counts as absent. All of them go to the same one of
+/// Number of requests that ask all replicas for a key of a bucket. All of them go to the same one of
 /// three replicas about once in a billion times.
 const LOOKUPS: usize = 20;
 
@@ -200,9 +200,27 @@ pub(crate) async fn value(
     stream: &str,
     subject: &str,
 ) -> Result<Option<(Bytes, u64)>, StorageError> {
+    value_in_rounds(client, stream, subject, &[1, LOOKUPS - 1]).await
+}
+
+/// Like [`value`], but a replica that lags does not make it look older either.
+pub(crate) async fn newest_value(
+    client: &Client,
+    stream: &str,
+    subject: &str,
+) -> Result<Option<(Bytes, u64)>, StorageError> {
+    value_in_rounds(client, stream, subject, &[LOOKUPS]).await
+}
+
+/// The lookups of a round are concurrent, so that a silent server delays them only once.
+async fn value_in_rounds(
+    client: &Client,
+    stream: &str,
+    subject: &str,
+    rounds: &[usize],
+) -> Result<Option<(Bytes, u64)>, StorageError> {
     let question = json!({ "last_by_subj": subject });
-    // The further lookups are concurrent, so that a silent server delays them only once.
-    for lookups in [1, LOOKUPS - 1] {
+    for &lookups in rounds {
         let answers = try_join_all((0..lookups).map(|_| direct_get(client, stream, &question)));
         if let Some(last) = latest(answers.await?.into_iter().flatten()) {
             let headers = last.headers.unwrap_or_default();

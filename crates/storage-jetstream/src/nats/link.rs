@@ -1,5 +1,6 @@
 //! A connection to NATS: limits on the data in transit, and whether its server confirms writes.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use async_nats::connection::State;
 use async_nats::jetstream::kv;
 use async_nats::{Client, Message};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use streamkeeper_storage::StorageError;
 use tokio::sync::{Semaphore, broadcast};
 use tokio::time::{Instant, sleep, timeout};
@@ -51,6 +53,8 @@ pub struct NatsLink {
     pub(crate) repeats: Arc<Repeats>,
     /// Limits the bytes that were sent and not acknowledged yet, in KiB.
     pub(crate) sent: Semaphore,
+    /// The subjects of the keys that were read. A cluster has only a few.
+    known_keys: Mutex<HashSet<String>>,
 }
 
 impl NatsLink {
@@ -71,6 +75,7 @@ impl NatsLink {
             scans: Limit::new(SCANS),
             repeats: Arc::new(Repeats::new()),
             sent: Semaphore::new(SENT_KIB),
+            known_keys: Mutex::default(),
         })
     }
 
@@ -113,6 +118,9 @@ impl NatsLink {
     /// The value of a key in a bucket, with its revision. One replica that has lost the key does
     /// not make it look absent.
     ///
+    /// The first read of a key asks all replicas, so that a starting node misses no recent change,
+    /// such as the revocation of an API key. Later reads may return the value of one that lags.
+    ///
     /// # Errors
     ///
     /// No server answers within 2 s.
@@ -121,7 +129,13 @@ impl NatsLink {
         bucket: &kv::Store,
         key: &str,
     ) -> Result<Option<(Bytes, u64)>, StorageError> {
-        direct::value(&self.client, &bucket.stream_name, &format!("{}{key}", bucket.prefix)).await
+        let subject = format!("{}{key}", bucket.prefix);
+        if self.known_keys.lock().contains(&subject) {
+            return direct::value(&self.client, &bucket.stream_name, &subject).await;
+        }
+        let value = direct::newest_value(&self.client, &bucket.stream_name, &subject).await?;
+        self.known_keys.lock().insert(subject);
+        Ok(value)
     }
 
     /// Waits until the server reports that this user may not publish to a subject.

@@ -15,6 +15,7 @@ mod history;
 mod in_flight;
 mod inherited;
 mod journal;
+mod lagging;
 mod lossy;
 mod owners;
 mod pages;
