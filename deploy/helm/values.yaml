@@ -17,7 +17,7 @@ config:
   log-format: json
 
 # Operators: the observer, the API, metrics. The default is for the pod itself (kubectl port-forward). With keys,
-# ":4438" lets Prometheus in.
+# ":4438" lets Prometheus in. A sidecar that runs as another user needs a key too, or admin:* in `anonymous`.
 adminListen: 127.0.0.1:4438
 
 # Alerts, for the Prometheus Operator. They need adminListen ":4438".

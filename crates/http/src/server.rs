@@ -13,7 +13,7 @@ pub use crate::header::{add_vary, withdraw_idempotency_keys};
 pub use crate::read::live::LiveReaderLimits;
 pub use crate::read::page::{FileCopy, FilePage, PagePiece, PagePieces};
 pub use crate::request::cors::CorsPolicy;
-pub use crate::request::host::proxy::{FromNode, refuse_proxied};
+pub use crate::request::host::proxy::{FromNode, Stranger, refuse_proxied};
 pub use crate::request::idempotency_key::has_idempotency_key;
 pub use crate::request::live_end::LiveEnd;
 pub use crate::request::operation::{Closure, Operation};

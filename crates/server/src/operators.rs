@@ -30,7 +30,7 @@ use self::reload::Reloader;
 use self::revocation::Revoker;
 use crate::access::auth::Gatekeeper;
 use crate::config::ServerConfig;
-use crate::connection::ConnectionLimits;
+use crate::connection::{ConnectionLimits, Listeners};
 use crate::telemetry::health::Health;
 use crate::telemetry::traffic::Traffic;
 
@@ -53,8 +53,8 @@ pub(crate) async fn not_found_for_clients(uri: Uri) -> Response {
     Problem::custom(StatusCode::NOT_FOUND, "not_found", detail).into_response()
 }
 
-/// Closes routes to the clients of a proxy. The refusal names `grant` as the way to allow them. The
-/// gate of a page cannot do this, because the page would replace that explanation.
+/// Closes routes to other users, and to the clients of a proxy. The refusal names `grant` as the way
+/// to allow them. The gate of a page cannot do this, because the page would replace that explanation.
 pub(crate) fn without_proxies(routes: Router, grant: &'static str) -> Router {
     routes.layer(middleware::from_fn(move |request: Request, next: Next| async move {
         let (parts, body) = request.into_parts();
@@ -150,6 +150,9 @@ impl Operators {
         let guarded = gate.guard(added_routes.merge(gate.bound_feeds(api.router())));
         let record_backlogs = observer.clone().record_backlogs();
         let has_listener = !listeners.is_empty();
+        // Operators do not connect through the proxy of the clients, so they send no PROXY header.
+        let listeners =
+            Listeners::from(listeners).marking_strangers(has_listener && self.refuses_proxies);
         // The observer asks the gate itself, because it has a page for signing in.
         let mut private = guarded.merge(observer.router(OBSERVER));
         if self.refuses_proxies {

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | progress of a client | the [`Queues`] of its socket | the written bytes, with a small buffer |
 //! | large responses | `sendfile`, shared packets, and no pacing for local clients | ordinary writes |
+//! | the user of a client | known, if the client is on this machine | unknown |
 //! | memory | measured, also that of a cgroup | unknown |
 //! | a step of the clock between two runs | noticed until a reboot | counts as downtime |
 

@@ -6,6 +6,7 @@ mod exposure;
 mod metrics;
 mod observer_actions;
 mod operation;
+mod other_users;
 mod proxied;
 mod request_ids;
 mod restart;

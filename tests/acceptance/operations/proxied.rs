@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use streamkeeper_testkit::shared::start;
 use streamkeeper_testkit::{Connection, DEADLINE, Request, Response, Server, Stream, until};
 
-const ADMIN: [&str; 2] = ["--admin-listen", "127.0.0.1:0"];
+pub(super) const ADMIN: [&str; 2] = ["--admin-listen", "127.0.0.1:0"];
 
 /// The ends of request lines, with the headers after them, that show a proxy.
-const PROXIED: [&str; 13] = [
+const PROXIED: [&str; 22] = [
     "HTTP/1.0",
     "HTTP/1.1\r\nX-Forwarded-For: client.example",
     "HTTP/1.1\r\nX-Forwarded-For: 127.0.0.1, client.example",
@@ -22,15 +22,27 @@ const PROXIED: [&str; 13] = [
     "HTTP/1.1\r\nForwarded: for=unknown",
     "HTTP/1.1\r\nForwarded: by=\", for=client.example",
     "HTTP/1.1\r\nForwarded: host=streams.example",
+    "HTTP/1.1\r\nForwarded: proto=https",
+    "HTTP/1.1\r\nX-Forwarded-Proto: https",
+    "HTTP/1.1\r\nX-Forwarded-Port: 443",
+    "HTTP/1.1\r\nX-Forwarded-For:",
+    "HTTP/1.1\r\nVia: 1.1 varnish",
+    "HTTP/1.1\r\nVia: 1.1 localhost, 1.1 proxy.example (Apache)",
+    "HTTP/1.1\r\nVia: 1.1 proxy.example\r\nX-Forwarded-For: 127.0.0.1",
+    "HTTP/1.1\r\nCF-Connecting-IP: client.example",
+    "HTTP/1.1\r\nX-Forwarded-For: ::1\r\nTrue-Client-IP: client.example",
 ];
 
 /// The same for clients on this machine, such as those of a development server's proxy.
-const LOCAL: [&str; 5] = [
+const LOCAL: [&str; 8] = [
     "HTTP/1.1",
     "HTTP/1.1\r\nX-Forwarded-For: 127.0.0.1, ::1, ::ffff:127.0.0.1, 127.0.0.2:5000",
     "HTTP/1.1\r\nX-Real-IP: ::1\r\nX-Forwarded-Host: localhost:3000",
     "HTTP/1.1\r\nForwarded: for=\"[::1]:5000\";by=_proxy;host=app.localhost;proto=https",
-    "HTTP/1.1\r\nX-Forwarded-Proto: https",
+    "HTTP/1.1\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Port: 3000\r\nX-Forwarded-For: ::1",
+    "HTTP/1.1\r\nVia: 1.1 Caddy\r\nX-Forwarded-For: 127.0.0.1",
+    "HTTP/1.1\r\nVia: 1.1 localhost, HTTP/1.1 127.0.0.1:8080 (Apache)",
+    "HTTP/1.1\r\nCF-Connecting-IP: 127.0.0.1",
 ];
 
 async fn get(address: SocketAddr, path: &str, rest: &str) -> Response {
@@ -41,7 +53,7 @@ async fn get(address: SocketAddr, path: &str, rest: &str) -> Response {
 }
 
 /// Creates a stream. Returns the paths for clients, and those for operators, with their addresses.
-async fn paths(server: &Server) -> [(SocketAddr, [&'static str; 4]); 2] {
+pub(super) async fn paths(server: &Server) -> [(SocketAddr, [&'static str; 4]); 2] {
     let stream = Stream::at(server.address(), "/v1/stream/notes", "text/plain");
     stream.send(&stream.put().body("secret")).await.expect(201);
     let admin = until(DEADLINE, "the address for operators", async || {

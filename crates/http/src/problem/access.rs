@@ -17,9 +17,10 @@ impl Problem {
 
     pub(crate) fn proxy_not_allowed(sign: &str, grant: &str) -> Self {
         let detail = format!(
-            "without credentials, the server serves only its own machine, and this request seems \
-             to come through a proxy: {sign}. To require a key, start the server with --keys. To \
-             serve everyone who can reach the proxy, start it with --anonymous '{grant}'"
+            "without credentials, the server serves only its own user and root, on its own machine. \
+             This request seems to come from someone else, or through a proxy: {sign}. To require \
+             a key, start the server with --keys. To serve everyone who can reach it, start it \
+             with --anonymous '{grant}'"
         );
         Self::new(StatusCode::FORBIDDEN, "proxy_not_allowed", detail)
     }

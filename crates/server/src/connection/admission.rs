@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use parking_lot::Mutex;
+use streamkeeper_http::server::Stranger;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until};
 
@@ -48,18 +49,24 @@ pub(super) struct Accepted {
     pub(super) peer: IpAddr,
     /// `None` for a Unix socket, and with the PROXY protocol.
     pub(super) port: Option<NonZeroU16>,
+    /// Set only by a listener that asks for the users of its clients.
+    pub(super) stranger: Option<Stranger>,
     pub(super) nodes_only: Option<NodesOnly>,
     was_postponed: bool,
 }
 
 impl Accepted {
     pub(super) fn new(stream: TcpStream, peer: IpAddr, nodes_only: Option<NodesOnly>) -> Self {
-        Self { stream, peer, port: None, nodes_only, was_postponed: false }
+        Self { stream, peer, port: None, stranger: None, nodes_only, was_postponed: false }
     }
 
-    /// A connection of a listener that does not use the PROXY protocol.
-    pub(super) fn without_proxy_header(stream: TcpStream, peer: SocketAddr) -> Self {
-        Self { port: NonZeroU16::new(peer.port()), ..Self::new(stream, peer.ip(), None) }
+    /// A connection as its listener has accepted it, before any header of the PROXY protocol.
+    pub(super) fn without_proxy_header(
+        stream: TcpStream,
+        peer: SocketAddr,
+        stranger: Option<Stranger>,
+    ) -> Self {
+        Self { port: NonZeroU16::new(peer.port()), stranger, ..Self::new(stream, peer.ip(), None) }
     }
 }
 

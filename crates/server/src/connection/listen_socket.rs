@@ -8,7 +8,8 @@ use std::task::{Context, Poll};
 
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
-use crate::platform;
+use super::admission::Accepted;
+use crate::platform::{self, Users};
 
 /// A listening socket.
 #[derive(Debug)]
@@ -20,15 +21,22 @@ pub enum ListenSocket {
 }
 
 impl ListenSocket {
+    /// Accepts a connection. With `users`, also asks whether its client is a stranger.
     pub(super) fn poll_accept(
         &self,
+        users: Option<&Users>,
         context: &mut Context<'_>,
-    ) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
+    ) -> Poll<io::Result<Accepted>> {
         match self {
-            Self::Tcp(tcp) => tcp.poll_accept(context),
+            Self::Tcp(tcp) => tcp.poll_accept(context).map_ok(|(stream, peer)| {
+                let stranger = users.and_then(|users| users.stranger_of_tcp(&stream));
+                Accepted::without_proxy_header(stream, peer, stranger)
+            }),
             Self::Unix(listener) => listener.poll_accept(context).map(|accepted| {
-                let stream = as_tcp(accepted?.0)?;
-                Ok((stream, SocketAddr::from((Ipv4Addr::LOCALHOST, 0))))
+                let (stream, _) = accepted?;
+                let stranger = users.and_then(|users| users.stranger_of_unix(&stream));
+                let peer = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+                Ok(Accepted::without_proxy_header(as_tcp(stream)?, peer, stranger))
             }),
         }
     }

@@ -16,7 +16,6 @@ use http::request::Parts;
 use http_body::Body as _;
 use streamkeeper_http::{AllowedHosts, Caller, Problem};
 use streamkeeper_observer::{Gate, Wish};
-use tokio::net::TcpListener;
 use tokio::time::Instant;
 
 use crate::access::auth::{self, Gatekeeper};
@@ -146,7 +145,7 @@ async fn bound(State(lifetime): State<Duration>, response: Response) -> Response
 
 /// Serves routes to operators until `ended` resolves.
 pub(super) async fn serve(
-    listeners: Vec<TcpListener>,
+    listeners: Listeners,
     routes: Router,
     names: Names,
     limits: ConnectionLimits,
@@ -154,21 +153,17 @@ pub(super) async fn serve(
 ) {
     let limits = ConnectionLimits { max_connections: MAX_CONNECTIONS, ..limits };
     let routes = routes.layer(middleware::from_fn_with_state(Arc::new(names), admit));
-    // Operators do not connect through the proxy of the clients.
-    serve_beside(listeners, false, routes, limits, ended).await;
+    serve_beside(listeners, routes, limits, ended).await;
 }
 
-/// Serves routes other than those of the streams until `ended` resolves. With `has_proxy`, each
-/// connection begins with a header of the PROXY protocol.
+/// Serves routes other than those of the streams until `ended` resolves.
 pub(crate) async fn serve_beside(
-    listeners: Vec<TcpListener>,
-    has_proxy: bool,
+    listeners: Listeners,
     routes: Router,
     limits: ConnectionLimits,
     ended: impl Future<Output = ()>,
 ) {
     if !listeners.is_empty() {
-        let listeners = Listeners::new(listeners, None).behind_proxy(has_proxy);
         let app = App::without_streams(routes);
         let connections = connection::serve(listeners, app, limits, || {}, ended).await;
         // The streams have stopped, so waiting for requests would only delay the next start.

@@ -4,8 +4,9 @@ use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr};
 
 use socket2::SockRef;
+use streamkeeper_http::server::Stranger;
 use streamkeeper_storage::FilePart;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use super::{Queues, SMALL_BUFFER_BYTES};
 
@@ -40,6 +41,24 @@ impl SocketId {
     }
 
     pub(crate) fn queues(&self) -> Option<Queues> {
+        None
+    }
+}
+
+/// The users of clients, which are unknown.
+#[derive(Debug)]
+pub(crate) struct Users;
+
+impl Users {
+    pub(crate) fn new() -> Self {
+        Self
+    }
+
+    pub(crate) fn stranger_of_tcp(&self, _: &TcpStream) -> Option<Stranger> {
+        None
+    }
+
+    pub(crate) fn stranger_of_unix(&self, _: &UnixStream) -> Option<Stranger> {
         None
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct ClientListeners {
     pub(super) traces: Option<Traces>,
     /// Whether connections start with a header of the PROXY protocol.
     has_proxy: bool,
+    /// Whether no flag says who may use the streams.
+    refuses_proxies: bool,
     logs_access: bool,
     grace: Duration,
     traffic: Arc<Traffic>,
@@ -52,6 +54,7 @@ impl ClientListeners {
             limits,
             traces: None,
             has_proxy: config.connections.proxy_protocol,
+            refuses_proxies: !config.auth.is_on(),
             logs_access: config.logging.access_log,
             grace: Shutdown::new(config).grace,
             traffic,
@@ -67,7 +70,8 @@ impl ClientListeners {
         let port = self.sockets.addresses().first().map_or(443, SocketAddr::port);
         let sockets = std::mem::take(&mut self.sockets.redirects);
         let routes = redirect::router(port, public_url);
-        serve_beside(sockets, self.has_proxy, routes, self.limits.clone(), ended)
+        let listeners = Listeners::from(sockets).behind_proxy(self.has_proxy);
+        serve_beside(listeners, routes, self.limits.clone(), ended)
     }
 
     /// Accepts connections until `stop` resolves. Returns those that are still open. Requests have
@@ -87,6 +91,7 @@ impl ClientListeners {
             .traced_by(self.traces)
             .counted_by(RequestMetrics::new(self.traffic))
             .behind_proxy(self.has_proxy)
+            .marking_strangers(self.refuses_proxies)
             .capped_by(self.caps);
         listeners.streams = Some(Arc::new(streams));
         listeners.gate = node.map(NodeGate::new);
