@@ -154,22 +154,17 @@ async def one_by_one_async(store: Callable[[int], Awaitable[object]]) -> None:
 
 
 def awaited() -> None:
-    def store(n: int) -> None:
-        writer.append(message(n))
-        writer.flush()
-
-    with streams.open_writer(f"{URL}/{NEW}") as writer:
-        one_by_one(store)
+    """Outside a `with` block, `append` waits for storage."""
+    writer = streams.open_writer(f"{URL}/{NEW}")
+    one_by_one(lambda n: writer.append(message(n)))
+    writer.close()
     assert stored(NEW) == 2 * N
 
 
 async def awaited_async() -> None:
-    async def store(n: int) -> None:
-        await writer.append(message(n))
-        await writer.flush()
-
-    async with streams.open_writer(f"{URL}/{NEW}") as writer:
-        await one_by_one_async(store)
+    writer = await streams.open_writer(f"{URL}/{NEW}")
+    await one_by_one_async(lambda n: writer.append(message(n)))
+    await writer.close()
     assert stored(NEW) == 2 * N
 
 

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { randomUUID } from "node:crypto"
+import http from "node:http"
 import { after, afterEach, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
@@ -11,11 +12,11 @@ import { LIVE } from "../dist/core/live-route.js"
 import { PUBLISHED, bundle } from "../scripts/bundles.mjs"
 import { EAGER, Program, Tap, cutInsideLines, eventually, randomOf } from "./kit/index.mjs"
 
-const server = await Program.server().start()
+const server = await Program.server("--anonymous", "*:*").start()
 after(() => Program.endAll())
 
-// A busy machine may neither make many requests in a second, nor answer a probe in time.
-const USUAL = structuredClone(Object.assign(LIVE, { often: 2, probeMs: 60_000, ageMs: 30_000 }))
+// A busy machine may neither make many requests in a second, nor accept a live batch in time.
+const USUAL = structuredClone(Object.assign(LIVE, { often: 2, ageMs: 30_000, pauseMs: 60_000 }))
 afterEach(() => Object.assign(LIVE, structuredClone(USUAL)))
 
 /** A writer of the numbers from 0, which it awaits one by one. */
@@ -73,7 +74,6 @@ test("a lone writer that appends often sends lines, and so does its successor", 
 
 test("messages that nobody awaits share lines, even at a low load", async () => {
   const { tap, counter } = await startLive()
-  const other = await Counter.open(tap)
   const before = tap.lines
   const began = performance.now()
   for (let n = 0; n < 100; n++) {
@@ -82,7 +82,7 @@ test("messages that nobody awaits share lines, even at a low load", async () => 
   }
   const lines = tap.lines - before
   assert.ok(lines > 0 && lines <= 1 + (performance.now() - began) / 10, `${lines} lines`)
-  await Promise.all([counter.close(), other.close()])
+  await counter.close()
 })
 
 test("rare appends, and those with the application's `fetch`, open no live batch", async () => {
@@ -96,42 +96,59 @@ test("rare appends, and those with the application's `fetch`, open no live batch
   }
 })
 
-const HINDRANCES = {
-  "a proxy that buffers": (tap) => (tap.onRequest = () => undefined),
-  "a proxy that passes nothing on after the response has begun"(tap) {
-    let hasResponse = false
-    tap.onResponse = (bytes) => {
-      hasResponse = true
-      return bytes
-    }
-    tap.onRequest = (bytes) => (hasResponse ? undefined : bytes)
-  },
-  "a proxy that refuses"(tap) {
-    tap.onResponse = () => Buffer.from("HTTP/1.1 411 No\r\ncontent-length: 0\r\n\r\n")
-  },
+test("on a direct connection, appends soon need no request", async (t) => {
+  const requests = t.mock.method(http, "request")
+  const counter = await Counter.open(server)
+  assert.ok(requests.mock.callCount())
+  await eventually("an append is a line", async () => {
+    requests.mock.resetCalls()
+    await counter.add(3)
+    return !requests.mock.callCount()
+  })
+  await counter.close()
+  assert.deepEqual(counter.failures, [])
+})
+
+const PROXIES = {
+  "that changes the port": { isHidden: false },
+  "that names its client": { isHidden: true, headers: { "x-forwarded-for": "127.0.0.1" } },
 }
 
-for (const [name, hinder] of Object.entries(HINDRANCES)) {
-  test(`${name} delays no message, and is asked once for all credentials`, async () => {
-    LIVE.probeMs = 1000
-    const tap = await new Tap().start(server)
-    hinder(tap)
-    const users = ["ann", "bob"].map((user) => Counter.open(tap, { headers: { "x-user": user } }))
-    const counters = await Promise.all(users)
-    const hasGivenUp = () => tap.live[0]?.isClosed
-    await Promise.all(counters.map((counter) => counter.addUntil("the probe ends", hasGivenUp)))
-    for (const counter of counters) {
-      await counter.add(5)
-      await counter.close()
-      assert.deepEqual(counter.failures, [])
-    }
-    assert.deepEqual([tap.live.length, tap.lines], [1, 0])
+for (const [name, { isHidden, headers }] of Object.entries(PROXIES)) {
+  for (const writers of [1, 2]) {
+    test(`behind a proxy ${name}, ${writers} writers ask once, and open no live batch`, async () => {
+      LIVE.often = 1
+      const tap = Object.assign(await new Tap().start(server), { isHidden })
+      const counters = []
+      while (counters.length < writers) counters.push(await Counter.open(tap, { headers }))
+      for (const counter of counters) await counter.add(10)
+      for (const counter of counters) await counter.close()
+      assert.deepEqual([tap.questions, tap.live], [1, []])
+    })
+  }
+}
+
+const HINDRANCES = {
+  "never answered": () => undefined,
+  refused: () => Buffer.from("HTTP/1.1 411 No\r\ncontent-length: 0\r\n\r\n"),
+  "accepted through a proxy": (bytes) => Buffer.from(String(bytes).replace(/port: \d+/, "port: 1")),
+}
+
+for (const [name, onResponse] of Object.entries(HINDRANCES)) {
+  test(`a live batch that is ${name} takes no line, and a pause follows`, async () => {
+    if (name === "never answered") LIVE.ageMs = 4000
+    const tap = Object.assign(await new Tap().start(server), { onResponse })
+    const counter = await Counter.open(tap)
+    await counter.addUntil("it ends", () => tap.live[0]?.isClosed)
+    await counter.add(5)
+    await counter.close()
+    assert.deepEqual([tap.live.length, tap.lines, counter.failures], [1, 0, []])
   })
 }
 
 for (const side of ["onRequest", "onResponse"]) {
   test(`cuts inside lines lose and repeat nothing (${side})`, async () => {
-    LIVE.pauseMs.broken = 0
+    LIVE.pauseMs = 0
     const { tap, counter } = await startLive()
     const counters = [counter, await Counter.open(tap), await Counter.open(tap)]
     const cuts = (tap[side] = cutInsideLines(randomOf(side), 10))
@@ -184,11 +201,11 @@ test("a renewed token gets its own live batch, and the old one ends by itself", 
   assert.deepEqual(counter.failures, [])
 })
 
-/** Runs a program with a `writer`, which opens a live batch at once. */
+/** Runs a program with a `writer`, which opens a live batch after its first append. */
 function runEagerly(tap, code) {
   const program = `import { openWriter } from "streamkeeper/streams"
     import { LIVE } from "../dist/core/live-route.js"
-    Object.assign(LIVE, { probeMs: 600_000, ageMs: 600_000 })
+    Object.assign(LIVE, { ageMs: 600_000 })
     const open = (options) => openWriter("${tap.url}/v1/stream/" + crypto.randomUUID(), options)
     ${code}`
   const options = { cwd: import.meta.dirname, env: { ...process.env, ...EAGER }, timeout: 60_000 }

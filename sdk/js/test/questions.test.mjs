@@ -219,7 +219,7 @@ test("a reader that waits for the question of a dead worker gets an error, and t
   const reloaded = await worker(front).resume(name)
   await eventually("a silence of more than 3 s", () => front.requests.length > 25)
   await fetch(marker, { method: "DELETE" })
-  assert.match(await reloaded.text(), /^: streamkeeper\n: streamkeeper interrupted/)
+  assert.match(await reloaded.text(), /^: streamkeeper\n(: heartbeat\n)*: streamkeeper interrupted/)
   assert.deepEqual(await data(other.resume(name)), ["old"])
 
   const living = await waiting(name)

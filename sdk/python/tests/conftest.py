@@ -54,10 +54,9 @@ def eager_live_batches(monkeypatch):
     """The first batch begins a live batch, also after one has broken."""
     monkeypatch.setattr(live_route, "_OFTEN", 1)
     monkeypatch.setattr(live, "_AGE_SECONDS", 30)
-    monkeypatch.setitem(live_route._URL_PAUSES, "broken", 0)
+    monkeypatch.setattr(live_route, "_PAUSE_SECONDS", 0)
     # An earlier gateway may have had the same port.
-    monkeypatch.setattr(live_route, "_pauses", {})
-    monkeypatch.setattr(live_route, "_probes", {})
+    monkeypatch.setattr(live_route, "_histories", {})
 
 
 @pytest.fixture

@@ -17,14 +17,14 @@ class Gateway(ThreadingHTTPServer):
     """`fault(request)` returns None, a status, a status with headers, the body of a server's error,
     or the name of a fault in `Handler`. It may change the request's `path`.
 
-    `live` decides about live batches. By default they are refused and not recorded, so each append
-    is in a request. With "lines", each line counts as a request, whose faults are in `LineRelay`.
-    "buffer" never answers, and "half duplex" forwards only the first line.
+    By default the package notices the gateway, and opens no live batch. With `live`, the gateway
+    poses as the server. With "lines", each line then counts as a request, whose faults are in
+    `LineRelay`. "buffer" never answers a live batch, and a status refuses it.
     """
 
     request_queue_size = 256
 
-    def __init__(self, target, fault=lambda request: None, *, tls=None, hides=(), live=501):
+    def __init__(self, target, fault=lambda request: None, *, tls=None, hides=(), live=None):
         super().__init__(("127.0.0.1", 0), Handler)
         self.target, self.fault, self.hides, self.requests = (
             urlsplit(target).netloc,
@@ -114,6 +114,8 @@ class Handler(BaseHTTPRequestHandler):
     def reply(self, status, headers, pieces):
         self.send_response_only(status)
         for name, value in headers:
+            if name == "stream-peer-port" and self.server.live:
+                value = self.client_address[1]
             if name.lower() not in ("content-length", "transfer-encoding", *self.server.hides):
                 self.send_header(name, value)
         if self.command == "HEAD" or status == 204:
@@ -147,14 +149,14 @@ class LineRelay:
         try:
             if isinstance(mode, int):
                 self.handler.reply(mode, [], [])
-            if mode in ("lines", "half duplex"):
-                self.relay(is_duplex=mode == "lines")
+            if mode == "lines":
+                self.relay()
             else:
                 self.handler.rfile.read()
         finally:
             self.is_over = True
 
-    def relay(self, is_duplex):
+    def relay(self):
         handler = self.handler
         path = handler.path[handler.path.index("/v1/") :]
         with contextlib.closing(http.client.HTTPConnection(handler.server.target)) as upstream:
@@ -163,15 +165,14 @@ class LineRelay:
                 answers = threading.Thread(target=self.pass_answers, args=(response,))
                 answers.start()
                 try:
-                    self.pass_lines(is_duplex)
+                    self.pass_lines()
                 finally:
                     if not self.is_complete:
                         self.cut()
                     answers.join()
 
-    def pass_lines(self, is_duplex):
+    def pass_lines(self):
         source = self.handler.rfile
-        is_forwarding = True
         while size := source.readline():
             line = source.read(int(size, 16) + 2)[:-2]
             fault = None
@@ -184,9 +185,8 @@ class LineRelay:
                 fault in (None, "silent", "late", "half answer", "lost") or type(fault) is bytes
             ):
                 return None
-            if is_forwarding and fault != "silent":
+            if fault != "silent":
                 self.upstream.sendall(size + line + b"\r\n")
-            is_forwarding = is_duplex
             if not line:
                 self.is_complete = True
                 return None

@@ -16,7 +16,7 @@ messages = map(str if CONTENT_TYPE == "text/plain" else json.loads, sys.stdin)
 
 if os.environ.get("LIVE") == "eager":
     live_route._OFTEN = 1
-    live_route._URL_PAUSES["broken"] = live_route._CREDENTIAL_PAUSES["ended"] = 0
+    live_route._PAUSE_SECONDS = 0
 
 
 def opened():

@@ -14,7 +14,8 @@ import pytest
 import streamkeeper
 from gateway import Gateway, LineRelay
 from kit import create_key, until
-from streamkeeper._client import batcher, live, live_route
+from streamkeeper._client import batch_rules, live, live_route
+from streamkeeper._client.duplex import Duplex
 from streamkeeper._client.loop import background, call
 from streamkeeper.streams import open_writer
 from writer_kit import ENVIRONMENT, code_of, run, stored
@@ -77,17 +78,72 @@ def test_rare_appends_begin_no_live_batch(gateway, name, monkeypatch):
     assert gateway.live_batches == []
 
 
-@pytest.mark.parametrize("proxy", ["buffer", "half duplex", 200, 307, 401, 404])
-def test_a_route_without_live_batches_holds_no_append_and_is_asked_once(
-    gateway, name, proxy, monkeypatch, caplog
+def has_paused():
+    return any(each.paused_until for each in live_route._histories.values())
+
+
+def is_live_to(url):
+    return any(
+        key[1].startswith(url) and each.is_open
+        for key, each in live_route._connections.copy().items()
+    )
+
+
+def test_a_direct_connection_has_a_live_batch(server, name):
+    writer = open_writer(f"{server.url}/{name}")
+    until(lambda: writer.append(0) or is_live_to(server.url), "live batch")
+    writer.append(1)
+    assert is_live_to(server.url) and stored(f"{server.url}/{name}")[0][-2:] == [0, 1]
+
+
+@pytest.mark.parametrize("sign", ["port", "header", "forward proxy"])
+def test_a_proxy_is_asked_once_and_receives_no_live_batch(name, sign, monkeypatch):
+    monkeypatch.setattr(live_route, "_PAUSE_SECONDS", 60)
+    with (
+        streamkeeper.TestServer("--anonymous", "*:*") as server,
+        Gateway(server.url, live="lines" if sign == "header" else None) as gateway,
+    ):
+        job = Job(
+            gateway, name, headers={"x-forwarded-for": "127.0.0.1"} if sign == "header" else {}
+        )
+        if sign == "forward proxy":
+            monkeypatch.setenv("http_proxy", gateway.url.removesuffix("/v1/stream"))
+            monkeypatch.setenv("no_proxy", "")
+            job.writer = open_writer(f"{server.url}/{name}", trust_env=True)
+        assert not any(job.store() for _ in range(10)) and job.is_exact
+        assert not is_live_to(server.url)
+    questions = sum(each.headers["stream-batch"] == "live" for each in gateway.requests)
+    assert (questions, gateway.live_batches) == (1, [])
+
+
+@pytest.mark.parametrize("answer", ["buffer", 200, 307, 401, 404])
+def test_a_live_batch_that_is_not_accepted_holds_no_append_and_a_pause_follows(
+    gateway, name, answer, monkeypatch, caplog
 ):
-    monkeypatch.setattr(live, "_PROBE_SECONDS", 0.5)
-    gateway.live = proxy
+    monkeypatch.setattr(live, "_AGE_SECONDS", 4 if answer == "buffer" else 30)
+    monkeypatch.setattr(live_route, "_PAUSE_SECONDS", 60)
+    gateway.live = answer
     job = Job(gateway, name)
-    until(lambda: job.store() or live_route._pauses, "pause")
+    until(lambda: job.store() or gateway.live_batches, "live batch")
+    until(has_paused, "pause")
     assert not any(job.store() for _ in range(5)) and job.is_exact
-    until(lambda: gateway.live_batches and gateway.live_batches[0].is_over, "end of the probe")
+    until(lambda: gateway.live_batches[0].is_over, "end")
     assert (len(gateway.live_batches), caplog.records) == (1, [])
+
+
+def test_a_live_batch_that_meets_a_proxy_takes_no_line(gateway, name, monkeypatch):
+    monkeypatch.setattr(live_route, "_PAUSE_SECONDS", 60)
+    relay = LineRelay.relay
+
+    def through_proxy(batch):
+        batch.handler.client_address = ("127.0.0.1", 1)
+        relay(batch)
+
+    monkeypatch.setattr(LineRelay, "relay", through_proxy)
+    job = Job(gateway, name)
+    until(lambda: job.store() or has_paused(), "pause")
+    assert not any(each.is_line for each in gateway.requests) and job.is_exact
+    assert len(gateway.live_batches) == 1
 
 
 @pytest.mark.parametrize(
@@ -105,7 +161,7 @@ def test_a_route_without_live_batches_holds_no_append_and_is_asked_once(
     ids=lambda fault: str(fault[:12]),
 )
 def test_a_line_that_breaks_is_stored_once(gateway, name, fault, monkeypatch, caplog):
-    monkeypatch.setitem(live_route._URL_PAUSES, "broken", 30)
+    monkeypatch.setattr(live_route, "_PAUSE_SECONDS", 60)
     gateway.fault = once(fault)
     job = Job(gateway, name)
     until(lambda: job.store() or any(each.is_line for each in gateway.requests), "line")
@@ -114,7 +170,7 @@ def test_a_line_that_breaks_is_stored_once(gateway, name, fault, monkeypatch, ca
 
 
 def test_a_broken_chunk_ends_the_live_batch(gateway, name, monkeypatch, caplog):
-    monkeypatch.setitem(live_route._URL_PAUSES, "broken", 30)
+    monkeypatch.setattr(live_route, "_PAUSE_SECONDS", 60)
     job = Job(gateway, name).go_live()
     gateway.live_batches[0].handler.wfile.write(b"no size\r\n")
     until(lambda: gateway.live_batches[0].is_over, "end", seconds=15)
@@ -137,7 +193,7 @@ def test_an_idle_live_batch_ends_its_body(gateway, name, monkeypatch):
     monkeypatch.setattr(live, "_AGE_SECONDS", 1)
     job = Job(gateway, name).go_live()
     until(lambda: gateway.live_batches[-1].is_over, "end")
-    assert gateway.live_batches[-1].is_complete and not live_route._pauses
+    assert gateway.live_batches[-1].is_complete and not has_paused()
     assert job.go_live().is_exact
 
 
@@ -169,9 +225,7 @@ def pausing_jobs(gateway, name, monkeypatch):
     for job in jobs:
         job.append()
     until(lambda: all(job.writer.count == job.count for job in jobs), "appends")
-    monkeypatch.setattr(batcher, "_GAP_SECONDS", 60)
-    jobs[0].append()
-    until(lambda: jobs[0].writer.count == jobs[0].count, "append")
+    monkeypatch.setattr(batch_rules, "_PACE_SECONDS", 60)
     jobs[0].append()
     call(asyncio.sleep(0))
     return jobs
@@ -196,7 +250,7 @@ def test_a_call_that_waits_ends_the_pause(pausing_jobs, call_name):
     began = time.monotonic()
     job.append()
     getattr(job.writer, call_name)()
-    assert time.monotonic() - began < batcher._GAP_SECONDS / 2
+    assert time.monotonic() - began < batch_rules._PACE_SECONDS / 2
     assert job.is_exact
 
 
@@ -240,21 +294,11 @@ def test_many_users_have_a_limited_number_of_live_batches(gateway, name, monkeyp
     monkeypatch.setattr(live_route, "_MAX_CONNECTIONS", 2)
     monkeypatch.setattr(live_route, "_MAX_REMEMBERED", 3)
     monkeypatch.setattr(live_route, "_connections", {})
-    monkeypatch.setattr(live_route, "_counts", {})
+    monkeypatch.setattr(live_route, "_histories", {})
     jobs = [Job(gateway, f"{name}{n}", headers={"x-user": str(n)}) for n in range(6)]
     until(lambda: sum(job.store() for job in jobs) == 2, "lines")
     assert sum(job.store() for job in jobs) == len(gateway.live_batches) == 2
-    assert len(live_route._counts) <= 3
-
-
-def test_a_live_batch_passes_a_forward_proxy(server, gateway, name, monkeypatch):
-    monkeypatch.setenv("http_proxy", gateway.url.removesuffix("/v1/stream"))
-    monkeypatch.setenv("no_proxy", "")
-    job = Job(gateway, name)
-    job.writer = open_writer(f"{server.url}/{name}", trust_env=True)
-    job.go_live()
-    assert gateway.requests[-1].path == f"{server.url}/__ds/batch"
-    assert job.is_exact
+    assert len(live_route._histories) <= 3
 
 
 def test_the_end_of_an_event_loop_ends_its_live_batch(gateway, name):
@@ -321,3 +365,16 @@ def test_a_fork_does_not_keep_the_live_batch_of_its_parent_open(gateway, name, p
     with subprocess.Popen(command, stdin=subprocess.PIPE, env=ENVIRONMENT) as parent:
         assert parent.wait() == 0
         until(lambda: gateway.live_batches[-1].is_over, "end", seconds=15)
+
+
+def test_a_response_is_read_wherever_the_network_splits_it():
+    pieces = [b"a\n", b"\r\n0\r\n\r\n", b"x" * 300]
+    chunks = b"".join(b"%X\r\n%b\r\n" % (len(piece), piece) for piece in [*pieces, b""])
+    response = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n" + chunks
+    for size in range(1, len(response) + 1):
+        heads, received = [], []
+        duplex = Duplex(heads.append, received.append)
+        duplex._socket = None
+        ends = [duplex._parse(response[at : at + size]) for at in range(0, len(response), size)]
+        assert ends == [False] * (len(ends) - 1) + [True]
+        assert ([head.status for head in heads], received) == ([200], pieces)

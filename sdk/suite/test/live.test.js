@@ -16,7 +16,7 @@ import {
 import { Chat } from "../kit/client.js"
 import { PYTHON_ENV } from "../kit/install.js"
 import { Model } from "../kit/provider.js"
-import { DEPLOYED, startBalancer, startProxy } from "../kit/proxies.js"
+import { DEPLOYED, startProxy } from "../kit/proxies.js"
 import { isOk, startCluster, startServer } from "../kit/servers.js"
 import { startWorker } from "../setups/index.js"
 import { newKey } from "./site.js"
@@ -89,14 +89,8 @@ for (const side of /** @type {const} */ (["onRequest", "onResponse"])) {
   })
 }
 
-/** Whether each proxy passes live batches. tests/integrations/proxies checks our files in the gate. */
-const PROXIES = {
-  nginx: false,
-  ...(IS_LONG && Object.fromEntries(Object.keys(DEPLOYED).map((name) => [name, true]))),
-}
-
-for (const [name, isPassed] of Object.entries(PROXIES)) {
-  test(`behind ${name}, tokens use ${isPassed ? "lines" : "ordinary requests"}`, async () => {
+for (const name of ["nginx", ...(IS_LONG ? Object.keys(DEPLOYED) : [])]) {
+  test(`behind ${name}, tokens use ordinary requests`, async () => {
     const key = newKey()
     const server = await startServer(["--keys", key.file])
     const proxy = await startProxy(name, server.url, "/v1/stream/__ds/jwks.json")
@@ -104,9 +98,8 @@ for (const [name, isPassed] of Object.entries(PROXIES)) {
     await writeAnswers(
       () => new Tap().start(proxy),
       async (taps) => {
-        if (isPassed) return untilLines(taps, 200)
-        await patiently("the probes end", () => taps.every(({ live }) => live[0]?.isClosed))
-        for (const { live, lines } of taps) assert.deepEqual([live.length, lines], [1, 0])
+        await patiently("questions", () => taps.every(({ questions }) => questions >= 20))
+        for (const { live } of taps) assert.deepEqual(live, [])
       },
       { STREAM_AUTH: key.secret },
     )
@@ -115,13 +108,14 @@ for (const [name, isPassed] of Object.entries(PROXIES)) {
 
 test("the nodes of a cluster restart one by one", async () => {
   const { nodes } = await startCluster(1)
-  const balancer = await startBalancer(nodes)
   await writeAnswers(
-    () => new Tap().start(balancer),
+    () => new Tap().start(nodes[0]),
     async (taps) => {
       await untilLines(taps)
       const first = taps.flatMap(({ live }) => live)
-      for (const node of nodes) {
+      for (const [at, node] of nodes.entries()) {
+        // As when a host name moves to another node.
+        for (const tap of taps) tap.target = nodes[(at + 1) % nodes.length]
         await node.kill("SIGTERM")
         await node.start()
         await patiently("the node is ready", () => isOk(`${node.url}/readyz`))

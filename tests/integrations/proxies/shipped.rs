@@ -8,13 +8,11 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::json;
 use streamkeeper_testkit::proxy::{Proxy, nodes_in};
 use streamkeeper_testkit::request::chunk_of;
 use streamkeeper_testkit::rig::{self, Tool};
 use streamkeeper_testkit::shared::{LONG_TIMEOUTS, Shared};
-use streamkeeper_testkit::stream::MOUNT;
-use streamkeeper_testkit::{Connection, EventReader, LiveBatch, Request, Stream, eventually};
+use streamkeeper_testkit::{Connection, EventReader, Request, Stream, eventually};
 use tokio::net::UnixStream;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -172,22 +170,14 @@ async fn everything_passes(proxy: SocketAddr) {
     assert_eq!(EventReader::begin(connection).await.head.status, 200);
 
     pieces_pass_at_once_and_a_cut_stays_a_cut(proxy).await;
-    each_line_of_a_live_batch_is_answered_at_once(proxy).await;
+    clients_notice_the_proxy(proxy).await;
 }
 
-async fn each_line_of_a_live_batch_is_answered_at_once(proxy: SocketAddr) {
+/// The packages then open no live batch.
+async fn clients_notice_the_proxy(proxy: SocketAddr) {
     let stream = Stream::create(proxy, "text/plain").await;
-    let name = &stream.path[MOUNT.len() + 1..];
-    // Together they exceed the limit that nginx has for a body by default.
-    let entry = json!({ "stream": name, "contentType": "text/plain", "text": "x".repeat(250_000) });
-    let request = LiveBatch::request().header("Connection", "close");
-    let mut batch = LiveBatch::open_with(proxy, &request).await;
-    for id in 0..5 {
-        batch.send(id, std::slice::from_ref(&entry)).await;
-        assert_eq!(batch.statuses(id).await, [204]);
-    }
-    batch.write("").await;
-    assert_eq!(batch.line().await, None);
+    let response = stream.send(&stream.post("x").header("Stream-Batch", "live")).await.expect(204);
+    assert_eq!(response.header("stream-peer-port"), None);
 }
 
 async fn the_idle_time_is_announced(proxy: SocketAddr) {

@@ -1,10 +1,12 @@
 // Sends the appends of all writers that have the same server and the same credentials in shared
 // requests, or in the lines of a live batch while one is open.
 
+import { hasEnough, pauseOf, verdictOf } from "./batch-rules.ts"
 import type { InContext } from "./context.ts"
 import { identityOf, nameOf } from "./credentials.ts"
 import { Failure, refused } from "./failure.ts"
 import type { Incarnation } from "./incarnation.ts"
+import type { Answer, LiveBatch } from "./live-batch.ts"
 import { liveRouteOf, type LiveRoute } from "./live-route.ts"
 import { attempt } from "./request.ts"
 import { canShare, soon } from "./runtime.ts"
@@ -41,14 +43,11 @@ export interface Job {
   doubt?: () => void
 }
 
-/** Longest wait of a token for others. A request costs a worker as much as ten tokens. */
-const PACE_MS = 20
+/** About the time that a request costs the process. */
+const REQUEST_MS = 0.1
 
 /** Period of the appends that no client waits for. */
 export const LAZY_MS = 100
-
-/** Entries that wait for no more. The request is a small part of their cost. */
-const ENOUGH = 128
 
 /**
  * Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones
@@ -145,7 +144,7 @@ export class Batcher {
     if (isUrgent) this.#waiting.unshift(job)
     else this.#waiting.push(job)
     this.#isUrgent ||= Boolean(isUrgent)
-    if (isUrgent || !this.#timer || this.#hasEnough) this.#schedule()
+    if (isUrgent || !this.#timer || hasEnough(this.#waiting.length, this.#answers)) this.#schedule()
   }
 
   /** Lets the entries that wait for others leave now. */
@@ -171,9 +170,8 @@ export class Batcher {
     for (const send of sends) send()
   }
 
-  /** A model server makes its tokens in step, so often all writers wait. */
-  get #hasEnough() {
-    return this.#waiting.length >= Math.min(this.#writers, ENOUGH)
+  get #answers() {
+    return this.hasTokens ? this.#writers : 0
   }
 
   #schedule() {
@@ -189,13 +187,17 @@ export class Batcher {
     else this.#timer ??= setTimeout(this.#flush, Math.ceil(pause))
   }
 
-  /** A token waits only where the last request shows that others will join it. */
   #pause() {
-    if (this.#isUrgent || this.#hasEnough) return 0
-    const idleMs = performance.now() - this.#sentAt
-    // Each line needs a sync, so only tokens are worth more lines than there would be requests.
-    if (this.hasTokens && this.#live?.isOpen) return this.#live.paceMs - idleMs
-    return this.#wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
+    const now = performance.now()
+    return pauseOf({
+      waiting: this.#waiting.length,
+      isUrgent: this.#isUrgent,
+      answers: this.#answers,
+      idleMs: now - this.#sentAt,
+      wasShared: this.#wasShared,
+      load: this.#live?.loadAt(now),
+      roundMs: REQUEST_MS * batchers.size,
+    })
   }
 
   #flush = () => {
@@ -204,7 +206,8 @@ export class Batcher {
     this.#isDue = false
     this.#sentAt = performance.now()
     const isRefused = this.#sentAt < this.#singleUntil
-    const live = isRefused ? undefined : this.#live?.use(this.#waiting.length)
+    const route = isRefused ? undefined : this.#live
+    const live = route?.use(this.#sentAt, this.#waiting.length)
     const isSingle = isRefused || (!live && this.#writers < 2)
     const jobs: Job[] = []
     const entries: object[] = []
@@ -217,7 +220,7 @@ export class Batcher {
       const body = entry.text?.length ?? 2 * (entry.bytes?.length ?? 0)
       const own = ENTRY_LENGTH + (entry.stream?.length ?? 0) + body
       if (isSingle || own > this.#longest / 8) {
-        sendAlone(job)
+        sendAlone(job, route)
       } else {
         length += own
         jobs.push(job)
@@ -227,37 +230,50 @@ export class Batcher {
     this.#waiting.splice(0, taken)
     this.#wasShared = jobs.length > 1
     this.#isUrgent = this.#waiting.length > 0
-    // The application's `fetch` runs in the context of a writer whose append it sends.
-    jobs[0]?.inContext(() => this.#post(jobs, JSON.stringify({ entries }), live))
+    if (jobs.length) this.#send(jobs, JSON.stringify(entries), live)
     this.#schedule()
   }
 
-  /** Never rejects. */
-  async #post(jobs: Job[], body: string, live: ReturnType<LiveRoute["use"]>) {
+  #send(jobs: Job[], entries: string, live?: LiveBatch) {
     const weight = live ? LINE_WEIGHT : 1
     this.#inFlight += weight
+    const onAnswer = (answer: Answer) => {
+      this.#inFlight -= weight
+      if (answer) this.#settle(jobs, answer, entries.length)
+      else this.#send(jobs, entries)
+      this.#schedule()
+    }
+    if (live) return live.send(entries, this.#sentAt, onAnswer)
+    // The application's `fetch` runs in the context of a writer whose append it sends.
+    jobs[0].inContext(() => this.#post(entries).then(onAnswer))
+  }
+
+  /** Never rejects. */
+  async #post(entries: string): Promise<Answer> {
     const headers = { "Content-Type": "application/json" }
+    const body = `{"entries":${entries}}`
     const init = { method: "POST", headers, body, result: "results", isBackground: true }
-    const reply = (live && (await live.send(body))) || (await attempt(this.#route, init))
-    this.#inFlight -= weight
-    const results = reply instanceof Failure ? undefined : reply.json()?.results
+    const reply = await (this.#live ?? ORDINARY).attempt(this.#route, init)
+    return reply instanceof Failure ? reply : { results: reply.json()?.results }
+  }
+
+  #settle(jobs: Job[], answer: NonNullable<Answer>, length: number) {
+    const failure = answer instanceof Failure ? answer : undefined
+    const results = answer instanceof Failure ? undefined : answer.results
     if (
       Array.isArray(results) &&
       results.length === jobs.length &&
       results.every((result) => result?.status >= 200)
-    ) {
-      jobs.forEach((job, at) => settleShared(job, outcomeOf(job.incarnation, results[at])))
-    } else if (reply instanceof Failure && isOutage(reply)) {
-      for (const job of jobs) settleShared(job, reply)
-    } else {
-      if (reply.status === 413) this.#longest = Math.min(this.#longest, body.length / 2)
-      else this.#singleUntil = performance.now() + SINGLE_MS
-      for (const job of jobs) {
-        if (reply.status !== 413) job.doubt?.()
-        sendAlone(job)
-      }
+    )
+      return jobs.forEach((job, at) => settleShared(job, outcomeOf(job.incarnation, results[at])))
+    const verdict = verdictOf(failure)
+    if (failure && verdict === "outage") return jobs.forEach((job) => settleShared(job, failure))
+    if (verdict === "too_large") this.#longest = Math.min(this.#longest, length / 2)
+    else this.#singleUntil = performance.now() + SINGLE_MS
+    for (const job of jobs) {
+      if (verdict !== "too_large") job.doubt?.()
+      sendAlone(job)
     }
-    this.#schedule()
   }
 }
 
@@ -279,13 +295,13 @@ function outcomeOf({ stream }: Incarnation, result: EntryResult): Outcome {
   return refused(details, stream).about(`POST ${nameOf(stream)}`)
 }
 
-/** A gateway may lack only the batch route, so a foreign response is no outage here. */
-const isOutage = ({ code, details }: Failure) => code === "unavailable" && !details.foreign
+/** Sends the requests that cannot lead to a live batch. */
+const ORDINARY: Pick<LiveRoute, "attempt"> = { attempt }
 
 /** Sends an entry as the request that every server of the protocol knows. Never rejects. */
-export const sendAlone = (job: Job) => job.inContext(() => postAlone(job))
+export const sendAlone = (job: Job, route = ORDINARY) => job.inContext(() => postAlone(job, route))
 
-async function postAlone({ incarnation, take, settle, signal }: Job) {
+async function postAlone({ incarnation, take, settle, signal }: Job, route: typeof ORDINARY) {
   const entry = take(performance.now())
   if (!entry) return
   const init = {
@@ -295,7 +311,7 @@ async function postAlone({ incarnation, take, settle, signal }: Job) {
     isBackground: true,
     signal,
   }
-  const reply = await attempt(incarnation.stream, incarnation.bound(init))
+  const reply = await route.attempt(incarnation.stream, incarnation.bound(init))
   if (reply instanceof Failure) return settle(reply)
   const { status, headers } = reply
   settle({

@@ -118,7 +118,8 @@ export function byNode(url: string, message: Message): Transfer {
       if (method === "HEAD") request.shouldKeepAlive = isPersistent(response)
       const status = response.statusCode ?? 0
       const source = method === "HEAD" || status === 204 ? response : decoded(response)
-      resolve({ status, headers: headersOf(response), body: new Download(source) })
+      const headers = headersOf(response)
+      resolve({ status, headers, isDirect: isDirect(response), body: new Download(source) })
     })
   })
   request.end(body)
@@ -131,6 +132,12 @@ export function byNode(url: string, message: Message): Transfer {
     },
     avoidConnections,
   }
+}
+
+/** A proxy has a connection of its own, so the server would name another port than ours. */
+export function isDirect({ headers, socket }: IncomingMessage) {
+  const port = headers["stream-peer-port"]
+  return port !== undefined && port === String(socket.localPort)
 }
 
 const isPersistent = ({ httpVersion, headers }: IncomingMessage) =>

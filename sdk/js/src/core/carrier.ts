@@ -27,6 +27,8 @@ export interface Head {
   headers: ReplyHeaders
   /** As in a response of `fetch`. */
   type?: string
+  /** Whether the server has named the port of our socket, so no proxy lies between. */
+  isDirect?: boolean
   body: Body
 }
 

@@ -3,46 +3,21 @@
 // before its request has ended.
 
 import type { IncomingMessage } from "node:http"
-import { begin } from "./by-node.ts"
+import { begin, isDirect } from "./by-node.ts"
 import { nameOf, type Stream } from "./credentials.ts"
 import { networkError } from "./exchange.ts"
 import { Failure } from "./failure.ts"
 import { ATTEMPT_MS } from "./request.ts"
 
+/** Asks the server for the port from which the request has arrived. */
+export const ASK_FOR_PORT = { "stream-batch": "live" }
+
 const HEADERS = {
   "stream-append": "live",
   "content-type": "application/x-ndjson",
   "accept-encoding": "identity",
-  // Otherwise a proxy in Go, such as Traefik, holds the response back until the body has ended.
-  connection: "close",
-}
-
-/**
- * Empty lines that must return before messages follow. Some proxies pass on the beginning of a body,
- * but nothing after the response has begun.
- */
-const PROBES = 2
-
-/** Statuses that say nothing about whether a live batch can pass. */
-const TEMPORARY = [429, 502, 503, 504]
-
-export interface Times {
-  /** The limit for the empty lines. */
-  probeMs: number
-  /** The time for which lines are taken. */
-  ageMs: number
-}
-
-/**
- * Why a live batch takes no more lines: its age, the server's end line, an outage or a broken
- * connection, refused credentials, or a server or proxy that cannot do it.
- */
-export type Reason = "aged" | "ended" | "broken" | "denied" | "unsupported"
-
-interface Owner {
-  onOpen(): void
-  /** Is called once. Lines that were sent may still be answered. */
-  onRetired(reason: Reason): void
+  // The way may have changed since the ordinary request that has shown it.
+  ...ASK_FOR_PORT,
 }
 
 /** A line of the response. */
@@ -53,22 +28,21 @@ interface Received {
   running?: number[]
 }
 
-/** The answer to a line, in the form of a response. Nothing if the server has not run the line. */
-type Answer = { status: number; json(): Received } | Failure | undefined
+/** The answer to a line. Nothing if the server has not run the line. */
+export type Answer = Pick<Received, "results"> | Failure | undefined
 
 type Timer = ReturnType<typeof setTimeout>
 
 export class LiveBatch {
   #route
-  #times
-  #owner
+  #ageMs
+  #onRetired
   #request
   #avoidConnections
-  #state: "probing" | "open" | "retired" = "probing"
-  #probes = 0
+  #state: "opening" | "open" | "retired" = "opening"
   /** By the wall clock, because timers stop while the machine is suspended. */
-  #openedAt = 0
-  /** Ends the state. */
+  #begunAt = Date.now()
+  /** Retires it, and later closes it. */
   #stateTimer: Timer
   #silenceTimer: Timer | undefined
   #nextId = 0
@@ -77,47 +51,56 @@ export class LiveBatch {
   /** The beginning of the next line of the response. */
   #begun = ""
 
-  constructor(route: Stream, times: Times, owner: Owner) {
+  /**
+   * @param ageMs the time after which it takes no lines
+   * @param onRetired is called once. Lines that were sent may still be answered
+   */
+  constructor(route: Stream, ageMs: number, onRetired: (hasFailed: boolean) => void) {
     this.#route = route
-    this.#times = times
-    this.#owner = owner
+    this.#ageMs = ageMs
+    this.#onRetired = onRetired
     const headers = { ...route.headers, ...HEADERS }
     const { request, avoidConnections } = begin(route.url, { method: "POST", headers })
     this.#request = request
     this.#avoidConnections = avoidConnections
-    this.#stateTimer = later(times.probeMs, () => this.#retire("unsupported"))
+    this.#stateTimer = later(ageMs, () => this.#retire(!this.isOpen))
     request.on("socket", (socket) => socket.unref())
     request.on("error", (error) => this.#break(error))
     request.on("response", (response) => this.#receive(response))
-    request.write("\n")
+    request.flushHeaders()
   }
 
-  /** Whether it takes lines. */
+  /** Whether the server has accepted it, and it is not retired. */
   get isOpen() {
-    if (this.#state === "open" && Date.now() - this.#openedAt >= this.#times.ageMs)
-      this.#retire("aged")
     return this.#state === "open"
   }
 
-  /** Sends the body of a batch request as a line. Never rejects. */
-  send(body: string) {
-    return new Promise<Answer>((settle) => {
-      if (this.#state !== "open") return settle(undefined)
-      const id = this.#nextId++
-      if (!this.#unanswered.size) this.#request.socket?.ref()
-      this.#unanswered.set(id, { sentAt: performance.now(), settle })
-      if (!this.#silenceTimer) this.#watchSilence()
-      this.#request.write(`{"id":${id},${body.slice(1)}\n`)
-    })
+  /** As `isOpen`, but also checks its age. */
+  takesLine() {
+    if (this.isOpen && Date.now() - this.#begunAt >= this.#ageMs) this.#retire(false)
+    return this.isOpen
+  }
+
+  /**
+   * Sends a line.
+   *
+   * @param entries a JSON array
+   * @param sentAt the present time, by `performance.now`
+   */
+  send(entries: string, sentAt: number, settle: (answer: Answer) => void) {
+    if (!this.isOpen) return settle(undefined)
+    const id = this.#nextId++
+    if (!this.#unanswered.size) this.#request.socket?.ref()
+    this.#unanswered.set(id, { sentAt, settle })
+    if (!this.#silenceTimer) this.#watchSilence()
+    this.#request.write(`{"id":${id},"entries":${entries}}\n`)
   }
 
   #receive(response: IncomingMessage) {
-    const { statusCode = 0, headers } = response
     response.on("error", (error) => this.#break(error))
-    if (statusCode === 401 || statusCode === 403) return this.#retire("denied")
-    if (TEMPORARY.includes(statusCode)) return this.#retire("broken")
-    if (statusCode !== 200 || headers["stream-append"] !== "live")
-      return this.#retire("unsupported")
+    const isAccepted = response.statusCode === 200 && response.headers["stream-append"] === "live"
+    if (this.#state !== "opening" || !isAccepted || !isDirect(response)) return this.#retire(true)
+    this.#state = "open"
     response.setEncoding("utf8")
     response.on("data", (text: string) => {
       const lines = (this.#begun + text).split("\n")
@@ -128,33 +111,23 @@ export class LiveBatch {
   }
 
   #read(line: string) {
-    if (!line) return this.#countProbe()
     const received = parse(line)
     if (received?.id !== undefined) {
-      this.#settle(received.id, { status: 200, json: () => received })
+      this.#settle(received.id, received)
     } else if (received?.end && Array.isArray(received.running)) {
+      this.#retire(true)
       for (const id of this.#unanswered.keys())
         if (!received.running.includes(id)) this.#settle(id, undefined)
-      this.#retire("ended")
     } else {
       this.#break(new Error("a line of the response is not from a stream server"))
     }
   }
 
-  #countProbe() {
-    if (this.#state !== "probing") return
-    if (++this.#probes < PROBES) return void this.#request.write("\n")
-    this.#state = "open"
-    this.#openedAt = Date.now()
-    clearTimeout(this.#stateTimer)
-    this.#stateTimer = later(this.#times.ageMs, () => this.#retire("aged"))
-    this.#owner.onOpen()
-  }
-
   #settle(id: number, answer: Answer) {
-    this.#unanswered.get(id)?.settle(answer)
+    const line = this.#unanswered.get(id)
     this.#unanswered.delete(id)
     if (!this.#unanswered.size) this.#request.socket?.unref()
+    line?.settle(answer)
   }
 
   /** One timer serves all lines. */
@@ -170,26 +143,25 @@ export class LiveBatch {
   }
 
   /** Takes no more lines. The server then answers the others, and ends its response. */
-  #retire(reason: Reason) {
+  #retire(hasFailed: boolean) {
     if (this.#state === "retired") return
-    const wasOpen = this.#state === "open"
+    const wasOpen = this.isOpen
     this.#state = "retired"
     clearTimeout(this.#stateTimer)
-    this.#owner.onRetired(reason)
+    this.#onRetired(hasFailed)
     if (!wasOpen) return void this.#request.destroy()
-    // An abort would be an error in the logs of proxies.
     this.#request.end()
-    this.#stateTimer = later(this.#times.probeMs, this.#closeIfAnswered)
+    this.#stateTimer = later(this.#ageMs, this.#closeIfAnswered)
   }
 
   #closeIfAnswered = () => {
     if (!this.#unanswered.size) this.#request.destroy()
-    else this.#stateTimer = later(this.#times.probeMs, this.#closeIfAnswered)
+    else this.#stateTimer = later(this.#ageMs, this.#closeIfAnswered)
   }
 
   /** Each unanswered line is a request that has failed. */
   #break(cause: Error) {
-    this.#retire("broken")
+    this.#retire(true)
     clearTimeout(this.#stateTimer)
     clearTimeout(this.#silenceTimer)
     this.#request.destroy()

@@ -1,8 +1,12 @@
-// Decides when the appends with one set of credentials use a live batch. No message ever waits for
-// one: until it is open, and after its end, ordinary requests carry everything.
+// Decides when the appends with one set of credentials use a live batch: if they are frequent, and an
+// ordinary request has shown that no proxy lies on their way. No message ever waits for one: until it
+// is open, and after its end, ordinary requests carry everything.
 
+import { LOAD_MS } from "./batch-rules.ts"
 import type { Stream } from "./credentials.ts"
-import { LiveBatch, type Reason } from "./live-batch.ts"
+import { Failure } from "./failure.ts"
+import { ASK_FOR_PORT, LiveBatch } from "./live-batch.ts"
+import { attempt, type Init } from "./request.ts"
 import { isNode } from "./runtime.ts"
 
 /** Tests change these. */
@@ -11,34 +15,14 @@ export const LIVE = {
   often: 16,
   /** Live batches of the process. Each user may have their own credentials. */
   most: 64,
-  probeMs: 5000,
-  /**
-   * Short, because a proxy that stops waits for open requests. This limit also ends the live batch
-   * of a token that was renewed, and lets a load balancer choose again.
-   */
+  /** This limit ends idle live batches, and those of a token that was renewed. */
   ageMs: 5000,
-  /** The time without another attempt, by the reason for the end of the last one. */
-  pauseMs: { aged: 0, ended: 1000, broken: 30_000, denied: 300_000, unsupported: 300_000 },
+  /** The time without another attempt, after a failure or behind a proxy. */
+  pauseMs: 5000,
 }
 
-/** Entries within `LOAD_MS` from which tokens wait for each other. */
-const BUSY = 40
-const LOAD_MS = 20
-
-/** Their longest wait. */
-const PACE_MS = 4
-
-/** Credentials, and servers, whose state is remembered. */
+/** Credentials whose state is remembered. */
 const REMEMBERED = 1000
-
-/** What all credentials have learnt about the way to a batch route. */
-interface Way {
-  /** One probe at a time is enough to find a proxy that buffers. */
-  isProbing: boolean
-  pausedUntil: number
-}
-
-const ways: Map<string, Way> = new Map()
 
 /** They outlast their batchers, because each writer may append only once. */
 const routes: Map<string, LiveRoute> = new Map()
@@ -48,22 +32,17 @@ let batches = 0
 /** @param key of a batcher. It is empty without a batch route */
 export function liveRouteOf(key: string, route: Stream): LiveRoute | undefined {
   if (!key || !isNode || route.fetch) return undefined
-  return remembered(routes, key, () => new LiveRoute(route))
-}
-
-/** Forgets the value that was used least recently. */
-function remembered<Value>(values: Map<string, Value>, key: string, create: () => Value) {
-  const value = values.get(key) ?? create()
-  values.delete(key)
-  const [oldest] = values.keys()
-  if (values.size >= REMEMBERED) values.delete(oldest)
-  values.set(key, value)
-  return value
+  const live = routes.get(key) ?? new LiveRoute(route)
+  // The first one was used least recently.
+  routes.delete(key)
+  const [oldest] = routes.keys()
+  if (routes.size >= REMEMBERED) routes.delete(oldest)
+  routes.set(key, live)
+  return live
 }
 
 export class LiveRoute {
   #route
-  #way
   #batch: LiveBatch | undefined
   #pausedUntil = -Infinity
   #requests = new Rate(1000)
@@ -71,62 +50,53 @@ export class LiveRoute {
 
   constructor(route: Stream) {
     this.#route = route
-    this.#way = remembered(ways, route.url, () => ({ isProbing: false, pausedUntil: -Infinity }))
   }
 
-  get isOpen() {
-    return this.#batch?.isOpen ?? false
-  }
-
-  /** The least time between two lines with the tokens of answers. */
-  get paceMs() {
-    return this.#entries.at(performance.now()) >= BUSY ? PACE_MS : 0
+  /** The entries of the last `LOAD_MS`, if a live batch is open. */
+  loadAt(now: number) {
+    return this.#batch?.isOpen ? this.#entries.at(now) : undefined
   }
 
   /** Counts entries that leave now. Returns the live batch for them, if one is open. */
-  use(entries: number) {
-    const now = performance.now()
+  use(now: number, entries: number) {
     this.#requests.add(now, 1)
     this.#entries.add(now, entries)
-    if (this.isOpen) return this.#batch
-    if (this.#mayOpen(now)) this.#open()
-    return undefined
+    return this.#batch?.takesLine() ? this.#batch : undefined
   }
 
-  #mayOpen(now: number) {
-    if (this.#batch || this.#way.isProbing || batches >= LIVE.most) return false
-    const isPaused = now < Math.max(this.#pausedUntil, this.#way.pausedUntil)
-    return !isPaused && this.#requests.at(now) >= LIVE.often
+  /** Sends an ordinary request. If a live batch is wanted, its response decides about that. */
+  async attempt(stream: Stream, init: Init) {
+    if (!this.#isWanted()) return attempt(stream, init)
+    const reply = await attempt(stream, { ...init, headers: { ...init.headers, ...ASK_FOR_PORT } })
+    if (reply instanceof Failure || !this.#isWanted()) return reply
+    if (reply.isDirect) this.#open()
+    else this.#pause()
+    return reply
+  }
+
+  #isWanted() {
+    if (this.#batch || batches >= LIVE.most) return false
+    const now = performance.now()
+    return now >= this.#pausedUntil && this.#requests.at(now) >= LIVE.often
   }
 
   #open() {
-    const way = this.#way
-    let hasOpened = false
-    const onOpen = () => {
-      hasOpened = true
-      way.isProbing = false
-    }
-    const onRetired = (reason: Reason) => {
-      if (!hasOpened) way.isProbing = false
+    const onRetired = (hasFailed: boolean) => {
       batches--
       this.#batch = undefined
-      this.#pause(reason)
+      if (hasFailed) this.#pause()
     }
     try {
-      this.#batch = new LiveBatch(this.#route, LIVE, { onOpen, onRetired })
+      this.#batch = new LiveBatch(this.#route, LIVE.ageMs, onRetired)
+      batches++
     } catch {
-      // The ordinary requests report an invalid header or agent.
-      return this.#pause("denied")
+      // The agent of a library may throw.
+      this.#pause()
     }
-    way.isProbing = true
-    batches++
   }
 
-  #pause(reason: Reason) {
-    const until = performance.now() + LIVE.pauseMs[reason]
-    if (reason === "broken" || reason === "unsupported")
-      this.#way.pausedUntil = Math.max(this.#way.pausedUntil, until)
-    else this.#pausedUntil = until
+  #pause() {
+    this.#pausedUntil = performance.now() + LIVE.pauseMs
   }
 }
 

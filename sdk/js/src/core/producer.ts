@@ -179,6 +179,8 @@ export abstract class Producer<Message> {
     if (outcome instanceof Failure) {
       this.failures++
       this.hasDoubt ||= mayBeApplied(outcome)
+      // The refusal of an entry says less than the response to a single request.
+      if (!outcome.details.reply && outcome.code !== "unavailable") return this.sendAlone()
       return this.onFailure(outcome)
     }
     this.#entry = undefined

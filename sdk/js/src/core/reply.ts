@@ -15,14 +15,20 @@ export class Reply {
   readonly status: number
   readonly headers: ReplyHeaders
   readonly bytes: Uint8Array
+  /** Whether it shows that no proxy lies between. The request must have asked for that. */
+  readonly isDirect: boolean | undefined
   #text: string | undefined
   #parsed: Record<string, unknown> | undefined
 
-  constructor({ status, headers }: { status: number; headers: ReplyHeaders }, bytes: Uint8Array) {
+  constructor(
+    { status, headers, isDirect }: Pick<Reply, "status" | "headers"> & { isDirect?: boolean },
+    bytes: Uint8Array,
+  ) {
     this.ok = status >= 200 && status < 300
     this.status = status
     this.headers = headers
     this.bytes = bytes
+    this.isDirect = isDirect
   }
 
   get text() {

@@ -1,6 +1,6 @@
-// Makes the npm package open a live batch at the first append, and again after each failure.
+// Makes the npm package open a live batch after the first append, and again after each failure.
 
 import { LIVE } from "../../dist/core/live-route.js"
 
 LIVE.often = 1
-LIVE.pauseMs = { ...LIVE.pauseMs, ended: 0, broken: 0 }
+LIVE.pauseMs = 0

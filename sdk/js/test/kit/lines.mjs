@@ -1,5 +1,5 @@
-// Lets a proxy that handles whole requests pass live batches. Each line becomes an ordinary batch
-// request to the proxy itself, so the proxy's faults hit single lines.
+// Lets a proxy that handles whole requests pose as the server, and pass live batches. Each line
+// becomes an ordinary batch request to the proxy itself, so the proxy's faults hit single lines.
 
 import http from "node:http"
 import https from "node:https"
@@ -8,7 +8,7 @@ import { TLSSocket } from "node:tls"
 
 /** @import { IncomingMessage, ServerResponse } from "node:http" */
 
-/** Whether the proxies of all tests pass live batches. Otherwise they buffer them. */
+/** Whether the proxies of all tests pass live batches. Otherwise the packages open none. */
 export const PASSES_LINES = process.env.STREAMKEEPER_TRIALS_LIVE === "1"
 
 /** With these variables, the npm package in a child process opens a live batch whenever it can. */
@@ -25,11 +25,21 @@ export const isLiveBatch = ({ url = "", headers }) =>
   url.endsWith("/__ds/batch") && headers["stream-append"] === "live"
 
 /**
+ * Makes a response of the server show a direct connection, if its request has asked for that.
+ * @param {import("node:http").IncomingHttpHeaders} headers
+ * @param {number | undefined} clientPort
+ */
+export function hideProxy(headers, clientPort) {
+  if (headers["stream-peer-port"]) headers["stream-peer-port"] = String(clientPort)
+}
+
+/**
  * @param {IncomingMessage} incoming
  * @param {ServerResponse} response
  * @param {number | string} port of the proxy, on the loopback address
+ * @param {number | undefined} clientPort
  */
-export function serveLines(incoming, response, port) {
+export function serveLines(incoming, response, port, clientPort) {
   /** @type {Set<number>} */
   const running = new Set()
   let hasEnded = false
@@ -55,15 +65,13 @@ export function serveLines(incoming, response, port) {
     endIfDone()
   }
 
-  response.writeHead(200, { "stream-append": "live", connection: "close" })
+  const head = { "stream-append": "live", "stream-peer-port": clientPort, connection: "close" }
+  response.writeHead(200, head).flushHeaders()
   let begun = ""
   incoming.setEncoding("utf8").on("data", (piece) => {
     const complete = (begun + piece).split("\n")
     begun = complete.pop() ?? ""
-    for (const line of hasEnded ? [] : complete) {
-      if (line) run(JSON.parse(line))
-      else response.write("\n")
-    }
+    for (const line of hasEnded ? [] : complete) run(JSON.parse(line))
   })
   incoming.on("error", () => response.destroy())
   incoming.on("end", () => {

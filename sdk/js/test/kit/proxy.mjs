@@ -2,7 +2,7 @@
 
 import { request as send } from "node:http"
 import { buffer } from "node:stream/consumers"
-import { PASSES_LINES, isLiveBatch, serveLines } from "./lines.mjs"
+import { PASSES_LINES, hideProxy, isLiveBatch, serveLines } from "./lines.mjs"
 import { serveHttp } from "./ports.mjs"
 
 /**
@@ -16,15 +16,20 @@ import { serveHttp } from "./ports.mjs"
 /**
  * @param {IncomingMessage} incoming
  * @param {(path: string) => string} targetOf
+ * @param {number | undefined} clientPort
  */
-async function receive(incoming, targetOf) {
+async function receive(incoming, targetOf, clientPort) {
   const { method, url = "", headers } = incoming
   const body = await buffer(incoming)
   /** @type {(signal?: AbortSignal) => Promise<IncomingMessage>} */
   const forward = (signal) =>
     new Promise((resolve, reject) => {
       const options = { path: request.url, method, headers, signal }
-      send(targetOf(url), options, resolve).on("error", reject).end(body)
+      const sent = send(targetOf(url), options, (reply) => {
+        if (PASSES_LINES) hideProxy(reply.headers, clientPort)
+        resolve(reply)
+      })
+      sent.on("error", reject).end(body)
     })
   const isBatch = url.endsWith("/__ds/batch")
   // `bytes` counts the data of the response, and `isMuted` drops it.
@@ -46,6 +51,8 @@ export class FaultyProxy {
   requests = /** @type {Received[]} */ ([])
   /** Responses lose these headers. */
   hiddenHeaders = /** @type {string[]} */ ([])
+  /** The port of the package's socket. */
+  clientPortOf = (/** @type {IncomingMessage} */ { socket }) => socket.remotePort
 
   /**
    * @param {(path: string) => string} targetOf
@@ -58,10 +65,13 @@ export class FaultyProxy {
 
   /** @type {import("node:http").RequestListener} */
   handle = async (incoming, response) => {
-    if (PASSES_LINES && isLiveBatch(incoming))
-      return serveLines(incoming, response, new URL(`http://${incoming.headers.host}`).port)
+    const clientPort = this.clientPortOf(incoming)
+    if (PASSES_LINES && isLiveBatch(incoming)) {
+      const { port } = new URL(`http://${incoming.headers.host}`)
+      return serveLines(incoming, response, port, clientPort)
+    }
     const cut = () => void response.destroy()
-    const request = await receive(incoming, this.targetOf).catch(cut)
+    const request = await receive(incoming, this.targetOf, clientPort).catch(cut)
     if (!request) return
     if (this.requests.push(request) > 5000) this.requests.splice(0, 1000)
     const verdict = await this.intercept(request, response)

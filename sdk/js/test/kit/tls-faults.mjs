@@ -141,7 +141,8 @@ export async function startTlsProxy(target, choose) {
    */
   const sockets = new Map()
 
-  const { handle } = new FaultyProxy(() => target, spoil)
+  const front = new FaultyProxy(() => target, spoil)
+  front.clientPortOf = ({ socket }) => sockets.get(socket.remotePort)?.remotePort
   /** @type {import("./proxy.mjs").Intercept} */
   async function spoil({ url: path, method, body, forward }, response) {
     const socket = sockets.get(response.req.socket.remotePort)
@@ -153,7 +154,10 @@ export async function startTlsProxy(target, choose) {
     }
     return true
   }
-  const inner = createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, handle)
+  const inner = createHttpsServer(
+    { cert: readFileSync(cert), key: readFileSync(key) },
+    front.handle,
+  )
   const innerPort = await listen(inner)
 
   const outer = createServer({ noDelay: true }, (socket) => {

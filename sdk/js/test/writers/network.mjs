@@ -2,20 +2,23 @@
 
 import { createServer as createHttpServer, request as httpRequest } from "node:http"
 import { connect, createServer } from "node:net"
-import { isLiveBatch, listen, serveLines } from "../kit/index.mjs"
+import { hideProxy, isLiveBatch, listen, serveLines } from "../kit/index.mjs"
 
 /** A request that waits for the trial's decision. */
 class Request {
   #incoming
   #response
   #server
+  /** Set if the response must show a direct connection. */
+  #clientPort
   /** The server's response, after `forward`. Nothing if the server is down. */
   #answer
 
-  constructor(incoming, body, response, server) {
+  constructor(incoming, body, response, server, clientPort) {
     this.#incoming = incoming
     this.#response = response
     this.#server = server
+    this.#clientPort = clientPort
     this.method = incoming.method
     this.headers = incoming.headers
     this.body = body
@@ -36,6 +39,7 @@ class Request {
         body: Buffer.concat(await answer.toArray()),
       }))
       .catch(() => undefined)
+    if (this.#answer && this.#clientPort) hideProxy(this.#answer.headers, this.#clientPort)
   }
 
   /** Sends the held response, or another one. */
@@ -58,7 +62,7 @@ export class Network {
   requests = 0
   /** The connections that have broken at their budget. */
   cuts = 0
-  /** Whether each line of a live batch is a request. Otherwise its body is awaited. */
+  /** Whether each line of a live batch is a request. Otherwise the packages open none. */
   passesLines = false
   /** Decides what becomes of each request. */
   route = (request) => request.pass()
@@ -67,6 +71,8 @@ export class Network {
   #proxy = createHttpServer((incoming, response) => this.#receive(incoming, response))
   #front = createServer({ noDelay: true }, (client) => this.#accept(client))
   #server
+  /** The clients' ports, by those of the relayed connections. */
+  #clientPorts = new Map()
 
   async start(server) {
     this.#server = server
@@ -83,6 +89,8 @@ export class Network {
 
   #accept(client) {
     const proxy = connect({ port: this.#proxy.address().port, host: "127.0.0.1", noDelay: true })
+    const { remotePort } = client
+    proxy.on("connect", () => this.#clientPorts.set(proxy.localPort, remotePort))
     const { request = Infinity, response = Infinity } = this.budget()
     this.#relay(client, proxy, request)
     this.#relay(proxy, client, response)
@@ -101,11 +109,13 @@ export class Network {
   }
 
   async #receive(incoming, response) {
+    const clientPort = this.passesLines && this.#clientPorts.get(incoming.socket.remotePort)
     if (this.passesLines && isLiveBatch(incoming))
-      return serveLines(incoming, response, this.#proxy.address().port)
+      return serveLines(incoming, response, this.#proxy.address().port, clientPort)
     const pieces = await incoming.toArray().catch(() => undefined)
     if (!pieces) return
     this.requests++
-    await this.route(new Request(incoming, Buffer.concat(pieces), response, this.#server))
+    const body = Buffer.concat(pieces)
+    await this.route(new Request(incoming, body, response, this.#server, clientPort))
   }
 }

@@ -7,7 +7,8 @@
     failure.py         the one type of failure, and what a status means
     retry.py           the one rule for repeating a request, and its loop
     producer.py        numbered appends to one stream, which `batcher` combines with others
-    live.py            one lasting request for frequent batches; `live_route` decides when
+    batch_rules.py     when a batch leaves, and what follows its failure
+    live.py            one lasting request for frequent batches, on `duplex`; see `live_route`
     loop.py            the event loop of synchronous calls
     threads.py         threads for the application's functions, and through `logs` for its handlers
     exit.py            the orderly end of the program

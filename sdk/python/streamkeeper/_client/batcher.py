@@ -7,46 +7,36 @@ single request, which has all the rules for errors. Frequent batches are lines o
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 from weakref import WeakValueDictionary
 
+from .batch_rules import has_enough, pause_of, verdict_of
 from .credentials import Access
 from .failure import Failure
 from .live import Result as Result
 from .live import results_in
 from .live_route import LiveRoute
-from .request import attempt
-from .responses import LIMIT_SECONDS, Reply, Request
+from .responses import LIMIT_SECONDS, Request
 from .tasks import spawn
 
-MAX_ENTRY_BYTES = 64 << 10
-"""Larger appends are sent alone. JSON makes text at most six times as long, so a request stays
-below 1 MB.
+_FULL_BYTES = 1 << 18
+"""A request ends with the entry that reaches this size. JSON makes the text of that entry at most
+six times as long, so the request passes the 1 MB that nginx allows.
 """
-
-_FULL_BYTES = 512 << 10
 _MAX_ENTRIES = 1000
-_MAX_REQUESTS = 4
-_GAP_SECONDS = 0.012
-"""Least time between two requests, or two lines without tokens. A request costs more processor time
-than ten events do, and each line needs a sync.
+_IN_FLIGHT = 4
+"""Shared requests in flight. Beyond them entries wait, so requests grow under overload. Urgent ones
+may double it.
 """
-_LINGER_SECONDS = 0.003
-"""Wait for the appends of other writers, if the last request had several. They often arrive in
-step, like the tokens of a model server.
-"""
-_MAX_LINES = 32
-_TOKEN_GAP_SECONDS = 0.004
-"""Least time between two lines of a live batch with the tokens of answers, if the load is high."""
-_LOAD_SECONDS = 0.02
-_HIGH_LOAD = 32
-"""Entries in `_LOAD_SECONDS` from which on tokens share lines."""
-_GAP_PER_CREDENTIAL = 0.002
-_MAX_GAP_SECONDS = 0.25
-_REFUSED_SECONDS = 30.0
+_LINE_WEIGHT = 1 / 8
+"""The part of a request as which a line of a live batch counts among those."""
+_REQUEST_SECONDS = 0.002
+"""About the time that a request costs the process, with room for its other work."""
+_REFUSED_SECONDS = 5.0
 """Time without batches after a server or gateway has refused one."""
 _PROOF_SECONDS = 60.0
 """Time for which a credential remains proven after its last writer has ended."""
@@ -67,24 +57,6 @@ class Member(Protocol):
         """Takes the result of the entry. It has no `status` if the whole request has failed."""
 
 
-class _Load:
-    """Counts the entries that have left in the current window of time, and in the one before."""
-
-    def __init__(self) -> None:
-        self._window = 0
-        self._current = 0
-        self._previous = 0
-
-    def is_high_after(self, count: int, now: float) -> bool:
-        window = int(now / _LOAD_SECONDS)
-        if window != self._window:
-            self._previous = self._current if window == self._window + 1 else 0
-            self._current = 0
-            self._window = window
-        self._current += count
-        return max(self._previous, self._current) >= _HIGH_LOAD
-
-
 class Batcher:
     """Sends the entries of one event loop, server and credential."""
 
@@ -95,28 +67,36 @@ class Batcher:
         self._loop = asyncio.get_running_loop()
         self._waiting: deque[Member] = deque()
         self._live = LiveRoute(access, url, limit)
-        self._load = _Load()
-        self._in_flight = 0
-        self._max_in_flight = _MAX_REQUESTS
+        self._in_flight = 0.0
+        self._is_urgent = False
+        self._is_due = False
+        """Whether the entries leave in the next turn of the loop."""
         self._timer: asyncio.Handle | None = None
-        self._is_pausing = False
-        """Whether the timer waits for a later time, and not only for the next turn of the loop."""
+        """Set from the start of a pause until the entries leave."""
         self._after_pause: deque[Callable[[], None]] = deque()
-        self._next_at = 0.0
-        self._linger = 0.0
+        self._sent_at = -math.inf
+        self._was_shared = False
         self._refused_until = 0.0
         self._full_bytes = _FULL_BYTES
         self._credential = (url, access.identity)
         self._remembers_proof = False
         self.is_proven = False
         """Whether the last append with this credential was stored."""
-        self.has_tokens = False
-        """Whether an answer has joined, whose client receives a token only after it is stored."""
+        self._answers = 0
 
     @property
     def is_usable(self) -> bool:
         """Whether batches are worth a try."""
         return not self._refused_until or time.monotonic() >= self._refused_until
+
+    @property
+    def max_entry_bytes(self) -> int:
+        """Larger appends are sent alone."""
+        return self._full_bytes // 8
+
+    def join(self) -> None:
+        """Notes an answer, whose client receives a token only after it is stored."""
+        self._answers += 1
 
     def remember_proof(self) -> None:
         """Accepts the proof of writers that have ended, and keeps it for later ones."""
@@ -124,7 +104,8 @@ class Batcher:
         self.is_proven = time.monotonic() < _proofs.pop(self._credential, 0) or self.is_proven
 
     def leave(self) -> None:
-        """Notes the end of a writer."""
+        """Notes the end of an answer."""
+        self._answers -= 1
         _proofs.pop(self._credential, None)
         if len(_proofs) >= _MAX_PROOFS:
             _proofs.clear()
@@ -133,44 +114,58 @@ class Batcher:
 
     def submit(self, member: Member, is_urgent: bool = False) -> None:
         """Asks the member for its entry when the next request leaves."""
-        self._waiting.append(member)
         if is_urgent:
-            self.hurry()
-        elif not self._timer:
+            self._waiting.appendleft(member)
+            self._is_urgent = True
+        else:
+            self._waiting.append(member)
+        if is_urgent or not self._timer or has_enough(len(self._waiting), self._answers):
             self._schedule()
 
     def call_after_pause(self, callback: Callable[[], None]) -> bool:
         """If a batch waits for its time, calls a function just before it leaves. So other threads
         need not wake the loop for each entry. After `False`, the call is late or never happens.
         """
-        if not self._is_pausing:
+        if not self._timer:
             return False
         # In this order, either `_depart` sees the function, or the test sees the end of the pause.
         self._after_pause.append(callback)
-        return self._is_pausing
+        return self._timer is not None
 
     def hurry(self) -> None:
         """Lets the entries that wait for others leave now."""
-        if not self._waiting:
-            return
-        if self._timer and self._is_pausing:
-            self._timer.cancel()
-            self._timer = None
-        self._next_at = self._linger = 0
-        self._schedule()
+        if self._waiting:
+            self._is_urgent = True
+            self._schedule()
 
     def _schedule(self) -> None:
-        if not self._waiting or self._timer or self._in_flight >= self._max_in_flight:
+        limit = 2 * _IN_FLIGHT if self._is_urgent else _IN_FLIGHT
+        if self._is_due or not self._waiting or self._in_flight >= limit:
             return
-        pause = max(self._next_at - time.monotonic(), self._linger)
-        self._is_pausing = pause > 0
-        if self._is_pausing:
+        pause = self._pause()
+        if pause <= 0:
+            self._is_due = True
+            if self._timer:
+                self._timer.cancel()
+            self._loop.call_soon(self._depart)
+        elif not self._timer:
             self._timer = self._loop.call_later(pause, self._depart)
-        else:
-            self._timer = self._loop.call_soon(self._depart)
+
+    def _pause(self) -> float:
+        now = time.monotonic()
+        return pause_of(
+            waiting=len(self._waiting),
+            is_urgent=self._is_urgent,
+            answers=self._answers,
+            idle=now - self._sent_at,
+            was_shared=self._was_shared,
+            load=self._live.load_at(now),
+            round_time=_REQUEST_SECONDS * len(_batchers),
+        )
 
     def _depart(self) -> None:
-        self._is_pausing = False
+        self._is_due = True
+        self._timer = None
         while self._after_pause:
             self._after_pause.popleft()()
         members: list[Member] = []
@@ -183,74 +178,58 @@ class Batcher:
                 entries.append(entry)
                 size += len(entry)
         if members:
+            self._sent_at = time.monotonic()
+            self._was_shared = len(members) > 1
             self._send(members, ",".join(entries))
-        if self._waiting:
-            self._next_at = self._linger = 0
-        self._timer = None
+        self._is_urgent = bool(self._waiting)
+        self._is_due = False
         self._schedule()
 
     def _send(self, members: list[Member], entries: str) -> None:
-        """Also sets the pace for the next batch."""
-
         def answered(results: list[Result] | None) -> None:
+            self._in_flight -= _LINE_WEIGHT
             if results is None:
                 self._request(members, entries)
             else:
                 self._arrive(members, results)
 
-        self._in_flight += 1
-        now = time.monotonic()
-        if live := self._live.for_next_batch():
+        if live := self._live.use(self._sent_at, len(members)):
+            self._in_flight += _LINE_WEIGHT
             live.send(entries, len(members), answered)
-            self._max_in_flight = _MAX_LINES
-            self._next_at = now + self._gap_after_line(len(members), now)
-            self._linger = 0
-            return
-        self._request(members, entries)
-        self._max_in_flight = _MAX_REQUESTS
-        # With a credential for each user nothing is shared, so their number limits the rate of
-        # requests.
-        gap = min(max(_GAP_SECONDS, _GAP_PER_CREDENTIAL * len(_batchers)), _MAX_GAP_SECONDS)
-        self._next_at = now + gap
-        self._linger = _LINGER_SECONDS if len(members) > 1 else 0
-
-    def _gap_after_line(self, entries: int, now: float) -> float:
-        if not self.has_tokens:
-            return _GAP_SECONDS
-        return _TOKEN_GAP_SECONDS if self._load.is_high_after(entries, now) else 0
+        else:
+            self._request(members, entries)
 
     def _request(self, members: list[Member], entries: str) -> None:
         def ended(request: asyncio.Task[list[Result]]) -> None:
+            self._in_flight -= 1
             has_failed = request.cancelled() or request.exception()
             self._arrive(members, [{}] * len(members) if has_failed else request.result())
 
+        self._in_flight += 1
         body = f'{{"entries":[{entries}]}}'.encode()
         spawn(self._post(body, len(members))).add_done_callback(ended)
 
     async def _post(self, body: bytes, count: int) -> list[Result]:
         headers = {"content-type": "application/json"}
         wanted = Request("POST", self._url, headers, body, result="results", limit=self._limit)
-        reply: Reply | None
         try:
-            reply = await attempt(self._access, wanted)
+            reply = await self._live.attempt(wanted)
         except Failure as failure:
-            reply = failure.reply
-        else:
-            if results := results_in(reply.member("results"), count):
-                return results
-        if not reply:
-            return [{}] * count
-        self._learn_from(reply, len(body), count)
-        return [{"retryAfter": reply.retry_after}] * count
+            self._learn_from(failure, len(body))
+            return [{"retryAfter": failure.retry_after}] * count
+        if results := results_in(reply.member("results"), count):
+            return results
+        self._learn_from(None, len(body))
+        return [{}] * count
 
-    def _learn_from(self, failure: Reply, size: int, count: int) -> None:
-        if failure.status == 413 and count > 1:
-            self._full_bytes = size // 2
-        elif failure.status not in (408, 413, 429, 500, 502, 503, 504):
+    def _learn_from(self, failure: Failure | None, size: int) -> None:
+        verdict = verdict_of(failure)
+        if verdict == "too_large":
+            self._full_bytes = min(self._full_bytes, size // 2)
+        elif verdict == "no_route":
             self._refused_until = time.monotonic() + _REFUSED_SECONDS
 
     def _arrive(self, members: list[Member], results: list[Result]) -> None:
-        self._in_flight -= 1
         for member, result in zip(members, results):
             member.settle(result)
         self._schedule()

@@ -12,17 +12,16 @@ import re
 import ssl
 import time
 import urllib.request
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 from weakref import WeakValueDictionary
 
-import h11
 import httpcore
 import httpx
 
 from .credentials import Access
 from .responses import Reply
-from .sockets import BlockingSockets, Socket, Sockets
+from .sockets import BlockingSockets, Sockets
 from .tasks import spawn
 
 _IDLE_SECONDS = 55.0
@@ -50,10 +49,9 @@ class Connection:
 
     def __init__(self, access: Access, url: str) -> None:
         new_sockets, direct, by_proxy, by_socks = self._KINDS
-        target, host = _parse(url)
+        target, host = split_url(url)
         self.sockets: Sockets | BlockingSockets = new_sockets()
-        tls = (access.tls or _default_tls()) if target.scheme == b"https" else None
-        shared = {"ssl_context": tls, "network_backend": self.sockets}
+        shared = {"ssl_context": tls_for(access, target), "network_backend": self.sockets}
         if access.trust_env and (proxy := _proxy_for(target.scheme.decode(), host)):
             kind = by_socks if proxy.url.scheme.startswith("socks") else by_proxy
             self._http = kind(str(proxy.url), proxy_auth=proxy.raw_auth, **shared)
@@ -66,30 +64,22 @@ class Connection:
         """Sends a request, and reads the head of its response. `seconds` limits each wait for the
         network.
         """
-        target, host = _parse(url)
-        fields = {"host": host, "user-agent": "streamkeeper", **headers}
-        content = self._content(method, fields, body)
+        target, host = split_url(url)
+        fields = fields_for(host, headers)
+        if body or method in ("POST", "PUT"):
+            fields["content-length"] = str(len(body))
         limits = {"timeout": {"connect": seconds, "read": seconds, "write": seconds}}
         request = httpcore.Request(
-            method, target, headers=list(fields.items()), content=content, extensions=limits
+            method, target, headers=list(fields.items()), content=body, extensions=limits
         )
         self.sockets.limit_reads(None)
         response = await self._send(request)
-        return Reply(
-            response.status,
-            {name.decode().lower(): value.decode("latin-1") for name, value in response.headers},
-        )
+        return reply_of(response.status, response.headers, response.extensions["network_stream"])
 
     async def read(self, seconds: float) -> bytes | None:
         """The next piece of the body, or `None` at its end."""
         self.sockets.limit_reads(seconds)
         return await self._next_piece()
-
-    def _content(self, method: str, fields: dict[str, str], body: bytes) -> Any:
-        """Adds the header that frames the body, and returns the body for httpcore."""
-        if body or method in ("POST", "PUT"):
-            fields["content-length"] = str(len(body))
-        return body
 
     async def _send(self, request: httpcore.Request) -> Any:
         self._response = await self._http.handle_async_request(request)
@@ -118,54 +108,6 @@ class BlockingConnection(Connection):
         if piece is None:
             self._response.close()
         return piece
-
-
-class DuplexConnection(Connection):
-    """A connection for one request, whose body continues while its response arrives.
-
-    httpcore reads a response only after it has sent the whole request. So its last chunk is
-    dropped, and `write` continues the body.
-    """
-
-    sockets: Sockets
-    _socket: Socket
-
-    def write(self, data: bytes) -> None:
-        """Sends a chunk, once `start` has returned. An empty one ends the body."""
-        self._socket.send(b"%x\r\n%b\r\n" % (len(data), data))
-
-    async def read_all(self, receive: Callable[[bytes], None]) -> None:
-        """Passes each piece of the body to a function as it arrives, until the body or the
-        connection ends. It begins with the pieces that `read` has returned, and has no time limit.
-
-        It uses httpcore's parser directly, which saves a turn of the event loop for each piece.
-        """
-        parser = h11.Connection(h11.CLIENT)
-        # The parser only needs to know that the response has a body.
-        parser.send(h11.Request(method="POST", target="/", headers=[("host", "")]))
-
-        def parse(data: bytes) -> bool:
-            parser.receive_data(data)
-            while (event := parser.next_event()) is not h11.NEED_DATA:
-                if type(event) is h11.Data:
-                    receive(event.data)
-                elif type(event) is h11.EndOfMessage:
-                    return True
-            return False
-
-        try:
-            await self._socket.take_input(parse)
-        except h11.RemoteProtocolError as error:
-            raise httpcore.RemoteProtocolError(error) from error
-
-    def _content(self, method: str, fields: dict[str, str], body: bytes) -> Any:
-        async def beginning() -> AsyncIterator[bytes]:
-            yield body
-            self._socket = self.sockets.current
-            self._socket.take_output()
-
-        fields["transfer-encoding"] = "chunked"
-        return beginning()
 
 
 class Pool:
@@ -266,10 +208,10 @@ class OwnConnections(Connections):
 
 
 @functools.lru_cache(maxsize=64)
-def _parse(url: str) -> tuple[httpcore.URL, str]:
+def split_url(url: str) -> tuple[httpcore.URL, str]:
     """The parts of a URL, and its header `Host`."""
     if plain := _PLAIN_URL.fullmatch(url):
-        root, host = _parse(plain[1])
+        root, host = split_url(plain[1])
         return httpcore.URL(
             scheme=root.scheme, host=root.host, port=root.port, target=plain[2]
         ), host
@@ -280,8 +222,27 @@ def _parse(url: str) -> tuple[httpcore.URL, str]:
     return target, parts.netloc.decode()
 
 
+def fields_for(host: str, headers: Mapping[str, str]) -> dict[str, str]:
+    """The headers of a request, apart from those that frame its body."""
+    return {"host": host, "user-agent": "streamkeeper", **headers}
+
+
+def tls_for(access: Access, target: httpcore.URL) -> ssl.SSLContext | None:
+    return (access.tls or _default_tls()) if target.scheme == b"https" else None
+
+
+def reply_of(status: int, fields: Iterable[tuple[bytes, bytes]], socket: Any) -> Reply:
+    """The head of a response that has arrived on one of the sockets of `sockets`."""
+    headers = {name.decode().lower(): value.decode("latin-1") for name, value in fields}
+    reply = Reply(status, headers)
+    # A proxy has a connection of its own, so the server would name another port than ours.
+    if (port := headers.get("stream-peer-port")) and (own := socket.get_extra_info("sockname")):
+        reply.is_direct = port == str(own[1])
+    return reply
+
+
 def origin_of(url: str) -> str:
-    target, host = _parse(url)
+    target, host = split_url(url)
     return f"{target.scheme.decode()}://{host}"
 
 

@@ -88,6 +88,7 @@ class Exchange:
             # `close` may have come before there was a socket.
             if connection and not self._connection:
                 connection.sockets.close()
+        self.head.is_direct &= is_home
         self._decompressor = _decompressor_for(self.head)
         return self.head
 

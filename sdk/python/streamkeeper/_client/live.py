@@ -1,8 +1,8 @@
 """A live batch: one lasting request. Each line of its body is a batch, and each line of its
 response has the results of one, in any order.
 
-It takes lines only for a short time. That one rule ends it when it is idle, when its token has been
-replaced, and before a proxy's time limit.
+It takes lines only for a short time. That one rule ends it when it is idle, and when its token has
+been replaced.
 """
 
 from __future__ import annotations
@@ -12,38 +12,28 @@ import json
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
-from .connections import DuplexConnection, pool
+from .connections import pool
 from .credentials import Access
+from .duplex import Duplex
 from .exchange import NETWORK_ERRORS
+from .responses import Reply
 from .tasks import spawn
 
 Result = Mapping[str, Any]
 
-Outcome = Literal["confirmed", "unsupported", "denied", "broken", "ended"]
-"""What a live batch has shown about its route. `denied` concerns the credential. `ended` means that
-the server has stopped reading lines in an orderly way.
-"""
-
-_PROBE_SECONDS = 5.0
 _AGE_SECONDS = 5.0
+
+ASK_FOR_PORT = {"stream-batch": "live"}
+"""Asks the server for the port from which the request has arrived."""
 
 _HEADERS = {
     "stream-append": "live",
     "content-type": "application/x-ndjson",
     "accept-encoding": "identity",
-    # Otherwise Go's HTTP server, as in Traefik, holds the response until the request has ended.
-    "connection": "close",
-}
-
-_REFUSALS: dict[int, Outcome] = {
-    401: "denied",
-    403: "denied",
-    429: "broken",
-    502: "broken",
-    503: "broken",
-    504: "broken",
+    # The way may have changed since the ordinary request that has shown it.
+    **ASK_FOR_PORT,
 }
 
 
@@ -61,22 +51,24 @@ def results_in(value: object, count: int) -> list[Result] | None:
 
 
 class LiveBatch:
-    """It is open once two empty lines are answered, one after the other. So no append waits in a
-    proxy that buffers, or that stops forwarding a request when its response begins.
+    """It is open once the server has accepted it. `on_failure` is called if it ends for another
+    reason than its age.
     """
 
     def __init__(
-        self, access: Access, url: str, limit: float, report: Callable[[Outcome], None]
+        self, access: Access, url: str, limit: float, on_failure: Callable[[], None]
     ) -> None:
         self._access = access
         self._url = url
         self._limit = limit
-        self._report = report
+        self._on_failure = on_failure
         self._loop = asyncio.get_running_loop()
-        self._connection = DuplexConnection(access, url)
+        self._connection = Duplex(self._open, self._read_lines)
         self._opened_at = time.time()
         """By the wall clock, because the monotonic one may stop in a frozen function."""
-        self._takes_lines = False
+        self.takes_lines = False
+        """As `is_open`, without a look at the clock."""
+        self._has_aged = False
         self._last_id = 0
         self._unanswered: dict[int, _Line] = {}
         """By id, the oldest first."""
@@ -92,7 +84,7 @@ class LiveBatch:
 
     @property
     def is_open(self) -> bool:
-        return self._takes_lines and not self.is_old
+        return self.takes_lines and not self.is_old
 
     def send(
         self, entries: str, count: int, answered: Callable[[list[Result] | None], None]
@@ -108,43 +100,37 @@ class LiveBatch:
         self._connection.write(f'{{"id":{self._last_id},"entries":[{entries}]}}\n'.encode())
 
     async def _run(self) -> None:
-        outcome = await self._probe()
-        self._report(outcome)
-        if outcome != "confirmed":
-            return
-        self._takes_lines = True
-        retirement = self._loop.call_later(_AGE_SECONDS, self._retire)
-        self.task.add_done_callback(lambda _: retirement.cancel())
-        # Lines have their own deadlines. This later one is for a response that never ends.
-        with suppress(*NETWORK_ERRORS, ValueError, RecursionError):
-            async with asyncio.timeout(2 * _AGE_SECONDS + self._limit):
-                await self._connection.read_all(self._read_lines)
-        if self._takes_lines or self._unanswered:
-            self._takes_lines = False
-            self._report("broken")
-
-    async def _probe(self) -> Outcome:
         headers = {name.lower(): value for name, value in self._access.headers.items()} | _HEADERS
-        # The limit of httpcore must not come first, because silence is no outage here.
-        seconds = 2 * _PROBE_SECONDS
+        aging = self._loop.call_later(_AGE_SECONDS, self._age)
         try:
-            async with asyncio.timeout(_PROBE_SECONDS):
-                head = await self._connection.start("POST", self._url, headers, b"\n", seconds)
-                if head.status != 200 or head.headers.get("stream-append") != "live":
-                    return _REFUSALS.get(head.status, "unsupported")
-                first = await self._connection.read(seconds)
-                self._connection.write(b"\n")
-                second = await self._connection.read(seconds)
-        except TimeoutError:
-            return "unsupported"
-        except NETWORK_ERRORS:
-            return "broken"
-        return "confirmed" if first == second == b"\n" else "broken"
+            # Lines have their own deadlines. This later one is for a response that never ends.
+            with suppress(*NETWORK_ERRORS, ValueError, RecursionError):
+                async with asyncio.timeout(2 * _AGE_SECONDS + self._limit):
+                    await self._connection.run(self._access, self._url, headers)
+        finally:
+            aging.cancel()
+        self.takes_lines = False
+        if self._unanswered or not self._has_aged:
+            self._on_failure()
+
+    def _open(self, head: Reply) -> None:
+        is_accepted = head.status == 200 and head.headers.get("stream-append") == "live"
+        if not (is_accepted and head.is_direct):
+            raise ValueError("the server has not accepted the live batch, or a proxy lies between")
+        self.takes_lines = True
+
+    def _age(self) -> None:
+        self._has_aged = True
+        if self.takes_lines:
+            self._retire()
+        elif not self._unanswered:
+            self._on_failure()
+            self.task.cancel()
 
     def _read_lines(self, piece: bytes) -> None:
         """Raises a `ValueError` for a line that is not the server's."""
         *lines, self._incomplete_line = (self._incomplete_line + piece).split(b"\n")
-        for line in filter(None, lines):
+        for line in lines:
             self._receive(json.loads(line.decode()))
 
     def _receive(self, answer: object) -> None:
@@ -157,7 +143,7 @@ class LiveBatch:
                     line.answered(results)
             case {"end": _, "running": list(running)}:
                 self._retire()
-                self._report("ended")
+                self._on_failure()
                 for id in [id for id in self._unanswered if id not in running]:
                     self._unanswered.pop(id).answered(None)
             case _:
@@ -165,8 +151,8 @@ class LiveBatch:
 
     def _retire(self) -> None:
         """Ends the body. The server ends the response after its last answer."""
-        if self._takes_lines:
-            self._takes_lines = False
+        if self.takes_lines:
+            self.takes_lines = False
             self._connection.write(b"")
 
     def _check_silence_at(self, deadline: float) -> None:
@@ -182,12 +168,12 @@ class LiveBatch:
             return
         # Whatever has silenced this connection has probably silenced the idle ones, too.
         pool(self._access, self._url).clear()
-        self._takes_lines = False
-        self._connection.sockets.close()
+        self.takes_lines = False
+        self._connection.close()
 
     def _close(self, _: object) -> None:
-        self._takes_lines = False
-        self._connection.sockets.close()
+        self.takes_lines = False
+        self._connection.close()
         if self._silence:
             self._silence.cancel()
         while self._unanswered:

@@ -1,4 +1,5 @@
-"""Decides when batches travel in a live batch.
+"""Decides when batches travel in a live batch: if they are frequent, and an ordinary request has
+shown that no proxy lies on their way.
 
 The state belongs to the process, and not to a batcher, because writers may be short-lived.
 """
@@ -8,34 +9,56 @@ from __future__ import annotations
 import asyncio
 import os
 import time
-from typing import TypeVar
 
+from .batch_rules import LOAD_SECONDS
 from .credentials import Access
-from .live import LiveBatch, Outcome
-
-K = TypeVar("K")
-V = TypeVar("V")
+from .live import ASK_FOR_PORT, LiveBatch
+from .request import attempt
+from .responses import Reply, Request
 
 _OFTEN = 16
 """Batches within a second from which on a live batch is worth its connection."""
+_PAUSE_SECONDS = 5.0
+"""Time without another attempt, after a failure or behind a proxy."""
 _MAX_CONNECTIONS = 64
 _MAX_REMEMBERED = 1000
-"""Entries of each table below. Each user may have their own credential."""
+"""Entries of `_histories`. Each user may have their own credential."""
 
-_PROBING_SECONDS = 6.0
-"""A URL has one probe at a time. This outlasts one whose loop has ended without an outcome."""
-_URL_PAUSES: dict[Outcome, float] = {"unsupported": 300.0, "broken": 30.0}
-_CREDENTIAL_PAUSES: dict[Outcome, float] = {"denied": 300.0, "ended": 1.0}
+
+class _Rate:
+    """Counts events in fixed periods."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._period = 0.0
+        self._count = 0
+        self._previous = 0
+
+    def add(self, now: float, count: int) -> None:
+        if (period := now // self._seconds) != self._period:
+            self._previous = self._count if period == self._period + 1 else 0
+            self._count = 0
+            self._period = period
+        self._count += count
+
+    def at(self, now: float) -> int:
+        """The count of the current period, or that of the one before it if that is higher."""
+        self.add(now, 0)
+        return max(self._count, self._previous)
+
+
+class _History:
+    def __init__(self) -> None:
+        self.batches = _Rate(1.0)
+        self.paused_until = 0.0
+
+    def pause(self) -> None:
+        self.paused_until = time.monotonic() + _PAUSE_SECONDS
+
 
 _connections: dict[object, LiveBatch] = {}
-_counts: dict[int, tuple[float, int]] = {}
-"""The end of the current second, and the batches in it, by the hash of a route's key. The key
-itself would keep a credential and an event loop alive.
-"""
-_pauses: dict[int | str, float] = {}
-"""The times until which no live batch begins, by that hash or by URL."""
-_probes: dict[str, float] = {}
-"""The same for the URLs whose probe is on its way."""
+_histories: dict[int, _History] = {}
+"""By the hash of a route's key. The key itself would keep a credential and an event loop alive."""
 
 
 class LiveRoute:
@@ -46,61 +69,54 @@ class LiveRoute:
         self._url = url
         self._limit = limit
         self._key = (asyncio.get_running_loop(), url, access.identity, limit)
-        self._hash = hash(self._key)
+        self._entries = _Rate(LOAD_SECONDS)
+        self._history = _histories.pop(hash(self._key), None) or _History()
+        if len(_histories) >= _MAX_REMEMBERED:
+            _histories.clear()
+        _histories[hash(self._key)] = self._history
 
-    def for_next_batch(self) -> LiveBatch | None:
-        """The live batch, if one is open. Otherwise it counts the batch, and may begin one."""
+    def load_at(self, now: float) -> int | None:
+        """The entries of the last `LOAD_SECONDS`, if a live batch is open."""
         live = _connections.get(self._key)
-        if live and live.is_open:
-            return live
+        return self._entries.at(now) if live and live.takes_lines else None
+
+    def use(self, now: float, entries: int) -> LiveBatch | None:
+        """Counts entries that leave now. Returns the live batch for them, if one is open."""
+        self._history.batches.add(now, 1)
+        self._entries.add(now, entries)
+        live = _connections.get(self._key)
+        return live if live and live.is_open else None
+
+    async def attempt(self, request: Request) -> Reply:
+        """Sends an ordinary request. If a live batch is wanted, its response decides about that."""
+        if not self._is_wanted():
+            return await attempt(self._access, request)
+        asking = request._replace(headers={**request.headers, **ASK_FOR_PORT})
+        reply = await attempt(self._access, asking)
+        if not reply.is_direct:
+            self._history.pause()
+        elif self._is_wanted():
+            self._begin()
+        return reply
+
+    def _is_wanted(self) -> bool:
         now = time.monotonic()
-        if self._count(now) >= _OFTEN and self._may_begin(now):
-            self._begin(now)
-        return None
-
-    def _count(self, now: float) -> int:
-        end, count = _counts.get(self._hash, (0, 0))
-        if now >= end:
-            end, count = now + 1, 0
-        _remember(_counts, self._hash, (end, count + 1))
-        return count + 1
-
-    def _may_begin(self, now: float) -> bool:
-        ends = (_probes.get(self._url, 0), _pauses.get(self._url, 0), _pauses.get(self._hash, 0))
-        if now < max(ends):
+        if now < self._history.paused_until or self._history.batches.at(now) < _OFTEN:
             return False
         # The loop of an old one may have been closed without cancelling it.
-        return sum(not live.is_old for live in _connections.copy().values()) < _MAX_CONNECTIONS
+        young = [key for key, live in _connections.copy().items() if not live.is_old]
+        return self._key not in young and len(young) < _MAX_CONNECTIONS
 
-    def _begin(self, now: float) -> None:
+    def _begin(self) -> None:
         def forget(_: object) -> None:
             if _connections.get(self._key) is live:
                 _connections.pop(self._key, None)
 
-        _remember(_probes, self._url, now + _PROBING_SECONDS)
-        live = LiveBatch(self._access, self._url, self._limit, self._learn)
+        live = LiveBatch(self._access, self._url, self._limit, self._history.pause)
         live.task.add_done_callback(forget)
         _connections[self._key] = live
 
-    def _learn(self, outcome: Outcome) -> None:
-        _probes.pop(self._url, None)
-        if seconds := _URL_PAUSES.get(outcome):
-            _remember(_pauses, self._url, time.monotonic() + seconds)
-        elif seconds := _CREDENTIAL_PAUSES.get(outcome):
-            _remember(_pauses, self._hash, time.monotonic() + seconds)
-
-
-def _remember(table: dict[K, V], key: K, value: V) -> None:
-    if len(table) >= _MAX_REMEMBERED and key not in table:
-        table.clear()
-    table[key] = value
-
-
-def _forget_parent() -> None:
-    """The parent's loops do not run in the child, so nothing else would remove these."""
-    _connections.clear()
-    _probes.clear()
-
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forget_parent)
+    # The parent's loops do not run in the child, so nothing else would remove these.
+    os.register_at_fork(after_in_child=_connections.clear)

@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from typing import NamedTuple
 
-from .batcher import MAX_ENTRY_BYTES, Batcher, Result
+from .batcher import Batcher, Result
 from .incarnation import Route
 from .tasks import Change, spawn
 
@@ -115,7 +115,7 @@ class Producer(ABC):
         if not self._is_active:
             return None
         body, closes, note, stream_seq = self._append = self._take()
-        if len(body) > MAX_ENTRY_BYTES:
+        if not self._fits(len(body)):
             self._send_alone()
             return None
         try:
@@ -143,10 +143,13 @@ class Producer(ABC):
 
     def _submit(self, is_urgent: bool) -> None:
         self._is_sending = True
-        if self._batcher and self._batcher.is_usable and self._queue.size <= MAX_ENTRY_BYTES:
+        if self._batcher and self._batcher.is_usable and self._fits(self._queue.size):
             self._batcher.submit(self, is_urgent)
         else:
             self._loop.call_soon(self._take_alone)
+
+    def _fits(self, size: int) -> bool:
+        return self._batcher is not None and size <= self._batcher.max_entry_bytes
 
     def _take_alone(self) -> None:
         if self._is_active:

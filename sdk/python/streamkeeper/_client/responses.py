@@ -76,6 +76,8 @@ class Reply:
         self.is_success = 200 <= status < 300
         self.headers = headers
         self.body = body
+        self.is_direct = False
+        """Whether it shows that no proxy lies between. The request must have asked for that."""
 
     def member(self, name: str) -> Any:
         """A member of a JSON body; `None` if there is none."""

@@ -24,7 +24,7 @@ _NEXT_ADDRESS_SECONDS = 0.25
 """Time after which the next address of a host is tried as well (RFC 8305)."""
 
 _taken: WeakSet[Socket] = WeakSet()
-"""The sockets that have been taken from httpcore."""
+"""The sockets whose input goes to a function."""
 
 
 class Sockets(httpcore.AsyncNetworkBackend):
@@ -84,12 +84,6 @@ class Sockets(httpcore.AsyncNetworkBackend):
         if self._socket:
             self._socket.read_seconds = seconds
 
-    @property
-    def current(self) -> Socket:
-        """The socket of the request that is being sent."""
-        assert self._socket
-        return self._socket
-
     def close(self) -> None:
         """Closes the socket without waiting, so this also works in a cancelled task."""
         if self._socket:
@@ -127,9 +121,6 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._timer_at = 0.0
         self._unsent = 0
         self.read_seconds: float | None = None
-        self._is_output_taken = False
-        self._response = b""
-        """A copy of the input between `take_output` and `take_input`."""
         self._receiver: _Receiver | None = None
 
     async def connect(self, address: str, port: int) -> None:
@@ -140,8 +131,6 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
 
     def data_received(self, data: bytes) -> None:
         self._input += data
-        if self._is_output_taken:
-            self._response += data
         if len(self._input) > _BUFFER_BYTES and self._transport:
             self._transport.pause_reading()
         self._wake()
@@ -156,21 +145,14 @@ class Socket(asyncio.Protocol, httpcore.AsyncNetworkStream):
         self._wake()
 
     async def write(self, buffer: bytes, timeout: float | None = None) -> None:
-        if not self._is_output_taken:
-            self._output.append(buffer)
-
-    def take_output(self) -> None:
-        """Ignores what httpcore writes from now on. `send` writes instead."""
-        self._is_output_taken = True
-        self._response = self._input
-        _taken.add(self)
+        self._output.append(buffer)
 
     async def take_input(self, receive: Callable[[bytes], bool]) -> None:
-        """Passes all input since `take_output` to a function, until that returns `True` or the
-        connection ends. Raises the function's exception. httpcore cannot read afterwards.
+        """Passes all further input to a function, until that returns `True` or the connection ends.
+        Raises the function's exception. It replaces `read`.
         """
+        _taken.add(self)
         receiver = self._receiver = _Receiver(self, receive)
-        receiver.pass_on(self._response)
         if self._transport:
             self._transport.set_protocol(receiver)
         else:
@@ -286,17 +268,14 @@ class _Receiver(asyncio.BufferedProtocol):
         return self._buffer
 
     def buffer_updated(self, nbytes: int) -> None:
-        self.pass_on(self._buffer[:nbytes].tobytes())
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._socket.connection_lost(exc)
-
-    def pass_on(self, data: bytes) -> None:
         try:
-            if not self.ended.done() and self._receive(data):
+            if not self.ended.done() and self._receive(self._buffer[:nbytes].tobytes()):
                 self.end()
         except Exception as error:
             self.end(error)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._socket.connection_lost(exc)
 
     def end(self, error: Exception | None = None) -> None:
         if self.ended.done():

@@ -77,6 +77,8 @@ export class Sender extends Producer<Data> {
   #batch: Batch<Data> = { messages: [], sizes: [], size: 0 }
   #note: string | undefined
   #split: Split | undefined
+  /** Whether a call has waited for the last append. The next one then waits for no others. */
+  #wasAwaited = false
   /** By the wall clock, because the monotonic one stops while the machine is suspended. */
   #answeredAt = Date.now()
 
@@ -102,7 +104,7 @@ export class Sender extends Producer<Data> {
   }
 
   get isUrgent() {
-    return this.#owner.isWaiting() || this.queue.size >= this.#batchBytes
+    return this.#wasAwaited || this.#owner.isWaiting() || this.queue.size >= this.#batchBytes
   }
 
   /** @param calls the number of messages that it joins, which count only together */
@@ -214,6 +216,7 @@ export class Sender extends Producer<Data> {
     this.offset = offset ?? this.offset
     this.isClosed = Boolean(entry.close)
     this.isBusy = false
+    this.#wasAwaited = this.#owner.isWaiting()
     if (this.queue.length) this.#begin()
     this.#owner.onProgress()
     this.#link.succeed()
@@ -240,8 +243,6 @@ export class Sender extends Producer<Data> {
 
   onFailure(failure: Failure) {
     const { reply } = failure.details
-    // The result of an entry says less than the response to a single request.
-    if (!reply && failure.code !== "unavailable") return this.sendAlone()
     const error = this.#link.explain(failure)
     const { length } = this.#batch.messages
     if (error.code === "closed" && !length) return this.#endClosed()

@@ -48,7 +48,7 @@ class AnswerProducer(Producer):
         route = incarnation.route
         self._share(batcher(self._options, route.url) if route else None, route)
         if self._batcher:
-            self._batcher.has_tokens = True
+            self._batcher.join()
             if self._options.run_ahead:
                 self._batcher.remember_proof()
         self._first_event = 1
