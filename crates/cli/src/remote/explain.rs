@@ -65,8 +65,8 @@ fn grant(context: &RequestContext) -> &'static str {
 fn forbidden(context: &RequestContext, code: Option<&str>, detail: &str) -> String {
     // The response to HEAD has no explanation.
     if context.method == Method::HEAD {
-        return "forbidden (403): the token may not read the stream. Or the server is behind a \
-                proxy, and was started without --keys or --anonymous"
+        return "forbidden (403): the token may not read the stream. Or the server was started \
+                without --keys or --anonymous, and so refuses other users and proxies"
             .to_owned();
     }
     // Other servers and proxies have no grants.
