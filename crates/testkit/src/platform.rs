@@ -23,6 +23,14 @@ pub fn is_isolated() -> bool {
         && fs::read_to_string("/proc/net/route").is_ok_and(|routes| routes.lines().count() == 1)
 }
 
+/// Whether a signal has stopped all threads of a process. Needs Linux.
+pub fn is_stopped(pid: u32) -> bool {
+    let is_stopped = |thread: fs::DirEntry| {
+        fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
+    };
+    fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|threads| threads.flatten().all(is_stopped))
+}
+
 /// The number of connections that the system queues for a listener at most.
 pub fn max_backlog() -> usize {
     let setting = fs::read_to_string("/proc/sys/net/core/somaxconn").ok().filter(|_| IS_LINUX);

@@ -19,6 +19,6 @@ pub use self::settings::{is_long, seed, seeds, setting};
 pub use self::signals::{Signal, signal};
 pub use self::tools::{Tool, require, require_linux, skip};
 pub use crate::platform::{
-    FULL_DEVICE, IS_LINUX, fast_tempdir, is_isolated, killed_by_congestion_control,
+    FULL_DEVICE, IS_LINUX, fast_tempdir, is_isolated, is_stopped, killed_by_congestion_control,
     longest_send_queue, max_backlog, memory_bytes, open_files, without_netlink,
 };

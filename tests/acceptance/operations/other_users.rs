@@ -128,14 +128,7 @@ async fn a_client_that_has_closed_its_connection_is_not_root() {
     let server = start_as_owner(&["--access-log"]);
     let stream = Stream::create(server.address(), "text/plain").await;
     rig::signal(server.pid(), Signal::STOP).unwrap();
-    let threads = format!("/proc/{}/task", server.pid());
-    let is_stopped = |thread: std::fs::DirEntry| {
-        std::fs::read_to_string(thread.path().join("stat")).is_ok_and(|it| it.contains(") T "))
-    };
-    eventually("the server is stopped", async || {
-        std::fs::read_dir(&threads).unwrap().flatten().all(is_stopped)
-    })
-    .await;
+    eventually("the server is stopped", async || rig::is_stopped(server.pid())).await;
     for linger in [None, Some(Duration::ZERO)] {
         let mut client = TcpStream::connect(server.address()).unwrap();
         client.write_all(&stream.post("blind").encode()).unwrap();
