@@ -7,7 +7,7 @@ use streamkeeper_server::metric_descriptions::{METRICS, Start};
 use crate::tree::{code, files, read, report, root, sources};
 
 /// Documents that are read from start to end, and their maximum number of lines.
-const LONGEST: &[(&str, usize)] = &[("README.md", 150), ("ARCHITECTURE.md", 300)];
+const LONGEST: &[(&str, usize)] = &[("ARCHITECTURE.md", 300)];
 
 #[test]
 fn the_http_page_lists_every_error_code_and_no_other() {
@@ -139,11 +139,18 @@ fn the_documents_name_files_that_exist() {
 
 #[test]
 fn the_index_lists_every_page() {
-    let index = read("docs/README.md");
-    let pages = files("docs", ".md").into_iter();
-    let pages = pages.filter(|page| page != "docs/README.md" && !page.contains("/decisions/"));
-    let missing = pages.filter(|page| !index.contains(&page.replacen("docs/", "](", 1)));
-    report(missing.map(|page| format!("docs/README.md has no link to {page}")).collect());
+    let mut wrong = Vec::new();
+    for page in files("docs", ".md") {
+        // The folders that have an index, innermost first.
+        let folders = ["docs/ai/", "docs/development/decisions/", "docs/"].into_iter();
+        let mut places = folders.filter_map(|folder| Some((folder, page.strip_prefix(folder)?)));
+        if let Some((folder, path)) = places.find(|(_, path)| *path != "README.md")
+            && !read(&format!("{folder}README.md")).contains(&format!("]({path}"))
+        {
+            wrong.push(format!("{folder}README.md has no link to {page}"));
+        }
+    }
+    report(wrong);
 }
 
 /// The documents in the root folder and in `docs/`, and the guide to the tests.
