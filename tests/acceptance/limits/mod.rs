@@ -11,3 +11,4 @@ mod reloading;
 mod silence;
 mod slow_readers;
 mod slow_writers;
+mod unread;

@@ -15,6 +15,7 @@ const port = await freePort()
 const server = { url: `http://127.0.0.1:${port}` }
 const env = {
   STREAM_URL: `${server.url}/v1/stream`,
+  OBSERVER_PORT: String(await freePort()),
   STREAMKEEPER_BIN: BINARY,
   STREAMKEEPER_DATA_DIR: newFolder(),
   PYTHONPATH: join(ROOT, "sdk/python"),
@@ -68,6 +69,8 @@ test("each answer ends once in spite of kills, and a failing question blocks onl
 test("the commands of the README find the failing question, and skip it", async () => {
   const sub = (...words) => Program.run("sub", ...words, "--url", env.STREAM_URL)
   await patiently("the error", () => /agents\/bob\/inbox.*the model refuses/s.test(sub("show", "agents")))
+  const observer = await fetch(await example.says(/the observer is at (\S+)\n/))
+  assert.match(await observer.text(), /agents<\/a> is failing/)
   assert.match(sub("skip", "agents", "agents/bob/inbox"), /"Please fail"/)
   await until(page, "the next answer", states("bob"), "Skipped,Finished")
 
@@ -75,6 +78,19 @@ test("the commands of the README find the failing question, and skip it", async 
   await page.reload()
   await until(page, "the same page after a reload", () => page.textContent("main"), before)
   await everyLook(page, "agents")
+})
+
+test("an answer whose text has stopped does not look as if it were being written", async () => {
+  await page.clock.install()
+  await page.reload()
+  const append = async (stream, message) => Object.assign(new Stream(server, stream), { type: "application/json" }).append(JSON.stringify(message))
+  await append("agents/bob/inbox", { id: "cut", text: "Please fail" })
+  await append("agents/bob/output", { type: "text", question: "cut", text: "Half a" })
+  await conversation("bob").getByText(/Half a|Started again/).first().waitFor()
+  // The worker's next attempt may add a message, after which the time begins again.
+  const state = () => page.clock.fastForward(11_000).then(states("bob"))
+  await until(page, "the notice", state, "Skipped,Finished,The answer has stopped. It starts again, unless it was skipped")
+  await everyLook(page, "agents-stopped")
 })
 
 test("a signal ends the example with all its processes", async () => {

@@ -69,6 +69,11 @@ fn backlogs_in_the_observer() {
 }
 
 #[test]
+fn an_operator_with_a_keyboard() {
+    run("operator.test.mjs", |_| {});
+}
+
+#[test]
 fn many_streams_and_a_large_message() {
     run("scale.test.mjs", |_| {});
 }

@@ -59,6 +59,38 @@ test("a silent connection is replaced", async (t) => {
   await hasRows(page, "0,1")
 })
 
+test("a page is not live while its form finds that the server does not answer", async () => {
+  const stream = await numbers("hanging")
+  const page = await open(stream.page, BROKEN)
+  await hasStatus(page, "Live")
+  // The open read remains silent, and new requests fail as after their time limit.
+  await page.route("**/v1/stream/**", (route) => (route.request().method() === "GET" ? route.continue() : route.abort("timedout")))
+  await page.getByLabel("Append application/json").fill("1")
+  await page.getByRole("button", { name: "Append", exact: true }).click()
+  await hasStatus(page, "Disconnected, trying again: the server does not answer")
+  await everyLook(page, "stream-silent")
+  await page.unrouteAll()
+  await hasStatus(page, "Live")
+})
+
+test("a page that waits for its stream says that its link was revoked, and leads to the sign-in", async () => {
+  const keys = join(newFolder(), "keys.json")
+  const create = () => Program.run("key", "create", "--keys", keys, "--sign", "--grant", "read:*").trim()
+  const [secret, other] = [create(), create()]
+  const guarded = await Program.server("--storage", "memory", "--keys", keys).start()
+  const page = await open(Program.run("sign", "--key", secret, new Stream(guarded, "later").page).trim(), BROKEN)
+  await page.getByRole("heading", { name: "No such stream" }).waitFor()
+  Program.run("key", "revoke", "--keys", keys, secret.split("_")[1])
+  await page.getByText("Your key or link is no longer valid.").waitFor()
+  await everyLook(page, "missing-revoked")
+  await page.getByRole("link", { name: "Sign in" }).click()
+  await page.getByRole("alert").getByText("This link has expired, was revoked").waitFor()
+  await everyLook(page, "link-revoked")
+  await page.getByLabel("API key or token").fill(other)
+  await page.getByRole("button", { name: "Sign in" }).click()
+  await page.getByRole("heading", { name: "No such stream" }).waitFor()
+})
+
 test("a proxy's 404 is an outage, and the server's is a deletion", async (t) => {
   const stream = await numbers("routed")
   let hasRoute = false

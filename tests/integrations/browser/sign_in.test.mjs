@@ -17,6 +17,8 @@ const key = (grant) => Program.run("key", "create", "--keys", keys, "--sign", "-
 const owner = key("*:*")
 const stranger = key("read:other/")
 const operator = key("admin:*")
+const member = key("read,list:team/")
+const almighty = Program.run("key", "create", "--keys", keys, "--grant", "admin:*", "--grant", "*:*").trim()
 const FLAGS = ["--storage", "memory", "--keys", keys, "--admin-actions"]
 const server = await withObserver(...FLAGS, "--anonymous", "read,append:guests/")
 const REFUSED = { expected: /status of 40[0134]|another host: http:\/\/127\.0\.0\.1/ }
@@ -92,6 +94,33 @@ test("one browser is signed in to both listeners, with different keys", async ()
   await observer.getByLabel("API key or token").waitFor()
   await reader.reload()
   await reader.getByText("for members").waitFor()
+})
+
+test("the observer's sign-out ends the access, although the same key is signed in to the streams", async () => {
+  const reader = await open(log.page, REFUSED)
+  await signIn(reader, almighty)
+  const observer = await open(server.admin, { context: reader.context(), ...REFUSED })
+  assert.equal(await observer.getByRole("alert").count(), 0)
+  await signIn(observer, almighty)
+  await observer.getByRole("button", { name: "Sign out" }).click()
+  await observer.getByLabel("API key or token").waitFor()
+  await reader.reload()
+  await reader.getByText("for members").waitFor()
+})
+
+test("a key for a prefix lists the streams of that prefix, and no others", async () => {
+  await created(server, "teams/secret")
+  const page = await open(log.page, REFUSED)
+  await signIn(page, member)
+  await page.goto(server.url)
+  await page.getByText("You may not list all streams").waitFor()
+  await everyLook(page, "home-without-list")
+  for (const [prefix, names] of [["team", []], ["team/", ["team/log"]]]) {
+    await page.getByLabel("Name, or its beginning").fill(prefix)
+    await Promise.all([page.waitForEvent("load"), page.getByRole("button", { name: "Search" }).click()])
+    assert.deepEqual(await page.locator("tbody th").allTextContents(), names)
+  }
+  await everyLook(page, "home-of-prefix")
 })
 
 test("a sign-in gets no buttons and forms, unless everyone may use them", async () => {
