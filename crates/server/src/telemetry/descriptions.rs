@@ -83,7 +83,7 @@ pub const METRICS: &[(Kind, Start, &str, &str)] = &[
     (Gauge, Later, "streamkeeper_memory_limit_bytes", "The value of --memory"),
     (Gauge, Later, "streamkeeper_pending_bytes", "Bytes of pending requests"),
     (Gauge, Later, "streamkeeper_pending_bytes_limit", "The value of --max-pending"),
-    (Gauge, Zero, "streamkeeper_outgoing_bytes", "Bytes that large responses hold, out of --max-outgoing"),
+    (Gauge, Zero, "streamkeeper_outgoing_bytes", "Bytes that unread responses hold, out of --max-outgoing"),
     (Gauge, Zero, "streamkeeper_tail_cache_bytes", "Size of the cache of the newest messages"),
     (Gauge, Zero, "streamkeeper_response_cache_bytes", "Size of the response cache"),
     (Counter, Zero, "streamkeeper_page_cache_hits_total", "Pages served from the response cache"),
