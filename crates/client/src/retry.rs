@@ -38,6 +38,8 @@ pub struct RetryPolicy {
     max_elapsed: Option<Duration>,
     max_rate_limited: Option<Duration>,
     max_retry_after: Duration,
+    /// The server's error codes that end the attempts, although a later one might succeed.
+    pub(crate) final_codes: &'static [&'static str],
 }
 
 impl Default for RetryPolicy {
@@ -52,6 +54,7 @@ impl Default for RetryPolicy {
             max_elapsed: Some(Duration::from_secs(120)),
             max_rate_limited: None,
             max_retry_after: Duration::from_secs(60),
+            final_codes: &[],
         }
     }
 }

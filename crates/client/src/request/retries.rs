@@ -54,6 +54,11 @@ impl Retries {
         error: RequestError,
         retry_after: Option<Duration>,
     ) -> Result<(), RequestError> {
+        if let RequestError::Server { code: Some(code), .. } = &error
+            && client.0.retry.final_codes.contains(&code.as_str())
+        {
+            return Err(error.in_doubt(self.in_doubt));
+        }
         let elapsed = self.since.get_or_insert_with(Instant::now).elapsed();
         let fraction = client.0.random.fraction();
         let policy = match error {

@@ -95,7 +95,8 @@ impl WorkItem {
     ///
     /// The worker flushes the writer before it acknowledges the message, and does not close the
     /// stream. If the attempt fails or is cancelled, the writer ends, and drops its unconfirmed
-    /// items.
+    /// items. If the stream is quarantined or restarting, the writer fails without retries, so that
+    /// the handler is free for other streams.
     ///
     /// The output is not exact after a restore that returns input, output and subscription to
     /// different moments, or that takes less than a lease while workers run. Nor is it after the

@@ -14,6 +14,10 @@ use super::wire::Grant;
 use crate::writer::Fence;
 use crate::{Client, Stream, StreamOffset, Writer, WriterError};
 
+/// The refusals of a stream that is down on its own. Retries would keep the handler from other
+/// streams, whereas a failed attempt pauses only its own.
+const SUSPENDED: &[&str] = &["quarantined", "restarting"];
+
 /// A writer's question whether its hold still exists. The worker drops it if not.
 pub(super) struct Confirmation {
     pub(super) fence: u64,
@@ -66,7 +70,7 @@ impl Outputs {
             "only a worker with `single` has fenced writers, because a larger batch can change \
              between attempts",
         ))?;
-        let stream = output.into_stream(&attempt.client)?;
+        let stream = failing_if_suspended(output.into_stream(&attempt.client)?);
         let mut writers = attempt.writers.lock();
         if writers.is_closed {
             return Err(WriterError::Unfenced("the attempt has ended"));
@@ -96,6 +100,14 @@ impl Outputs {
         writers.is_closed = true;
         writers.by_url.values().cloned().collect()
     }
+}
+
+fn failing_if_suspended(mut stream: Stream) -> Stream {
+    let mut retry = stream.client.0.retry.clone();
+    retry.final_codes = SUSPENDED;
+    // The policy was valid before.
+    stream.client = stream.client.with_retry(retry).unwrap_or(stream.client);
+    stream
 }
 
 /// The writers are no part of an item's value.
