@@ -22,16 +22,18 @@ use futures::StreamExt;
 use streamkeeper::MemoryStorage;
 use streamkeeper::protocol::stream::{Record, StreamState};
 use streamkeeper::storage::{Chunk, Commit, Entry, Range, Run, Storage, StorageError, async_trait};
-use streamkeeper::supervisor::{Incident, Verdict};
+use streamkeeper::supervisor::{ExitKind, Incident, Verdict};
 use streamkeeper::{
     AppendRequest, Appended, CreateRequest, ReadFrom, StreamName, Streamkeeper, SupervisionEvent,
 };
 
-/// Three restarts a minute, with growing delays; then quarantine.
+/// Three restarts a minute, with growing delays; then quarantine. Ten storage failures an hour; then
+/// escalate.
 fn three_strikes(incident: &Incident<'_>) -> Verdict {
     let minute = Duration::from_mins(1);
     let after = Duration::from_millis(20) * (1 + incident.consecutive_restarts(minute));
     let verdict = match incident.restarts_within(minute) {
+        _ if incident.restarts_of_kind(ExitKind::Failed, 60 * minute) >= 10 => Verdict::Escalate,
         0..3 => Verdict::Restart { after },
         _ => Verdict::Quarantine,
     };

@@ -168,7 +168,8 @@ impl Streamkeeper {
     }
 
     /// Restarts a stream that is quarantined, or whose restart is delayed by more than
-    /// [`SystemConfig::restart_patience`]. Returns `false` for other streams.
+    /// [`SystemConfig::restart_patience`]. Its policy then counts restarts from zero. Returns
+    /// `false` for other streams.
     ///
     /// Fails if it cannot be started. It then stays in quarantine.
     ///

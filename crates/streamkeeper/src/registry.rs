@@ -12,6 +12,7 @@
 //! start, child   the first start of an actor, and its restarts
 //! guard          keeps a slot alive, and receives what a crashed actor leaves behind
 //! policies       the restart policy of each prefix
+//! histories      the restarts of each name, which the policies count
 //! observer       applies the supervisor's verdicts, and fills crash_reports
 //! quarantine     ends a quarantine, on request or after its time
 //! suspended      serves a stream in a quarantine or in a long restart delay
@@ -51,6 +52,7 @@ mod find;
 mod forks;
 mod guard;
 mod handover;
+mod histories;
 mod observer;
 mod passivation;
 mod peek;
@@ -82,6 +84,7 @@ pub(crate) use self::call::PendingCall;
 use self::crash_reports::CrashReports;
 use self::expiry::Deadlines;
 use self::forks::Forks;
+use self::histories::Histories;
 use self::observer::SlotObserver;
 pub(crate) use self::policies::Policies;
 use self::releases::Retries;
@@ -99,6 +102,7 @@ pub(crate) struct Registry {
     pub(crate) runtime: Arc<Runtime>,
     pub(crate) slots: Slots,
     pub(crate) crash_reports: CrashReports,
+    histories: Histories,
     /// Expiry deadlines of streams without an actor.
     deadlines: Deadlines,
     unstored_uses: UnstoredUses,
@@ -147,6 +151,7 @@ impl Registry {
                 runtime.next_u64(),
             ),
             crash_reports: CrashReports::default(),
+            histories: Histories::new(),
             deadlines: Deadlines::default(),
             unstored_uses: UnstoredUses::default(),
             scanned_rules: watch::Sender::new(0),
@@ -167,6 +172,8 @@ impl Registry {
 
     /// Starts the stream supervisor below `parent`, for the first time or again.
     pub(crate) async fn start(&self, parent: ActorCell) -> Result<ActorCell, ChildStartError> {
+        // As in OTP, a new supervisor counts from zero.
+        self.histories.forget_all(&|_| true);
         let observer = Arc::new(SlotObserver(self.myself.clone()));
         let seed = self.runtime.next_u64();
         let supervisor = DynamicSupervisor::start(observer, seed, Some(parent)).await?;

@@ -4,6 +4,7 @@ mod actor;
 mod child;
 mod children;
 mod error;
+mod lookup;
 mod message;
 mod nested;
 mod restarts;

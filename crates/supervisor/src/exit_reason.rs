@@ -83,6 +83,31 @@ impl fmt::Display for ExitReason {
     }
 }
 
+/// The kind of an exit, by which a policy can [count](crate::Incident::restarts_of_kind) restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum ExitKind {
+    /// The child ended by itself, or was asked to end. This is not a crash.
+    Normal,
+    /// It was killed, or its task was aborted.
+    Killed,
+    /// It panicked.
+    Panicked,
+    /// It returned an error, or could not be started again. For a stream, its storage has failed.
+    Failed,
+}
+
+impl ExitKind {
+    pub(crate) fn of(exit: &ExitReason) -> Self {
+        match exit {
+            ExitReason::Normal | ExitReason::Shutdown => Self::Normal,
+            ExitReason::Killed | ExitReason::Cancelled => Self::Killed,
+            ExitReason::Panicked(_) => Self::Panicked,
+            ExitReason::Failed(_) | ExitReason::StartFailed(_) => Self::Failed,
+        }
+    }
+}
+
 /// An error with which a child fails deliberately.
 ///
 /// It becomes [`ExitReason::Failed`]. In an actor, use it instead of a bare text such as

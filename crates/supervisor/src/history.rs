@@ -9,13 +9,14 @@ use tokio::time::Instant;
 
 use crate::incident::Past;
 use crate::panics::panic_message;
-use crate::recent_restarts::RecentRestarts;
-use crate::{ChildRef, ExitReason, Incident, LONGEST_WAIT, RestartPolicy, TaskRef, Verdict};
+use crate::{
+    ChildRef, ExitReason, Incident, LONGEST_WAIT, PastRestarts, RestartPolicy, TaskRef, Verdict,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// Boxed, because most children never crash.
-    recent: Option<Box<RecentRestarts>>,
+    past: Option<Box<PastRestarts>>,
     started: Option<Duration>,
     /// The current incarnation, if it is a task.
     task: Option<TaskRef>,
@@ -54,7 +55,7 @@ impl History {
 
     /// Makes the earlier restarts no longer count.
     pub(crate) fn reset(&mut self) {
-        self.recent = None;
+        self.past = None;
     }
 
     /// Asks the policy for a verdict on an exit, and records a restart if that is the verdict.
@@ -74,18 +75,19 @@ impl History {
         let uptime = self.started.take().map_or(Duration::ZERO, |at| now.saturating_sub(at));
         let counts = self.exit_counts();
         self.kill_requested = false;
-        let recent = self.recent.get_or_insert_default();
-        recent.exited(uptime);
         let incident = Incident {
             fits_delays: self.fits_delays,
             child,
             exit,
-            past: if counts { Past::Actual { restarts: recent, now } } else { Past::NONE },
+            counts,
+            past: Past::NONE,
             restarts: self.restarts,
             uptime,
             chance: rng.random(),
         };
-        let verdict = catch_unwind(AssertUnwindSafe(|| policy.decide(&incident)));
+        let past = self.past.get_or_insert_default();
+        let verdict =
+            catch_unwind(AssertUnwindSafe(|| past.decide(policy, &incident, uptime, now)));
         let mut verdict = verdict.unwrap_or_else(|payload| {
             let panic = panic_message(payload.as_ref());
             tracing::error!(child, panic, "restart policy panicked");
@@ -96,9 +98,6 @@ impl History {
         if let Verdict::Restart { after } = &mut verdict {
             *after = LONGEST_WAIT.min(*after);
             self.restarts += 1;
-            if counts {
-                recent.restarted(now);
-            }
         }
         self.last_exit = Some(exit.clone());
         verdict

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Incident, StandardPolicy};
+use crate::{Incident, Intensity, StandardPolicy};
 
 /// Decides what happens after a child has ended or could not be started again.
 ///
@@ -54,6 +54,14 @@ pub trait RestartPolicy: Send + Sync + 'static {
         None
     }
 
+    /// The policy's restart limit, if it has a single one. Default: `None`.
+    ///
+    /// A [`StandardPolicy`] then counts exactly up to this limit, also beyond 1,000. The quarantine
+    /// of a stream doubles if it follows the previous one within this period, or else within 60 s.
+    fn limit(&self) -> Option<Intensity> {
+        None
+    }
+
     /// Whether `Supervisor::terminate_child` removes the child. Asking `decide` would report an
     /// incident that has not happened. Default: `false`.
     fn is_temporary(&self) -> bool {
@@ -80,6 +88,10 @@ macro_rules! forward_to_pointee {
 
         fn warning(&self) -> Option<String> {
             (**self).warning()
+        }
+
+        fn limit(&self) -> Option<Intensity> {
+            (**self).limit()
         }
 
         fn is_temporary(&self) -> bool {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::incident::Round;
 use crate::{Backoff, Incident, Intensity, Restart, RestartPolicy, Verdict};
 
 /// The default delays of all allowed restarts together take at most the period divided by this.
@@ -23,6 +24,9 @@ pub enum OnExhausted {
 }
 
 /// The built-in policy: a restart type, an intensity and a backoff.
+///
+/// It counts only the restarts since the child's last quarantine or [`Verdict::Stop`], also if your
+/// own policy delegates to it.
 ///
 /// The delay grows with each [consecutive](Incident::consecutive_restarts) restart, by default up
 /// to 30 s. So a child with a high limit can outlast an outage of something that it needs. If its
@@ -90,18 +94,17 @@ impl StandardPolicy {
         self.backoff.is_some_and(|backoff| !backoff.fits(max_restarts, period))
     }
 
-    fn delay(&self, incident: &Incident<'_>) -> Duration {
+    fn delay(&self, incident: &Incident<'_>, round: Round) -> Duration {
         let Intensity { max_restarts, period } = self.intensity;
-        let consecutive = incident.consecutive_restarts(period);
         let mut backoff = self.backoff.unwrap_or_default();
         if !incident.fits_delays || self.exceeds_period() {
-            return backoff.delay(consecutive, incident.chance);
+            return backoff.delay(round.consecutive, incident.chance);
         }
         if self.backoff.is_none() {
             let limit = period / DELAY_DIVISOR / max_restarts.max(1);
             backoff.max = limit.clamp(MIN_DELAY_LIMIT, MAX_DELAY_LIMIT);
         }
-        backoff.delay(consecutive.min(incident.restarts_within(period)), incident.chance)
+        backoff.delay(round.consecutive.min(round.within), incident.chance)
     }
 }
 
@@ -110,14 +113,15 @@ impl RestartPolicy for StandardPolicy {
         if !self.restart.should_restart(incident.exit) {
             return Verdict::Stop;
         }
-        if incident.restarts_against(self.intensity) >= self.intensity.max_restarts {
+        let round = incident.round(self.intensity.period);
+        if round.within >= self.intensity.max_restarts {
             return match self.on_exhausted {
                 OnExhausted::Quarantine => Verdict::Quarantine,
                 OnExhausted::Escalate => Verdict::Escalate,
                 OnExhausted::Stop => Verdict::Stop,
             };
         }
-        Verdict::Restart { after: self.delay(incident) }
+        Verdict::Restart { after: self.delay(incident, round) }
     }
 
     /// Names the delays only if they were set.
@@ -146,6 +150,10 @@ impl RestartPolicy for StandardPolicy {
                 self.describe()
             )
         })
+    }
+
+    fn limit(&self) -> Option<Intensity> {
+        Some(self.intensity)
     }
 
     fn is_temporary(&self) -> bool {
@@ -191,6 +199,10 @@ impl<P: RestartPolicy> RestartPolicy for FittedDelays<P> {
 
     fn warning(&self) -> Option<String> {
         self.0.warning()
+    }
+
+    fn limit(&self) -> Option<Intensity> {
+        self.0.limit()
     }
 
     fn is_temporary(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod actor;
 mod message;
+mod nested;
 mod requests;
 mod restarts;
 mod shutdown;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use ractor::ActorCell;
 
 use self::message::Message;
+pub use self::nested::SupervisorRef;
 use self::requests::Request;
 pub use self::requests::RestartError;
 use self::slots::{Arguments, Slots};

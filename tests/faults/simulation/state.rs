@@ -35,7 +35,7 @@ pub(super) const BEGINNING: Millis = 1_893_456_000_000;
 /// the log's retries and of webhooks are 60 s.
 pub(super) const RECOVERY: Duration = Duration::from_secs(75);
 
-/// The period in which the storm's restarts count; short, so that crashed streams become dormant.
+/// The period in which the storm's restarts count.
 const STORM_PERIOD: Duration = Duration::from_secs(1);
 
 /// The number of operations that a failure prints.

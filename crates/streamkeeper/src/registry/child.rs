@@ -1,7 +1,6 @@
 //! The child spec of a stream: its start function and its restart policy.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use streamkeeper_protocol::stream::StreamState;
@@ -25,15 +24,14 @@ pub(super) fn spec(guard: Arc<SlotGuard>, loaded: Option<StreamState>) -> ChildS
         let first = first.lock().take();
         async move {
             match first {
-                Some(state) => launch(&guard, *state, Duration::ZERO, &supervisor),
+                Some(state) => launch(&guard, *state, &supervisor),
                 None => restart(&guard, &supervisor).await,
             }
         }
     })
 }
 
-/// Starts the successor of a crashed actor. It stays active for as long as its policy counts the
-/// restart, because a dormant stream has no history.
+/// Starts the successor of a crashed actor.
 async fn restart(guard: &Arc<SlotGuard>, supervisor: &Parent) -> Result<ChildRef, ChildStartError> {
     let _turn = guard.turn.lock().await;
     if !guard.registry.slots.contains(&guard.key) {
@@ -41,7 +39,8 @@ async fn restart(guard: &Arc<SlotGuard>, supervisor: &Parent) -> Result<ChildRef
         return Err(ChildStartError::Ignored);
     }
     let state = load_again(guard).await?;
-    launch(guard, state, guard.registry.slots.restart_period(&guard.key), supervisor)
+    guard.registry.histories.restarted(&guard.key.name);
+    launch(guard, state, supervisor)
 }
 
 /// Loads a stream whose actor has crashed. Waits during a storage outage, which does not count as a
@@ -73,7 +72,6 @@ async fn load_again(guard: &SlotGuard) -> Result<Option<StreamState>, ChildStart
 fn launch(
     guard: &Arc<SlotGuard>,
     state: Option<StreamState>,
-    min_uptime: Duration,
     supervisor: &Parent,
 ) -> Result<ChildRef, ChildStartError> {
     let SlotGuard { registry, key, .. } = &**guard;
@@ -82,7 +80,7 @@ fn launch(
         guard.check_forks(state);
     }
     registry.note_waiting_uses(key);
-    let start = Start { state, notifier: registry.notifier.clone(), min_uptime };
+    let start = Start { state, notifier: registry.notifier.clone() };
     let (task, handle) = stream::start(guard.environment(), start, supervisor)?;
     let handle = Arc::new(handle);
     // The actor has its own timer.
@@ -108,8 +106,10 @@ impl RestartPolicy for StreamPolicy {
         }
         let SlotGuard { registry, key, .. } = &*self.0;
         let policy = registry.policies.read().of(&key.name);
-        let verdict = policy.decide(incident);
-        registry.slots.set_restart_period(key, incident.longest_period());
-        verdict
+        if !registry.slots.contains(key) {
+            // The actor was killed after it had freed the name, whose history may be a successor's.
+            return policy.decide(incident);
+        }
+        registry.histories.decide(&key.name, &*policy, *incident)
     }
 }

@@ -81,8 +81,13 @@ impl Host for SlotGuard {
         self.registry.deadlines.keep(&self.key.name, state, access);
     }
 
+    fn incarnation_changed(&self) {
+        self.registry.histories.forget(&self.key.name);
+    }
+
     fn stream_ended(&self) {
         let name = self.key.name.clone();
+        self.registry.histories.forget(&name);
         self.registry.forget_deleted_source(&name);
         // Published before the name is free, so that it precedes all events of a successor.
         self.registry.runtime.events.publish(SupervisionEvent::Stopped { name });
@@ -101,6 +106,7 @@ impl Host for SlotGuard {
     }
 
     fn vacate(&self, requests: VecDeque<Message>) {
+        self.registry.histories.vacated(&self.key.name);
         if let Some(next) = self.registry.slots.vacate(&self.key, requests) {
             self.registry.start_stream(next);
         }

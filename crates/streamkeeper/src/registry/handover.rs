@@ -23,6 +23,7 @@ impl Registry {
         futures::stream::iter(stops).for_each_concurrent(STOPS_AT_ONCE, |stop| stop).await;
         // Do this last, because an actor that goes dormant stores its deadline.
         self.deadlines.forget_all(wanted);
+        self.histories.forget_all(wanted);
         self.unstored_uses.forget_all(wanted);
         self.forget_deleted_sources(wanted);
         count

@@ -50,8 +50,8 @@ impl Registry {
                 }
             }
             ChildEvent::Quarantined { reason, .. } => {
-                let earlier = self.slots.quarantined(key, &reason.to_string());
-                self.release_later(key.clone(), earlier);
+                self.slots.quarantined(key, &reason.to_string());
+                self.release_later(key.clone());
                 let event = SupervisionEvent::Quarantined { name, reason: reason.clone() };
                 self.decided(key, CrashVerdict::Quarantine, event);
                 self.suspend(key);

@@ -14,10 +14,11 @@ const MOST_GROWTH: u32 = 64;
 impl Registry {
     /// Restarts a suspended stream now, without its history of restarts; `false` for others.
     pub(crate) async fn lift_quarantine(&self, name: &StreamName) -> Result<bool, Unavailable> {
-        match self.slots.suspended(name) {
-            Some((key, Unavailable::Quarantined { .. })) => self.lift(&key).await,
-            Some((key, _)) => self.end_delay(&key).await.map(|()| true),
-            None => Ok(false),
+        let Some((key, refusal)) = self.slots.suspended(name) else { return Ok(false) };
+        self.histories.released(name);
+        match refusal {
+            Unavailable::Quarantined { .. } => self.lift(&key).await,
+            _ => self.end_delay(&key).await.map(|()| true),
         }
     }
 
@@ -43,8 +44,11 @@ impl Registry {
     }
 
     /// Restarts a newly quarantined stream after its quarantine time, which doubles with each
-    /// `earlier` quarantine in a row.
-    pub(super) fn release_later(&self, key: StreamKey, earlier: u32) {
+    /// earlier quarantine in a row.
+    pub(super) fn release_later(&self, key: StreamKey) {
+        let policy = self.policies.read().of(&key.name);
+        let earlier =
+            self.histories.quarantined(&key.name, policy.limit().unwrap_or_default().period);
         let time = self.quarantine_time(&key.name);
         if time.is_zero() {
             return;

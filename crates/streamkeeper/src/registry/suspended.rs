@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use streamkeeper_protocol::StreamName;
 use tokio::time::timeout;
@@ -90,7 +89,7 @@ async fn remove_data(guard: &Arc<SlotGuard>, message: Message) -> bool {
     if let Some(state) = &state {
         guard.keep_deadline(state, &guard.last_access.of_incarnation(state.id));
     }
-    let start = Start { state, notifier: registry.notifier.clone(), min_uptime: Duration::ZERO };
+    let start = Start { state, notifier: registry.notifier.clone() };
     match stream::serve_once(guard.environment(), start, message).await {
         Ok(is_readable) => !is_readable,
         Err(error) => {

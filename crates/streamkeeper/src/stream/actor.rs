@@ -17,7 +17,6 @@ mod requests;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use streamkeeper_scheduling::requeue;
 use streamkeeper_supervisor::{ChildFailure, TaskContext};
@@ -55,8 +54,6 @@ pub(super) struct StreamActor {
     outage: Outage,
     phase: Phase,
     started: Instant,
-    /// See [`Start::min_uptime`].
-    min_uptime: Duration,
     /// The request that is being processed, for a crash report.
     request: Option<RequestKind>,
 }
@@ -100,7 +97,6 @@ impl StreamActor {
             outage: Outage::default(),
             phase: Phase::Serving,
             started: Instant::now(),
-            min_uptime: start.min_uptime,
             request: None,
             environment,
         };

@@ -57,6 +57,9 @@ pub(crate) trait Host: Send + Sync {
     /// Keeps the deadline and the last use of a stream whose actor ends.
     fn keep_deadline(&self, state: &StreamState, access: &Arc<LastAccess>);
 
+    /// Announces that the stream was durably deleted or created. One actor can do both in turn.
+    fn incarnation_changed(&self);
+
     /// Announces that the stream is durably gone, or belongs to another system.
     fn stream_ended(&self);
 

@@ -1,7 +1,5 @@
 //! The two ways to run an actor: below its supervisor, or for a single message.
 
-use std::time::Duration;
-
 use streamkeeper_protocol::stream::StreamState;
 use streamkeeper_supervisor::{ChildFailure, ChildStartError, Parent, TaskRef};
 
@@ -16,9 +14,6 @@ pub(crate) struct Start {
     /// The stream's state in the storage.
     pub(crate) state: Option<StreamState>,
     pub(crate) notifier: CommitNotifier,
-    /// Time for which the actor is not passivated. Passivation makes the supervisor forget the
-    /// crashes that the restart policy counts.
-    pub(crate) min_uptime: Duration,
 }
 
 /// Starts an actor as a task of its supervisor. Returns the task and a handle to the actor.

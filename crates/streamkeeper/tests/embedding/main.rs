@@ -30,6 +30,7 @@ mod fork_races;
 mod forks;
 mod group;
 mod handover;
+mod histories;
 mod in_flight;
 mod listener;
 mod listing;

@@ -157,7 +157,7 @@ async fn a_policy_that_delegates_counts_in_the_period_of_the_inner_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_stream_keeps_its_restarts_for_the_period_that_its_policy_asks_about() {
+async fn a_dormant_stream_keeps_its_restarts() {
     let policy = |incident: &Incident<'_>| match incident.restarts_within(60 * MINUTE) {
         0..2 => Verdict::Restart { after: Duration::ZERO },
         _ => Verdict::Quarantine,

@@ -27,11 +27,19 @@ impl<K: Key> Supervision for Children<K> {
 
     fn receive(&mut self, message: Message<K>) -> Result<(), ChildFailure> {
         match message {
-            Message::StartChild { key, spec, reply } => self.start_child(key, spec, reply),
+            Message::StartChild { key, spec, reply } => self.start_child(key, spec, None, reply),
+            Message::FindOrStart { key, spec, handle, found, reply } => {
+                let existing = self.find(&key);
+                if existing.is_none() {
+                    self.start_child(key, spec, Some(handle), reply);
+                }
+                let _ = found.send(existing);
+            }
             Message::Terminate { key, reply } => self.terminate(&key, reply),
             Message::Lift { key, reply } => self.lift(&key, reply),
             // The caller may have dropped its receiver, here and below.
             Message::Forget { key, reply } => drop(reply.send(self.forget(&key))),
+            Message::Find { key, reply } => drop(reply.send(self.find(&key))),
             Message::Count { reply } => drop(reply.send(self.count())),
             Message::Which { reply } => drop(reply.send(self.which())),
             Message::Sample { limit, reply } => drop(reply.send(self.sample(limit))),

@@ -21,7 +21,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
-use super::child::{Child, Phase, Purpose, terminated};
+use super::child::{AnyHandle, Child, Found, Phase, Purpose, terminated};
 use super::error::TerminateError;
 use super::message::{Message, StartReply, TerminateReply};
 use super::shutdown::Sweeps;
@@ -89,7 +89,13 @@ impl<K: Key> Children<K> {
         }
     }
 
-    pub(super) fn start_child(&mut self, key: K, spec: ChildSpec, reply: StartReply) {
+    pub(super) fn start_child(
+        &mut self,
+        key: K,
+        spec: ChildSpec,
+        handle: Option<AnyHandle>,
+        reply: StartReply,
+    ) {
         let refusal = if self.life_cycle.is_closing() {
             Some(ChildStartError::ShuttingDown)
         } else if self.by_key.contains_key(&key) {
@@ -101,7 +107,7 @@ impl<K: Key> Children<K> {
             return Purpose::Start(reply).answer(Err(error));
         }
         let history = History::default();
-        let child = Child { spec, generation: 0, phase: Phase::Restarting, history };
+        let child = Child { spec, handle, generation: 0, phase: Phase::Restarting, history };
         self.by_key.insert(key.clone(), Box::new(child));
         self.launch(&key, Purpose::Start(reply));
     }
@@ -275,6 +281,12 @@ impl<K: Key> Children<K> {
             }
             Phase::Restarting | Phase::Quarantined { .. } => {}
         }
+    }
+
+    /// Finds nothing during a shutdown, so that nobody receives the handle of a child that ends.
+    pub(super) fn find(&self, key: &K) -> Option<Found> {
+        let child = self.by_key.get(key).filter(|_| !self.life_cycle.is_closing())?;
+        Some(child.found())
     }
 
     pub(super) fn count(&self) -> ChildCounts {

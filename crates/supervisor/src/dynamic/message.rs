@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::child::{AnyHandle, Found};
 use super::error::{ForgetError, LiftError, TerminateError};
 use crate::{
     ChildCounts, ChildInfo, ChildRef, ChildSample, ChildSpec, ChildStartError, ExitReason,
@@ -19,6 +20,18 @@ pub(super) enum Message<K> {
     StartChild {
         key: K,
         spec: ChildSpec,
+        reply: StartReply,
+    },
+    Find {
+        key: K,
+        reply: oneshot::Sender<Option<Found>>,
+    },
+    /// `reply` is answered only if no child is found.
+    FindOrStart {
+        key: K,
+        spec: ChildSpec,
+        handle: AnyHandle,
+        found: oneshot::Sender<Option<Found>>,
         reply: StartReply,
     },
     Terminate {

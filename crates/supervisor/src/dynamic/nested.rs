@@ -64,6 +64,29 @@ impl<K: Key> DynamicRef<K> {
     pub async fn start_child(&self, key: K, spec: ChildSpec) -> Result<ChildRef, ChildStartError> {
         self.current().ok_or(ChildStartError::ShuttingDown)?.start_child(key, spec).await
     }
+
+    /// Calls [`DynamicSupervisor::find_or_start`] on the latest incarnation.
+    ///
+    /// # Errors
+    ///
+    /// Also [`ChildStartError::ShuttingDown`] if the supervisor is not running.
+    pub async fn find_or_start<H: Clone + Send + Sync + 'static>(
+        &self,
+        key: K,
+        child: (ChildSpec, H),
+    ) -> Result<H, ChildStartError> {
+        self.current().ok_or(ChildStartError::ShuttingDown)?.find_or_start(key, child).await
+    }
+
+    /// Calls [`DynamicSupervisor::find`] on the latest incarnation.
+    pub async fn find<H: Clone + 'static>(&self, key: &K) -> Option<H> {
+        self.current()?.find(key).await
+    }
+
+    /// Calls [`DynamicSupervisor::child`] on the latest incarnation.
+    pub async fn child(&self, key: &K) -> Option<ChildRef> {
+        self.current()?.child(key).await
+    }
 }
 
 impl<K: Key> fmt::Debug for DynamicRef<K> {

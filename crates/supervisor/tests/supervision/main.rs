@@ -3,6 +3,8 @@
 mod closing;
 mod dynamic;
 mod introspection;
+mod lookup;
+mod nested;
 mod one_child;
 mod overlapping;
 mod probe;

@@ -23,7 +23,8 @@ pub(crate) struct Book {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Line {
     exit: &'static str,
-    /// The number of earlier restarts that the supervisor counted.
+    /// The number of earlier restarts that the system counted, at most those since the last
+    /// other verdict.
     restarts: u32,
     /// `None` if the policy panicked.
     verdict: Option<Verdict>,
@@ -43,16 +44,17 @@ impl RestartPolicy for Book {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
         let fate = Fate::of_text(incident.child);
         let verdict = (fate != Fate::Cursed).then(|| self.policy(fate).decide(incident));
-        let restarts = incident.restarts_within(self.period);
-        let line = Line { exit: incident.exit.kind(), restarts, verdict };
-        self.lines.lock().entry(incident.child.to_owned()).or_default().push(line);
+        let mut book = self.lines.lock();
+        let lines = book.entry(incident.child.to_owned()).or_default();
+        let round = lines.iter().rev().take_while(|line| line.is_restart());
+        let restarts = round.take(incident.restarts_within(self.period) as usize).count() as u32;
+        lines.push(Line { exit: incident.exit.kind(), restarts, verdict });
         verdict.unwrap_or_else(|| panic!("{INJECTED}: the policy panics"))
     }
 }
 
 impl Book {
-    /// Creates the policies. Restarts count for `period`, during which a crashed stream does not
-    /// become dormant.
+    /// Creates the policies. Restarts count for `period`.
     pub(crate) fn new(period: Duration) -> Self {
         Self { lines: Arc::default(), period }
     }

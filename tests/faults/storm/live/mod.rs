@@ -34,7 +34,7 @@ use crate::storm::kit::{Book, Fate, FaultConfig, FaultScript, prepare};
 const WRITERS: usize = 200;
 const READERS: usize = 200;
 
-/// The period in which restarts count; short, so that crashed streams become dormant, too.
+/// The period in which restarts count.
 const PERIOD: Duration = Duration::from_secs(2);
 /// The idle time of actors; short, so that streams are stopped and woken all the time.
 const DORMANT_AFTER: Duration = Duration::from_millis(40);

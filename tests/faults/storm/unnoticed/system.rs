@@ -36,7 +36,7 @@ struct AnyVerdict;
 
 impl RestartPolicy for AnyVerdict {
     fn decide(&self, incident: &Incident<'_>) -> Verdict {
-        // A short period lets restarted streams become dormant.
+        // A short period keeps the delays short.
         let standard = StandardPolicy::transient().intensity(RESTARTS, Duration::from_millis(5));
         let with_default_delays = standard.decide(incident);
         match incident.chance {

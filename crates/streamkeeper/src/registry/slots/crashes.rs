@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use streamkeeper_protocol::{StreamName, Timestamp};
-use streamkeeper_supervisor::{ExitReason, Intensity};
+use streamkeeper_supervisor::ExitReason;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -28,14 +28,8 @@ pub(super) struct Crashes {
     pub(super) context: CrashContext,
     /// The beginning and the length of the wait before a restart.
     delay: Option<(Instant, Duration)>,
-    /// The longest period that the policy has asked about.
-    period: Option<Duration>,
-    /// Number of quarantines in a row.
-    quarantines: u32,
     /// The planned end of the current quarantine. Dropping the signal stops its timer.
     release: Option<(Timestamp, Signal)>,
-    /// The time at which the latest quarantine ended; `None` while it lasts.
-    quarantine_ended: Option<Instant>,
 }
 
 impl Crashes {
@@ -47,15 +41,10 @@ impl Crashes {
     pub(super) fn actor_started(&mut self) {
         self.delay = None;
         self.release = None;
-        self.quarantine_ended.get_or_insert_with(Instant::now);
     }
 
     pub(super) fn released_at(&self) -> Option<Timestamp> {
         self.release.as_ref().map(|(time, _)| *time)
-    }
-
-    fn period(&self) -> Duration {
-        self.period.unwrap_or(Intensity::default().period)
     }
 
     fn remaining_delay(&self) -> Duration {
@@ -107,19 +96,6 @@ impl Slots {
             slot.crashes().last_cause = Some(Arc::new(cause.clone()));
             slot.crashes().awaits_verdict = true;
         });
-    }
-
-    pub(in crate::registry) fn set_restart_period(
-        &self,
-        key: &StreamKey,
-        period: Option<Duration>,
-    ) {
-        self.change(key, |slot| slot.crashes().period = period);
-    }
-
-    /// The period in which the policy of a crashed stream counts its restarts.
-    pub(in crate::registry) fn restart_period(&self, key: &StreamKey) -> Duration {
-        self.change(key, |slot| slot.crashes().period()).unwrap_or_default()
     }
 
     /// Creates the report of the last crash; `None` if no crash waits for a verdict.
@@ -184,20 +160,12 @@ impl Slots {
         Some((crashes.last_cause.as_ref()?.to_string().into(), crashes.remaining_delay()))
     }
 
-    /// Marks a stream as quarantined. Returns the number of quarantines in a row before this one.
-    /// A whole [period](Self::restart_period) without a quarantine ends a row.
-    pub(in crate::registry) fn quarantined(&self, key: &StreamKey, reason: &str) -> u32 {
-        let count = self.change(key, |slot| {
+    /// Marks a stream as quarantined.
+    pub(in crate::registry) fn quarantined(&self, key: &StreamKey, reason: &str) {
+        self.change(key, |slot| {
             slot.enter(SlotState::Quarantined(reason.into()));
-            let crashes = slot.crashes();
-            let ended = crashes.quarantine_ended.take();
-            let has_recovered = ended.is_some_and(|ended| ended.elapsed() >= crashes.period());
-            let earlier = if has_recovered { 0 } else { crashes.quarantines };
-            crashes.quarantines = earlier.saturating_add(1);
-            crashes.release = None;
-            earlier
+            slot.crashes().release = None;
         });
-        count.unwrap_or(0)
     }
 
     /// Records when a stream will be restarted after its quarantine. Returns a token that is

@@ -73,6 +73,10 @@ impl StreamActor {
         if cfg!(debug_assertions) {
             view.assert_follows(&self.readers.view(), effect.chunk.as_ref());
         }
+        let id_of = |view: &View| view.live().map(|live| live.incarnation.id);
+        if effect.chunk.is_none() && id_of(&view) != id_of(&self.readers.view()) {
+            self.environment.host.incarnation_changed();
+        }
         if let (Some(chunk), View::Live(live)) = (effect.chunk, &*view) {
             live.remember(chunk);
         }

@@ -89,7 +89,6 @@ impl StreamActor {
         let is_idle = self.is_settled()
             && self.inbox.is_empty()
             && self.early.is_empty()
-            && self.started.elapsed() >= self.min_uptime
             && !self.readers.has_live_readers();
         if is_idle
             && let Some((state, access)) = self.pending.get().zip(self.pending.last_access())
