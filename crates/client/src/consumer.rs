@@ -14,7 +14,7 @@ use std::fmt;
 pub use builder::{ConsumerBuilder, WithOffsets, WithoutOffsets};
 pub use handler::{BatchHandler, ConsumerError, OnError};
 pub use offsets::{FileOffsets, OffsetStore, StreamOffsets};
-pub use state::{ConsumerMonitor, ConsumerState};
+pub use state::{ConsumerMonitor, ConsumerState, EndCause};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -157,6 +157,9 @@ impl<O> ConsumerBuilder<O> {
     /// handler can then [continue](BatchHandler::handle_lost_offset) with the next stream of that
     /// name.
     ///
+    /// A supervised consumer always waits for its stream. With this option, a deletion
+    /// [blocks](super::ConsumerState::Blocked) it instead of ending it.
+    ///
     /// Messages that are trimmed before the consumer first reads the new stream are not reported.
     pub fn wait_for_stream(mut self) -> Self {
         self.0.waits_for_stream = true;

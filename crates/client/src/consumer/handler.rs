@@ -99,7 +99,7 @@ pub trait BatchHandler: Send + 'static {
     ///
     /// With the default `None`, or if you repeat a choice that has just failed, the error goes to
     /// [`handle_error`](Self::handle_error). A supervised consumer then ends if its stream is
-    /// missing or deleted, unless it has `wait_for_stream`. Otherwise it waits, and asks again
+    /// deleted, unless it has `wait_for_stream`. Otherwise it waits, and asks again
     /// after each [backoff](crate::ConsumerBuilder::backoff).
     fn handle_lost_offset(
         &mut self,

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 pub use stream::StreamOffsets;
 
 use crate::transport::BoxError;
-use crate::{AppendError, CreateError, ReadError, RequestError, StreamOffset};
+use crate::{AppendError, CreateError, ReadError, RequestError, StreamError, StreamOffset};
 
 /// A store for the offset of one consumer.
 ///
@@ -106,5 +106,6 @@ impl OffsetError {
         matches!(source.downcast_ref(), Some(AppendError::Request(SystemEnded { .. })))
             || matches!(source.downcast_ref(), Some(CreateError::Request(SystemEnded { .. })))
             || matches!(source.downcast_ref(), Some(ReadError::Request(SystemEnded { .. })))
+            || matches!(source.downcast_ref(), Some(StreamError::Request(SystemEnded { .. })))
     }
 }

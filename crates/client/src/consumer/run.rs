@@ -37,7 +37,8 @@ pub(super) struct Options {
     pub(super) backoff: RetryPolicy,
     pub(super) skip_ahead: bool,
     pub(super) waits_for_stream: bool,
-    /// Whether the consumer waits after an error that a restart would only repeat.
+    /// Whether the consumer waits after an error that a restart would only repeat, and for a stream
+    /// that its application can create only once the supervisor runs.
     pub(super) is_supervised: bool,
 }
 
@@ -212,7 +213,11 @@ impl<H: BatchHandler> ConsumerLoop<H> {
                     self.progress.stream_is_missing();
                     self.save().await?;
                     let state = ConsumerState::WaitingForStream;
-                    self.status.send_replace(Status { state, has_started: true });
+                    self.status.send_replace(Status {
+                        state,
+                        has_started: true,
+                        ..Status::default()
+                    });
                     let pause = creation_polls.next_pause(&self.options.stream.client.0.random);
                     self.stop.interrupts(sleep(pause)).await?;
                 }
@@ -240,7 +245,9 @@ impl<H: BatchHandler> ConsumerLoop<H> {
     fn waits_after(&self, error: &ReadError) -> bool {
         let is_choice = self.progress.is_untried_choice();
         let may_wait = match error {
-            ReadError::NotFound { .. } => is_choice || self.options.waits_for_stream,
+            ReadError::NotFound { .. } => {
+                is_choice || self.options.waits_for_stream || self.options.is_supervised
+            }
             ReadError::Deleted { .. } => is_choice,
             _ => false,
         };

@@ -15,7 +15,7 @@ pub enum ConsumerState {
     Starting,
     /// It handles batches, or waits for the next one.
     Running,
-    /// Its stream [does not exist yet](super::ConsumerBuilder::wait_for_stream).
+    /// Its stream does not exist yet.
     WaitingForStream,
     /// A step has failed, and is repeated after a delay.
     Retrying(Arc<ConsumerError>),
@@ -26,7 +26,33 @@ pub enum ConsumerState {
     /// It has crashed, was stopped or is quarantined, and its supervisor may start it again.
     Down,
     /// It will not run again. A `DynamicSupervisor` accepts a new child with its key.
-    Ended,
+    Ended(EndCause),
+}
+
+/// The reason why a supervised consumer has [ended](ConsumerState::Ended).
+///
+/// After the first three, it has nothing left to consume. With the others, its supervisor has
+/// removed it or has ended, and the cause tells how the consumer's last start ended.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub enum EndCause {
+    /// Its stream is closed, and every batch was handled.
+    StreamClosed,
+    /// Its stream was deleted, or has expired.
+    StreamDeleted,
+    /// The embedded system has ended.
+    SystemEnded,
+    /// It was asked to stop: by `terminate_child`, at a shutdown, or because a sibling escalated.
+    Stopped,
+    /// It stopped at this error.
+    Failed(Arc<ConsumerError>),
+    /// It panicked with this message.
+    Panicked(String),
+    /// It was killed, for example at the timeout of a shutdown.
+    Killed,
+    /// Its spec was dropped without a start, for example because its key was in use.
+    #[default]
+    NotStarted,
 }
 
 /// The sender of a consumer's status.
@@ -37,6 +63,8 @@ pub(super) struct Status {
     pub(super) state: ConsumerState,
     /// Whether the latest start has fixed its position.
     pub(super) has_started: bool,
+    /// The way in which the latest start has ended.
+    pub(super) cause: EndCause,
 }
 
 /// A view of the consumer of a `Consumer::child_spec`. It remains valid across restarts. Cheap to
@@ -53,7 +81,8 @@ impl ConsumerMonitor {
     /// Returns the current state.
     pub fn state(&self) -> ConsumerState {
         let has_sender = self.0.has_changed().is_ok();
-        if has_sender { self.0.borrow().state.clone() } else { ConsumerState::Ended }
+        let status = self.0.borrow();
+        if has_sender { status.state.clone() } else { ConsumerState::Ended(status.cause.clone()) }
     }
 
     /// Waits for a state that `is_wanted` accepts, or for [`Ended`](ConsumerState::Ended), and
@@ -64,9 +93,10 @@ impl ConsumerMonitor {
     ) -> ConsumerState {
         let mut status = self.0.clone();
         let found = status.wait_for(|Status { state, .. }| {
-            is_wanted(state) || matches!(state, ConsumerState::Ended)
+            is_wanted(state) || matches!(state, ConsumerState::Ended(_))
         });
-        found.await.map_or(ConsumerState::Ended, |status| status.state.clone())
+        let found = found.await.map(|status| status.state.clone());
+        found.unwrap_or_else(|_| self.state())
     }
 
     /// Like [`Consumer::started`](super::Consumer::started). It also returns `false` if the
@@ -76,8 +106,8 @@ impl ConsumerMonitor {
         use ConsumerState::{Blocked, Down, Ended};
 
         let mut status = self.0.clone();
-        let decided = status.wait_for(|Status { state, has_started }| {
-            *has_started || matches!(state, Blocked(_) | Down | Ended)
+        let decided = status.wait_for(|Status { state, has_started, .. }| {
+            *has_started || matches!(state, Blocked(_) | Down | Ended(_))
         });
         decided.await.is_ok_and(|status| status.has_started)
     }

@@ -13,7 +13,7 @@ use super::builder::HasOffsets;
 use super::run::{self, Options};
 use super::state::{Status, StatusSender};
 use super::{
-    BatchHandler, Consumer, ConsumerBuilder, ConsumerExit, ConsumerMonitor, ConsumerState,
+    BatchHandler, Consumer, ConsumerBuilder, ConsumerExit, ConsumerMonitor, ConsumerState, EndCause,
 };
 use crate::task;
 
@@ -29,7 +29,8 @@ impl Consumer {
     /// |---|---|
     /// | the handler panics, or [stops](super::OnError::Stop) at an error that it could retry | crashes, and its policy decides. Default: five restarts a minute |
     /// | the stream is replaced or trimmed past the offset, or another error is final | logs it, and is [blocked](ConsumerState::Blocked). The handler can [choose another offset](BatchHandler::handle_lost_offset) |
-    /// | the stream is missing or deleted | ends normally, unless the handler chooses an offset in the next stream of that name. With [`wait_for_stream`](ConsumerBuilder::wait_for_stream), it waits for a missing stream, and a deletion blocks it |
+    /// | the stream does not exist yet, and no offset in it is stored | [waits](ConsumerState::WaitingForStream), and then handles all of its messages |
+    /// | the stream is deleted | ends normally, unless the handler chooses an offset in the next stream of that name. With [`wait_for_stream`](ConsumerBuilder::wait_for_stream), it is blocked instead |
     /// | the stream is closed and handled, or the embedded system has ended | ends normally |
     ///
     /// The policy is not asked about a normal end. Its default delays are
@@ -94,6 +95,7 @@ struct Child<H> {
 struct LastState {
     status: StatusSender,
     has_ended: bool,
+    cause: EndCause,
     /// Released after the state is published, so that it cannot replace that of a successor.
     turn: Option<OwnedSemaphorePermit>,
 }
@@ -102,7 +104,12 @@ impl Drop for LastState {
     fn drop(&mut self) {
         self.status.send_modify(|status| {
             status.has_started &= self.has_ended;
-            status.state = if self.has_ended { ConsumerState::Ended } else { ConsumerState::Down };
+            status.cause = self.cause.clone();
+            status.state = if self.has_ended {
+                ConsumerState::Ended(self.cause.clone())
+            } else {
+                ConsumerState::Down
+            };
         });
     }
 }
@@ -115,7 +122,12 @@ impl<H: BatchHandler> Child<H> {
     ) -> impl Future<Output = Result<(), ChildFailure>> {
         context.task().fit_restart_delays();
         self.status.send_replace(Status::default());
-        let last_state = LastState { status: self.status.clone(), has_ended: false, turn: None };
+        let last_state = LastState {
+            status: self.status.clone(),
+            has_ended: false,
+            cause: EndCause::Killed,
+            turn: None,
+        };
         self.run(context, last_state)
     }
 
@@ -127,12 +139,13 @@ impl<H: BatchHandler> Child<H> {
         last_state.turn = self.turn.clone().acquire_owned().await.ok();
         // The predecessor may have published its last state meanwhile.
         self.status.send_replace(Status::default());
-        match self.consume(&context).await {
-            ConsumerExit::Stopped { .. } => return Ok(()),
-            ConsumerExit::EndOfStream { .. } => {}
-            ConsumerExit::Failed(error) if error.ends_child() => {}
-            ConsumerExit::Failed(error) => return Err(ChildFailure::new(error)),
-            ConsumerExit::Panicked(panic) => std::panic::resume_unwind(Box::new(panic)),
+        let exit = task::catch(self.consume(&context)).await;
+        last_state.cause = cause_of(exit.unwrap_or_else(ConsumerExit::Panicked));
+        match &last_state.cause {
+            EndCause::Stopped => return Ok(()),
+            EndCause::Failed(error) => return Err(ChildFailure::new(error)),
+            EndCause::Panicked(panic) => std::panic::resume_unwind(Box::new(panic.clone())),
+            _ => {}
         }
         context.task().finish_for_good();
         last_state.has_ended = true;
@@ -153,5 +166,16 @@ impl<H: BatchHandler> Child<H> {
             exit = &mut consuming => return exit,
         };
         consuming.await
+    }
+}
+
+fn cause_of(exit: ConsumerExit) -> EndCause {
+    match exit {
+        ConsumerExit::EndOfStream { .. } => EndCause::StreamClosed,
+        ConsumerExit::Stopped { .. } => EndCause::Stopped,
+        ConsumerExit::Failed(error) if error.is_deletion() => EndCause::StreamDeleted,
+        ConsumerExit::Failed(error) if error.ends_child() => EndCause::SystemEnded,
+        ConsumerExit::Failed(error) => EndCause::Failed(Arc::new(error)),
+        ConsumerExit::Panicked(panic) => EndCause::Panicked(panic),
     }
 }

@@ -27,11 +27,15 @@ mod retrying;
 #[cfg(all(feature = "ractor", feature = "tower"))]
 mod rollbacks;
 #[cfg(all(feature = "ractor", feature = "tower"))]
+mod stream_offsets;
+#[cfg(all(feature = "ractor", feature = "tower"))]
 mod supervised_failures;
 #[cfg(all(feature = "ractor", feature = "tower"))]
 mod supervised_readers;
 #[cfg(feature = "ractor")]
 mod supervising;
+#[cfg(feature = "tower")]
+mod suspended_outputs;
 mod temporary;
 #[cfg(feature = "webhooks")]
 mod webhooks;

@@ -6,14 +6,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use streamkeeper_client::consumer::{ConsumerMonitor, ConsumerState, FileOffsets};
+use streamkeeper_client::consumer::{ConsumerMonitor, ConsumerState, EndCause, FileOffsets};
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{BatchHandler, Consumer, DataBatch, ReadError, Stream, StreamOffset};
-use streamkeeper_supervisor::{ChildSpec, DynamicSupervisor, StandardPolicy, Supervisor};
+use streamkeeper_supervisor::{
+    ChildSpec, DynamicSupervisor, Incident, StandardPolicy, Supervisor, Verdict,
+};
 use streamkeeper_testkit::{eventually, within};
 use tokio::time::sleep;
 
-use crate::supervised_readers::{MINUTE, Sum, blocked, create, system};
+use crate::supervised_readers::{MINUTE, Sum, blocked, create, end_of, system};
 
 /// A handler whose clones share their state.
 #[derive(Clone, Default)]
@@ -91,7 +93,7 @@ async fn the_handler_decides_whether_its_child_outlasts_a_deletion() {
 
     sum.begins_again.store(false, Ordering::Relaxed);
     stream.delete().await.unwrap();
-    assert_matches!(within("the end", monitor.wait_for(|_| false)).await, ConsumerState::Ended);
+    assert_matches!(end_of(&monitor).await, EndCause::StreamDeleted);
 }
 
 #[tokio::test(start_paused = true)]
@@ -201,7 +203,7 @@ async fn the_key_of_an_ended_consumer_is_free() {
         rooms.start_child(0, child).await.unwrap();
         assert!(monitor.started().await);
         stream.delete().await.unwrap();
-        monitor.wait_for(|state| matches!(state, ConsumerState::Ended)).await;
+        monitor.wait_for(|state| matches!(state, ConsumerState::Ended(_))).await;
         let successor = ChildSpec::task("idle", StandardPolicy::transient(), async |context| {
             context.drain_requested().await;
             Ok(())
@@ -209,4 +211,24 @@ async fn the_key_of_an_ended_consumer_is_free() {
         assert_matches!(rooms.start_child(0, successor).await, Ok(_), "round {round}");
         rooms.current().unwrap().terminate_child(&0).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_escalation_is_told_apart_from_the_stop_of_its_siblings() {
+    let (_keeper, client) = system().await;
+    let stream = create(&client, "1").await;
+    let (pool, rooms) = DynamicSupervisor::child_spec("rooms");
+    let _tree = Supervisor::start_children([pool]).await.unwrap();
+    let healthy = rooms.find_or_start(1, Shared::default().child(&stream)).await.unwrap();
+    let (second, unused) = Shared::default().child(&stream);
+    let found = rooms.find_or_start(1, (second, unused.clone())).await.unwrap();
+    assert!(found.started().await);
+    assert_matches!(end_of(&unused).await, EndCause::NotStarted);
+
+    let handler = Shared::default();
+    handler.0.lock().panics = true;
+    let (child, faulty) = handler.child(&stream);
+    rooms.start_child(2, child.policy(|_: &Incident<'_>| Verdict::Escalate)).await.unwrap();
+    assert_matches!(end_of(&faulty).await, EndCause::Panicked(why) if why == "a bug in the handler");
+    assert_matches!(end_of(&healthy).await, EndCause::Stopped);
 }

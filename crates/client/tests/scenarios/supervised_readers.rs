@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use streamkeeper::Streamkeeper;
 use streamkeeper_client::consumer::{
-    ConsumerError, ConsumerExit, ConsumerMonitor, ConsumerState, StreamOffsets, WithoutOffsets,
+    ConsumerError, ConsumerExit, ConsumerMonitor, ConsumerState, EndCause, StreamOffsets,
+    WithoutOffsets,
 };
 use streamkeeper_client::transport::BoxError;
 use streamkeeper_client::{
@@ -112,6 +113,12 @@ pub(crate) async fn blocked(monitor: &ConsumerMonitor) -> ReadError {
     error.clone()
 }
 
+pub(crate) async fn end_of(monitor: &ConsumerMonitor) -> EndCause {
+    let state = within("the end", monitor.wait_for(|_| false)).await;
+    let ConsumerState::Ended(cause) = state else { panic!("{state:?}") };
+    cause
+}
+
 async fn assert_no_restart(tree: &Supervisor) {
     sleep(2 * MINUTE).await;
     assert_eq!(tree.which_children().await[0].restarts, 0);
@@ -156,7 +163,33 @@ async fn each_start_has_a_new_store_and_continues_at_its_offset() {
     sum.reaches(20).await;
     assert_eq!(starts.load(Ordering::Relaxed), 2);
     tree.shutdown(MINUTE).await;
-    assert_matches!(monitor.wait_for(|_| false).await, ConsumerState::Ended);
+    assert_matches!(end_of(&monitor).await, EndCause::Stopped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_child_waits_for_its_stream_only_until_it_has_an_offset_in_it() {
+    for from in ["-1", "now"] {
+        let (_keeper, client) = system().await;
+        let sum = Sum::default();
+        let handler = sum.clone();
+        let source = client.clone();
+        let (child, monitor) = Consumer::child_spec("sum", move || {
+            let builder = Consumer::builder(source.stream("scores")).from(from);
+            (builder.offsets(StreamOffsets::new(source.stream("offsets"))), handler.clone())
+        });
+        let tree = Supervisor::start_children([child]).await.unwrap();
+        assert!(monitor.started().await);
+        assert!(tree.kill_child("sum").await);
+        sleep(MINUTE).await;
+        assert_matches!(monitor.state(), ConsumerState::WaitingForStream);
+        let stream = create(&client, "10").await;
+        sum.reaches(10).await;
+
+        tree.terminate_child("sum").await.unwrap();
+        stream.delete().await.unwrap();
+        tree.restart_child("sum").await.unwrap();
+        assert_matches!(end_of(&monitor).await, EndCause::StreamDeleted);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -216,7 +249,12 @@ async fn a_child_with_nothing_left_to_consume_ends_alone_whatever_its_policy() {
             "close" => drop(stream.close().await.unwrap()),
             _ => drop(keeper.shutdown(MINUTE).await),
         }
-        assert_matches!(within(end, monitor.wait_for(|_| false)).await, ConsumerState::Ended);
+        assert_matches!(
+            (end, end_of(&monitor).await),
+            ("delete", EndCause::StreamDeleted)
+                | ("close", EndCause::StreamClosed)
+                | ("shutdown", EndCause::SystemEnded)
+        );
         assert_no_restart(&tree).await;
         assert_eq!(rooms.current().unwrap().count_children().await.total, 0, "{end}");
     }

@@ -5,14 +5,19 @@ use futures::{FutureExt, StreamExt};
 
 use super::OffsetStore;
 use crate::transport::BoxError;
-use crate::{AppendError, Live, Stream, StreamOffset};
+use crate::{AppendError, CreateError, Live, RetentionLimits, Stream, StreamOffset};
 
 /// The line before an offset from [`OffsetStore::save_start`].
 const START: &str = "start";
 
+/// Number of offsets that a new stream retains. Loading reads all of them.
+const RETAINED: u64 = 10;
+
 /// Stores the offset as the last line of a `text/plain` stream, which is created if necessary.
 ///
-/// Loading reads the whole stream, so give it a retention limit if the server supports one.
+/// A stream that this store creates retains only its latest offsets, if the server supports
+/// retention. An existing stream is used as it is. If all its offsets were trimmed, loading fails
+/// until you delete the stream, so that the consumer does not take the loss for its first start.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -41,6 +46,21 @@ impl StreamOffsets {
         Self(stream.with_content_type("text/plain"))
     }
 
+    async fn create(&self) -> Result<(), CreateError> {
+        let latest = RetentionLimits { max_messages: Some(RETAINED), ..RetentionLimits::default() };
+        self.0.create().content_type("text/plain").retention(latest).ensure().await.map(drop)
+    }
+
+    /// Fails if the stream, which is empty, has contained an offset.
+    async fn check_never_used(&self) -> Result<(), BoxError> {
+        if self.0.head().await?.earliest_offset.is_none() {
+            return Ok(());
+        }
+        let advice = "Append the offset at which to continue, with a line feed. To begin as at a \
+            first start, delete the stream";
+        Err(format!("all offsets in {} were trimmed. {advice}", self.0.url()).into())
+    }
+
     /// Returns the last two whole lines, the later one first.
     async fn last_lines(&self) -> Result<Vec<String>, BoxError> {
         let mut end = Vec::new();
@@ -61,7 +81,7 @@ impl StreamOffsets {
         match append().await {
             // The stream does not exist yet.
             Err(AppendError::NotFound { .. }) => {
-                self.0.create().content_type("text/plain").ensure().await?;
+                self.create().await?;
                 append().content_type("text/plain").await?;
             }
             appended => drop(appended?),
@@ -73,8 +93,12 @@ impl StreamOffsets {
 impl OffsetStore for StreamOffsets {
     fn load(&self) -> BoxFuture<'_, Result<Option<StreamOffset>, BoxError>> {
         async move {
-            self.0.create().content_type("text/plain").ensure().await?;
-            Ok(self.last_lines().await?.into_iter().next().map(StreamOffset::from))
+            self.create().await?;
+            let last = self.last_lines().await?.into_iter().next();
+            if last.is_none() {
+                self.check_never_used().await?;
+            }
+            Ok(last.map(StreamOffset::from))
         }
         .boxed()
     }
