@@ -42,6 +42,7 @@ export class Trial {
   /** The request of the current fault. */
   #request
   #answered = 0
+  #continued = Promise.withResolvers()
 
   constructor(row, command) {
     this.#row = row
@@ -77,10 +78,14 @@ export class Trial {
 
   // The job
 
-  /** Starts the adapter. Its lines arrive in groups. The one at `large` has 3 MiB. */
-  start({ group = 20, pauseMs = 50, large } = {}) {
+  /**
+   * Starts the adapter. Its lines arrive in groups. The one at `large` has 3 MiB. Those from
+   * `withheld` on wait for SIGCONT, so that a slow job cannot send them in an earlier append.
+   */
+  start({ group = 20, pauseMs = 50, large, withheld } = {}) {
     this.#spawn(async (input) => {
       for (let n = 0; n < COUNT; n++) {
+        if (n === withheld) await this.#continued.promise
         input.write(n === large ? lineOf(n, "x".repeat(3 << 20)) : lineOf(n))
         if ((n + 1) % group === 0) await sleep(pauseMs)
       }
@@ -124,6 +129,7 @@ export class Trial {
   /** Sends a signal to the first job. */
   signal(name) {
     this.#jobs[0].child.kill(name)
+    if (name === "SIGCONT") this.#continued.resolve()
   }
 
   /** Offers 128 MiB, while for 6 s each append takes 2 s. At most 48 MiB may wait. */

@@ -70,10 +70,9 @@ class LiveRoute:
         self._limit = limit
         self._key = (asyncio.get_running_loop(), url, access.identity, limit)
         self._entries = _Rate(LOAD_SECONDS)
-        self._history = _histories.pop(hash(self._key), None) or _History()
-        if len(_histories) >= _MAX_REMEMBERED:
+        if len(_histories) >= _MAX_REMEMBERED and hash(self._key) not in _histories:
             _histories.clear()
-        _histories[hash(self._key)] = self._history
+        self._history = _histories.setdefault(hash(self._key), _History())
 
     def load_at(self, now: float) -> int | None:
         """The entries of the last `LOAD_SECONDS`, if a live batch is open."""
