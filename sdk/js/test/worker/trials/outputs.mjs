@@ -67,8 +67,8 @@ trial("a quarantined or restarting output occupies no slot", async (site, contex
   const jobs = ["quarantined-claim", "quarantined-append", "restarting-claim", "restarting-append"]
   const via = await proxy(context, site.server, (request, response) => {
     const [, code, step] = /\/out\/(\w+)-(claim|append)/.exec(request.url + request.body) ?? []
-    const isSubscription = request.url.startsWith(site.path)
-    if (!code || isSubscription || (step === "append" && !isAppend(request))) return false
+    const isWrite = request.method === "POST" && !request.url.startsWith(site.path)
+    if (!code || !isWrite || (step === "append" && !isAppend(request))) return false
     if (!request.isBatch) return refuse(response, 503, code, { "retry-after": "1" })
     const results = [{ status: 503, code, detail: "a trial", retryAfter: 1 }]
     const headers = { "content-type": "application/json" }
