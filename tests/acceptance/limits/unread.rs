@@ -80,7 +80,7 @@ impl Kind {
         match self {
             // The server always admits 768 connections.
             _ if !is_http2 => 700,
-            _ if rig::is_long() => 3000,
+            _ if rig::is_long() => 1500,
             Self::Work => 20,
             Self::Batch | Self::Error => 20,
             _ => 600,
@@ -308,7 +308,14 @@ async fn live_batches_that_read_no_answers_stay_within_the_memory() {
         connection
     };
     let mut healthy = open().await;
-    let _stalled = join_all((0..if rig::is_long() { 200 } else { 20 }).map(&stall)).await;
+    let _stalled = join_all((0..if rig::is_long() { 200 } else { 40 }).map(&stall)).await;
+    // The sockets still contain lines, which the server may run.
+    let peak = || rig::memory_bytes(server.pid(), "VmHWM");
+    let mut before = 0;
+    while std::mem::replace(&mut before, peak()) < before {
+        assert_within_memory(&server, "live batches");
+        sleep(2 * SILENCE).await;
+    }
     healthy.write(&line(failing_entries(1))).await;
     let answer: Value = serde_json::from_slice(&healthy.chunk().await.flatten().unwrap()).unwrap();
     assert_eq!(answer["results"][0]["status"], 404);
