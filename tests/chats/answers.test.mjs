@@ -177,6 +177,24 @@ test("a refused edit cannot drop the turns that have come since, but a new edit 
   await chat.shows([tab], ["edited", "edited"])
 })
 
+test("a refused edit cannot drop the messages that the application has added since", async (t) => {
+  const chat = app.chat()
+  await chat.turn("q", "one")
+  const tab = await openTab(t, chat)
+  await chat.shows([tab], ["one", "one"])
+  tab.edit(0, "edited", { refuse: true })
+  await has(tab, "error", "refused")
+  await chat.call("add", [
+    { id: "job", role: "assistant", parts: [{ type: "text", text: "Done" }] },
+  ])
+  await becomes(() => lines(tab.state().messages), ["one", "one", "Done", "edited"])
+  await tab.sdk.regenerate()
+  assert.equal(tab.state().error, "stale")
+  assert.deepEqual(lines(await chat.load()), ["one", "one", "Done"])
+  tab.edit(0, "edited")
+  await chat.shows([tab], ["edited", "edited"])
+})
+
 test("a refused question that the page removes does not return", async (t) => {
   const chat = app.chat()
   const tab = await openTab(t, chat)

@@ -18,7 +18,7 @@ import type {
   FollowingTransport,
 } from "./browser/types.ts"
 import { aiSdk } from "./formats/ai-sdk.ts"
-import { runOf } from "./records.ts"
+import { lastIdOf, runOf } from "./records.ts"
 import type { ChatFormat, PartsMessage, TurnKind } from "./types.ts"
 
 export { ChatError, type ChatErrorCode, type ChatErrorReason } from "./error.ts"
@@ -54,7 +54,8 @@ export function connectChat(
   const session = new Session(url, options.format ?? aiSdk, options)
   async function send(kind: TurnKind, members: object, body?: object) {
     const seen = runOf(session.view.last)
-    await session.send({ kind, ...members, seen, body: bodyOf(options, body) })
+    const lastSeen = lastIdOf(session.state.messages)
+    await session.send({ kind, ...members, seen, lastSeen, body: bodyOf(options, body) })
   }
   const lastId = (role: string) =>
     session.state.messages.filter((message) => message.role === role).at(-1)?.id

@@ -117,6 +117,8 @@ export const subjectOf = ({ key }: Turn) => String(key).split(" ")[1]
 export const idsOf = (messages: Message[]) =>
   messages.map((message) => message?.id).filter((id) => typeof id === "string" && id !== "")
 
+export const lastIdOf = (messages: Message[]): string | undefined => idsOf(messages).at(-1)
+
 /** Changes a list in place. */
 export function apply<Item>(messages: Item[], change: { from: number; messages: Item[] }) {
   messages.splice(change.from)

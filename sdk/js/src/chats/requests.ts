@@ -6,7 +6,13 @@ import { invalid } from "./error.ts"
 import { isDeeper, isObject } from "./json.ts"
 import type { Format } from "./records.ts"
 
-type Common = { id: string; tab: string; seen: string | null; body: Record<string, unknown> }
+type Common = {
+  id: string
+  tab: string
+  seen: string | null
+  lastSeen: string | null
+  body: Record<string, unknown>
+}
 type Ask = Common & { kind: "ask"; message: Message; answers: unknown[] }
 type Edit = Common & { kind: "edit"; message: Message; replaces?: string }
 type Continue = Common & { kind: "continue"; answers: unknown[] }
@@ -35,14 +41,17 @@ export function parseRequest(
 ): TurnRequest | AnswersRequest | { kind: "stop"; id: string } {
   if (!isObject(json)) throw invalid("the body must be a JSON object")
   if (isDeeper(json, MAX_DEPTH)) throw invalid(`the body has more than ${MAX_DEPTH} levels`)
-  const { kind, message, answers, seen = null, body = {} } = json
+  const { kind, message, answers, seen = null, lastSeen = null, body = {} } = json
   if (kind === "stop") return { kind, id: identifier(json.id, "id") }
   if (!KINDS.includes(kind))
     throw invalid("`kind` must be ask, edit, continue, regenerate, answer or stop")
   if (!isObject(body)) throw invalid("`body` must be an object")
+  // The application chooses the ids of its own messages, so this one may be any text.
+  if (lastSeen !== null && typeof lastSeen !== "string") throw invalid("`lastSeen` must be text")
   const common = {
     tab: identifier(json.tab, "tab"),
     seen: seen === null ? null : identifier(seen, "seen"),
+    lastSeen,
     body,
   }
   if (kind === "regenerate") return { ...common, kind, id: identifier(json.id, "id") }

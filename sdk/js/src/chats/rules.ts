@@ -15,6 +15,7 @@ import {
   draftOf,
   idsOf,
   isTurn,
+  lastIdOf,
   replay,
   runOf,
   subjectOf,
@@ -55,6 +56,7 @@ export function decideTurn(
   }
   if (kind !== "ask" && seen !== runOf(chat.last)) throw stale()
   if (isTurn(chat.last)) throw busy()
+  if (dropsUnseen(chat, request)) throw stale()
   // The answers of a stale tab belong to calls that have been closed since.
   const given = "answers" in request && seen === runOf(chat.last) ? request.answers : []
   checkResults(chat.messages.at(-1), given, browserTools)
@@ -63,6 +65,15 @@ export function decideTurn(
       ? continuation(format, chat, request)
       : newAnswer(format, chat, request, given, browserTools)
   return { append: { ...fresh, kind, key, tab, ...change } }
+}
+
+/**
+ * Whether the application has added messages that the tab has not shown. They change no run, so
+ * `seen` still matches. The tab knows of its own question, and of the answer of the run `seen`.
+ */
+function dropsUnseen({ messages, last }: Chat, { kind, id, lastSeen }: TurnRequest) {
+  if (lastSeen === null || (kind !== "edit" && kind !== "regenerate")) return false
+  return ![lastSeen, id, last.reply].includes(lastIdOf(messages))
 }
 
 function isRepetition(

@@ -28,6 +28,7 @@ class Request:
     id: str
     tab: str = ""
     seen: str | None = None
+    last_seen: str | None = None
     body: Members = field(default_factory=dict)
     message: Message = field(default_factory=dict)
     answers: list[Any] = field(default_factory=list)
@@ -60,9 +61,14 @@ def parse_request(format: ChatFormat, json: object) -> Request:
         raise invalid("`kind` must be ask, edit, continue, regenerate, answer or stop")
     if not isinstance(body, dict):
         raise invalid("`body` must be an object")
+    # The application chooses the ids of its own messages, so this one may be any text.
+    last_seen = json.get("lastSeen")
+    if not isinstance(last_seen, str | None):
+        raise invalid("`lastSeen` must be text")
     common = (
         _identifier(json, "tab"),
         None if json.get("seen") is None else _identifier(json, "seen"),
+        last_seen,
         body,
     )
     if kind == "regenerate":

@@ -51,6 +51,8 @@ def decide_turn(
         raise stale()
     if is_turn(chat.last):
         raise busy()
+    if _drops_unseen(chat, request):
+        raise stale()
     # The answers of a stale tab belong to calls that have been closed since.
     given = request.answers if request.seen == run_of(chat.last) else []
     check_results(chat.messages[-1] if chat.messages else None, given, browser_tools)
@@ -59,6 +61,18 @@ def decide_turn(
     else:
         change = _new_answer(format, chat, request, given, browser_tools)
     return {"append": {**fresh, "kind": kind, "key": key, "tab": request.tab, **change}}
+
+
+def _drops_unseen(chat: State, request: Request) -> bool:
+    """Whether the application has added messages that the tab has not shown.
+
+    They change no run, so `seen` still matches. The tab knows of its own question, and of the
+    answer of the run `seen`.
+    """
+    if request.last_seen is None or request.kind not in ("edit", "regenerate"):
+        return False
+    known = (request.last_seen, request.id, chat.last.get("reply"))
+    return any(id not in known for id in list(ids_of(chat.messages))[-1:])
 
 
 def _is_repetition(format: ChatFormat, known: Members, request: Request) -> bool:

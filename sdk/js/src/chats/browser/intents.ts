@@ -13,6 +13,8 @@ import type { TransportCall } from "./types.ts"
 export interface Shown {
   /** The newest run. */
   seen: string | null
+  /** The id of the last stored message. */
+  lastSeen?: string
   /** With the pending answers. */
   messages: Message[]
   /** The last message without them. */

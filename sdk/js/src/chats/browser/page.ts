@@ -7,7 +7,7 @@ import { ChatError } from "../error.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
 import { isEqual } from "../json.ts"
 import { collectFitting } from "../pending.ts"
-import { runOf } from "../records.ts"
+import { lastIdOf, runOf } from "../records.ts"
 import {
   answersOf,
   intentOf,
@@ -22,8 +22,8 @@ import { withResultsInPlace } from "./repeated-ids.ts"
 import type { SdkChat, TransportCall as Call } from "./types.ts"
 import type { View } from "./view.ts"
 
-/** A request, with the newest run that its user had seen. */
-export type Request = Intent & Pick<Shown, "seen">
+/** A request, with the newest run and the last message that its user had seen. */
+export type Request = Intent & Pick<Shown, "seen" | "lastSeen">
 
 /** A refused question, as the page shows it after the stored messages. */
 interface Unsent {
@@ -70,9 +70,16 @@ export class Page {
     if (known && known.#url === fresh.#url) return known
     // A page may be rendered with the messages of `load`.
     const { messages } = chat
-    if (!fresh.openRequests) fresh.shown = { seen: null, messages, open: messages.at(-1) }
+    if (!fresh.openRequests)
+      fresh.shown = { seen: null, lastSeen: lastIdOf(messages), messages, open: messages.at(-1) }
     pages.set(chat.sendMessage, fresh)
     return fresh
+  }
+
+  /** The members by which a new request says what its user has seen. */
+  get basis() {
+    const { seen, lastSeen } = this.shown
+    return { seen, lastSeen }
   }
 
   get hasUnsent() {
@@ -107,7 +114,7 @@ export class Page {
     // For the other kinds, the SDK itself has shortened the list.
     if (intent.kind === "ask" || intent.kind === "continue") this.#forgetRemoved(call.messages)
     const edit = this.#unsent.find(({ message }) => message.id === target.id)?.edit
-    if (!edit?.message || intent.kind !== "ask") return { ...intent, seen: this.shown.seen }
+    if (!edit?.message || intent.kind !== "ask") return { ...intent, ...this.basis }
     return { ...edit, message: { ...target, id: edit.message.id } }
   }
 
@@ -126,9 +133,9 @@ export class Page {
     }
     // The stored question remains in the list, so its new text needs another id.
     const copy = { ...message, id: uniqueId() }
-    const { seen } = request ?? this.shown
+    const { seen, lastSeen } = request ?? this.shown
     this.#asked.add(copy.id)
-    this.#unsent.push({ message: copy, edit: { kind: "edit", message, seen } })
+    this.#unsent.push({ message: copy, edit: { kind: "edit", message, seen, lastSeen } })
   }
 
   /** Forgets the refused questions that the page has removed from its list. */
@@ -195,7 +202,7 @@ export class Page {
 
     this.#isOutdated = false
     this.#unsent = this.#unsent.filter((unsent) => !isStoredIn(base, unsent))
-    this.shown = { seen, messages: view.messages(), open }
+    this.shown = { seen, lastSeen: lastIdOf(base), messages: view.messages(), open }
     this.lateResults.watch(open)
     if (keepsList && (hasNews || local !== given)) {
       const answered = hasNews ? message : undefined

@@ -7,7 +7,7 @@ import { ChatError } from "../error.ts"
 import { isOpenCall, needsAnswer, partsOf } from "../formats/ai-sdk-calls.ts"
 import { aiSdk } from "../formats/ai-sdk.ts"
 import { isEqual } from "../json.ts"
-import { draftOf, runOf } from "../records.ts"
+import { draftOf, lastIdOf, runOf } from "../records.ts"
 import type { PartsMessage } from "../types.ts"
 import { bodyOf } from "./body.ts"
 import { intentWithoutList, isMisdirected, openCallChunks } from "./intents.ts"
@@ -101,7 +101,7 @@ export class Transport {
     try {
       request = this.#chat
         ? page.requestOf(call)
-        : { ...intentWithoutList(page.shown, call), seen: page.shown.seen }
+        : { ...intentWithoutList(page.shown, call), ...page.basis }
       page.unlist()
       // The SDK clears its error at each request, but a refused question must not look sent.
       if (request.kind === "continue" && page.hasUnsent) this.#session.setRefusal(page.refusal)
@@ -143,7 +143,9 @@ export class Transport {
     const draft = draftOf(aiSdk, run.turn)
     const local = this.#chat && page.inPlace(this.#chat.messages)
     page.fed = fed
-    page.shown = { seen: id, messages: run.earlier }
+    // A regeneration without output leaves the old answers.
+    const lastSeen = run.turn.kind === "regenerate" ? page.shown.lastSeen : lastIdOf(run.earlier)
+    page.shown = { seen: id, lastSeen, messages: run.earlier }
     const refusal = local && page.lateResults.refusalOf(page.shown.messages, local)
     if (refusal) this.#session.setRefusal(refusal)
     if (this.#chat) this.#chat.messages = [...run.earlier, ...draft.messages()]
