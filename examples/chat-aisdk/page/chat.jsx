@@ -6,7 +6,7 @@ import {
 import { useEffect, useMemo, useRef, useState, useSyncExternalStore } from "react"
 import { chatTransport, useFollow } from "streamkeeper/chats/react"
 import { api, chatUrl } from "./api.js"
-import { useDrafts } from "./drafts.js"
+import { fetchOf, useDrafts } from "./drafts.js"
 import { TextForm } from "./forms.jsx"
 import { questionOf } from "./message.jsx"
 import { Turns, unlist } from "./turns.jsx"
@@ -27,7 +27,7 @@ const CONNECTIONS = {
 
 export function Chat({ id, title, isCovered, onChange, onMenu }) {
   // These two lines are all that differs from a plain `useChat`.
-  const transport = useMemo(() => chatTransport(chatUrl(id)), [id])
+  const transport = useMemo(() => chatTransport(chatUrl(id), { fetch: fetchOf(id) }), [id])
   const chat = useFollow(transport, useChat({ id, transport, sendAutomaticallyWhen }))
 
   // Unlike `chat`, this state contains only what the server has stored.
@@ -94,7 +94,7 @@ export function Chat({ id, title, isCovered, onChange, onMenu }) {
     ?.parts.find(({ text }) => text)?.text
 
   return (
-    <main inert={isCovered}>
+    <main inert={isCovered} onKeyDownCapture={ignoreHeldEnter}>
       <header>
         <button className="menu" onClick={onMenu}>
           Chats
@@ -151,6 +151,13 @@ export function Chat({ id, title, isCovered, onChange, onMenu }) {
       </TextForm>
     </main>
   )
+}
+
+/** Enter moves the focus or changes its button, so a held key would also confirm the next step. */
+function ignoreHeldEnter(event) {
+  if (event.key !== "Enter" || !event.repeat || event.shiftKey) return
+  event.preventDefault()
+  event.stopPropagation()
 }
 
 /** The function that repeats the last turn, unless that turn has succeeded or cannot be repeated. */

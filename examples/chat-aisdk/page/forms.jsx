@@ -36,7 +36,7 @@ export function Editor({ edit, question, chat, isBusy, onChange, onSave, onCance
       {isGone && (
         <p className="notice">The edited question is gone. You can ask this text as a new one.</p>
       )}
-      {question && stored !== edit.original && (
+      {question && stored !== (edit.original ?? stored) && (
         <p className="notice">Saving replaces an edit from another window: “{stored}”</p>
       )}
       {question && hasLaterTurns(chat.messages, question) && (

@@ -35,6 +35,11 @@ export function Turns({ chat, stored, drafts, isBusy, onAsk, onRemove, onEditorC
     unlist(chat, id)
   }
 
+  // Unsent text ends with its draft, for example when the chat is deleted.
+  const lapsed = refusedEdits.findLast((it) => !drafts.edits.some((edit) => shows(it, edit)))
+  const lapsedId = isBusy ? undefined : lapsed?.id
+  useEffect(() => void (lapsedId && discard(lapsedId)), [lapsedId])
+
   function editorOf(edit, question) {
     function close(rest) {
       onEditorClose()
@@ -75,7 +80,10 @@ export function Turns({ chat, stored, drafts, isBusy, onAsk, onRemove, onEditorC
         chat={chat}
         isBusy={isBusy}
         running={stored.ending ? undefined : stored.messages.at(-1)}
-        onEdit={(text) => drafts.setEdit(id, { text, original: text })}
+        onEdit={(original) => {
+          const refused = drafts.edits.find((it) => it.id === id)
+          drafts.setEdit(id, { text: refused?.text ?? original, original })
+        }}
         onRemove={() => onRemove(id)}
       />
     )

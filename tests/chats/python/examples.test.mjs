@@ -144,8 +144,12 @@ for (const [name, command] of Object.entries(EXAMPLES)) {
       await shows(page, "Think second")
       await shows(page, "Edit not sent")
       await picture(page, "failed-edit")
-      await button(page, "Try again").click()
+      await button(page, "Try again").focus()
+      await page.keyboard.down("Enter")
       await shows(page, "Saving removes all later questions and answers.")
+      // The key is still held, and repeats in the editor.
+      await page.keyboard.down("Enter")
+      await page.keyboard.up("Enter")
       await picture(page, "stale-edit")
       assert.equal(await editor(page).inputValue(), "Think better")
       assert.deepEqual(await questions(other), ["Think first", "Think second"])
@@ -217,6 +221,67 @@ for (const [name, command] of Object.entries(EXAMPLES)) {
       await page.goto(url)
       await becomes(async () => (await savedText(page)).includes("A secret"), false)
       assert.equal(await input(page).inputValue(), "")
+    })
+
+    test("an untouched editor ends with its erased question", async (t) => {
+      const page = await open(t)
+      await think(page, "Think of a secret")
+      await button(page, "Edit").click()
+      await button(await beside(page), "Erase")
+        .first()
+        .click()
+      await editor(page).waitFor({ state: "detached" })
+      assert.doesNotMatch(await savedText(page), /secret/)
+    })
+
+    test("a question that is stored after its chat is closed leaves no draft", async (t) => {
+      const page = await open(t)
+      const post = Promise.withResolvers()
+      await page.route("**/api/chats/*", (route) =>
+        route.request().method() === "POST" ? post.resolve(route) : route.continue(),
+      )
+      await send(page, "Think of a secret")
+      const route = await post.promise
+      await page.getByText("+ New chat").click()
+      await shows(page, "How can I help?")
+      assert.match(await savedText(page), /secret/)
+      await route.continue()
+      await becomes(async () => (await savedText(page)).includes("secret"), false)
+    })
+
+    test("an unsent question ends with its chat", async (t) => {
+      const page = await open(t)
+      await think(page, "Think first")
+      await page.route("**/api/chats/*", (route) =>
+        route.request().method() === "POST" ? route.fulfill({ status: 403 }) : route.continue(),
+      )
+      await send(page, "A secret")
+      await shows(page, "Try again")
+      await page.request.delete(page.url().replace("#", "api/chats/"))
+      await shows(page, "How can I help?")
+      await becomes(() => count(page, /secret|Try again|Dismiss/), 0)
+    })
+
+    test("a page reloads for another user, and keeps no text for an unknown one", async (t) => {
+      const page = await open(t)
+      await input(page).fill("A secret")
+      await page.getByText("+ New chat").click()
+      await becomes(() => input(page).inputValue(), "")
+      // The chat's first frame would also let the page notice the new user.
+      await shows(page, /^Live$/)
+      await page.evaluate(() => new Promise(requestAnimationFrame))
+      const reload = page.waitForEvent("load")
+      await page.context().clearCookies()
+      await page.evaluate(() => void setTimeout(() => history.back()))
+      await reload
+      assert.equal(await input(page).inputValue(), "")
+
+      // This address sets no cookie.
+      await page.goto("about:blank")
+      await page.context().clearCookies({ name: "user" })
+      await page.goto(`${app.url}/index.html`)
+      await input(page).fill("Unowned")
+      assert.doesNotMatch(await savedText(page), /Unowned/)
     })
 
     test("an unsent question can be erased", async (t) => {
