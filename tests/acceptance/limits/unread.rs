@@ -2,7 +2,7 @@
 //! `--memory`, and serves other clients meanwhile.
 //!
 //! `STREAMKEEPER_SEED` chooses the sizes and the order. With `STREAMKEEPER_LONG=1`, each kind has
-//! more requests, and also uses HTTP/1.1.
+//! more requests, and also uses HTTP/1.1. Only then do live batches send enough to exceed the memory.
 
 use std::any::Any;
 use std::net::SocketAddr;
@@ -257,9 +257,10 @@ async fn unread_responses_of_every_kind_stay_within_the_memory() {
             let mut client = DeafClient::default();
             for _ in 0..kind.requests(is_http2) {
                 let call = site.call(kind, &mut random);
-                let status = match is_http2 {
-                    true => client.send_http2(address, call).await,
-                    false => client.send_http1(address, call).await,
+                let status = if is_http2 {
+                    client.send_http2(address, call).await
+                } else {
+                    client.send_http1(address, call).await
                 };
                 match (kind, status) {
                     (Kind::Error, Some(400)) | (_, Some(200)) => {}
@@ -284,7 +285,7 @@ async fn unread_responses_of_every_kind_stay_within_the_memory() {
 
 #[tokio::test]
 async fn live_batches_that_read_no_answers_stay_within_the_memory() {
-    if !rig::require_linux("figures of memory") {
+    if !rig::is_long() || !rig::require_linux("figures of memory") {
         return;
     }
     let server = start();
@@ -308,7 +309,7 @@ async fn live_batches_that_read_no_answers_stay_within_the_memory() {
         connection
     };
     let mut healthy = open().await;
-    let _stalled = join_all((0..if rig::is_long() { 200 } else { 40 }).map(&stall)).await;
+    let _stalled = join_all((0..200).map(&stall)).await;
     // The sockets still contain lines, which the server may run.
     let peak = || rig::memory_bytes(server.pid(), "VmHWM");
     let mut before = 0;

@@ -34,7 +34,7 @@ const PAGES: &[(&str, &[&str])] = &[
     ("docs/guides/subscriptions.md", &[]),
     ("docs/guides/tables.md", &[]),
     ("docs/operations/troubleshooting.md", &[]),
-    ("docs/guides/wakes.md", &["--webhook-allow-localhost"]),
+    ("docs/reference/wakes.md", &["--webhook-allow-localhost"]),
 ];
 
 const NEEDS_EXAMPLE: &str = "needs the program of the page, which is an example with a test";
