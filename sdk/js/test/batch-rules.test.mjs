@@ -12,7 +12,14 @@ const casesOf = (name) => JSON.parse(readFileSync(new URL(`../../cases/${name}`,
 
 test("the shared cases of paces hold", () => {
   for (const row of casesOf("paces.json")) {
-    const pauseMs = pauseOf({ waiting: 1, answers: 0, roundMs: 0, ...row })
+    const pauseMs = pauseOf({
+      waiting: 1,
+      answers: 0,
+      roundMs: 0,
+      paceMs: 20,
+      lingerMs: 20,
+      ...row,
+    })
     assert.equal(Math.max(pauseMs, 0), row.pauseMs, row.why)
   }
 })

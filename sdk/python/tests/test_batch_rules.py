@@ -28,6 +28,8 @@ def test_the_shared_cases_of_paces_hold(case):
         was_shared=case.get("wasShared", False),
         load=case.get("load"),
         round_time=case.get("roundMs", 0) / 1000,
+        pace=case.get("paceMs", 20) / 1000,
+        linger=case.get("lingerMs", 20) / 1000,
     )
     assert max(pause, 0) == pytest.approx(case["pauseMs"] / 1000)
 

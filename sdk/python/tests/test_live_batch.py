@@ -14,7 +14,7 @@ import pytest
 import streamkeeper
 from gateway import Gateway, LineRelay
 from kit import create_key, until
-from streamkeeper._client import batch_rules, live, live_route
+from streamkeeper._client import batcher, live, live_route
 from streamkeeper._client.duplex import Duplex
 from streamkeeper._client.loop import background, call
 from streamkeeper.streams import open_writer
@@ -225,7 +225,7 @@ def pausing_jobs(gateway, name, monkeypatch):
     for job in jobs:
         job.append()
     until(lambda: all(job.writer.count == job.count for job in jobs), "appends")
-    monkeypatch.setattr(batch_rules, "_PACE_SECONDS", 60)
+    monkeypatch.setattr(batcher, "_PACE_SECONDS", 60)
     jobs[0].append()
     call(asyncio.sleep(0))
     return jobs
@@ -250,7 +250,7 @@ def test_a_call_that_waits_ends_the_pause(pausing_jobs, call_name):
     began = time.monotonic()
     job.append()
     getattr(job.writer, call_name)()
-    assert time.monotonic() - began < batch_rules._PACE_SECONDS / 2
+    assert time.monotonic() - began < batcher._PACE_SECONDS / 2
     assert job.is_exact
 
 

@@ -3,10 +3,10 @@
 
 import type { Failure } from "./failure.ts"
 
-/** Longest wait of an entry for others. A request costs a worker as much as ten tokens. */
-const PACE_MS = 20
+/** The time for which a shared batch shows that others will join the next one. */
+const RECENT_MS = 40
 
-/** The same for a token in a live batch, from a `load` of `BUSY` on. */
+/** Longest wait of a token in a live batch, from a `load` of `BUSY` on. */
 const TOKEN_PACE_MS = 4
 const BUSY = 40
 
@@ -34,6 +34,10 @@ export interface Situation {
   load: number | undefined
   /** The time in which the process can send a request for each of its credentials. */
   roundMs: number
+  /** The least time between two batches that are not hurried. */
+  paceMs: number
+  /** The least wait of an entry that others will join. */
+  lingerMs: number
 }
 
 /** A model server makes its tokens in step, so often all answers wait. */
@@ -42,15 +46,15 @@ export const hasEnough = (waiting: number, answers: number) =>
 
 /** The time for which entries wait for others. They leave now unless it is above 0. */
 export function pauseOf(situation: Situation) {
-  const { waiting, isUrgent, answers, idleMs, wasShared, load, roundMs } = situation
+  const { waiting, isUrgent, answers, idleMs, wasShared, load, roundMs, paceMs, lingerMs } =
+    situation
   if (isUrgent) return 0
   // With a credential for each user nothing is shared, so their number limits the rate of requests.
-  if (load === undefined && roundMs > PACE_MS) return Math.min(roundMs, CROWDED_MS) - idleMs
+  if (load === undefined && roundMs > paceMs) return Math.min(roundMs, CROWDED_MS) - idleMs
   if (hasEnough(waiting, answers)) return 0
   // Each line needs a sync, so only tokens are worth more lines than there would be requests.
   if (answers && load !== undefined) return load >= BUSY ? TOKEN_PACE_MS - idleMs : 0
-  // An entry waits for the whole period only if the last batch shows that others will join it.
-  return wasShared && idleMs < 2 * PACE_MS ? PACE_MS : PACE_MS - idleMs
+  return Math.max(paceMs - idleMs, wasShared && idleMs < RECENT_MS ? lingerMs : 0)
 }
 
 /**

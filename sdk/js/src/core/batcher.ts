@@ -43,6 +43,9 @@ export interface Job {
   doubt?: () => void
 }
 
+/** Longest wait of an entry for others. A request costs a worker as much as ten tokens. */
+const PACE_MS = 20
+
 /** About the time that a request costs the process. */
 const REQUEST_MS = 0.1
 
@@ -197,6 +200,8 @@ export class Batcher {
       wasShared: this.#wasShared,
       load: this.#live?.loadAt(now),
       roundMs: REQUEST_MS * batchers.size,
+      paceMs: PACE_MS,
+      lingerMs: PACE_MS,
     })
   }
 

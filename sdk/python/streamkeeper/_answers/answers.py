@@ -97,7 +97,7 @@ class Answers:
         keep_alive: Whether clients get heartbeats. Default: unless the answer is exact.
         flush_interval: The minimum time between two appends of an answer, capped at `heartbeat`.
             Set it if each user has a credential, because appends are then not batched. Batching
-            delays a token by up to 20 ms.
+            delays a token by up to 12 ms.
         run_ahead: Whether the client that sent the question receives events at once, while they are
             stored every 100 ms. After a stop or a crash, that client may have seen text that is not
             stored. It does not apply to the writers, or to chats.

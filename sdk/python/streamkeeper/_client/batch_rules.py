@@ -8,10 +8,10 @@ from typing import Literal
 
 from .failure import Failure
 
-_PACE_SECONDS = 0.02
-"""Longest wait of an entry for others. A request costs more processor time than ten events do."""
+_RECENT_SECONDS = 0.04
+"""The time for which a shared batch shows that others will join the next one."""
 _TOKEN_PACE_SECONDS = 0.004
-"""The same for a token in a live batch, from a `load` of `_BUSY` on."""
+"""Longest wait of a token in a live batch, from a `load` of `_BUSY` on."""
 _BUSY = 40
 LOAD_SECONDS = 0.02
 """The period in which `load` is counted."""
@@ -35,6 +35,8 @@ def pause_of(
     was_shared: bool,
     load: int | None,
     round_time: float,
+    pace: float,
+    linger: float,
 ) -> float:
     """The seconds for which entries wait for others. They leave now unless that is above 0.
 
@@ -46,19 +48,20 @@ def pause_of(
         was_shared: Whether that had several entries.
         load: The entries of the last `LOAD_SECONDS`, if a live batch is open.
         round_time: The seconds in which the process can send a request for each of its credentials.
+        pace: The least seconds between two batches that are not hurried.
+        linger: The least wait of an entry that others will join.
     """
     if is_urgent:
         return 0
     # With a credential for each user nothing is shared, so their number limits the requests.
-    if load is None and round_time > _PACE_SECONDS:
+    if load is None and round_time > pace:
         return min(round_time, _CROWDED_SECONDS) - idle
     if has_enough(waiting, answers):
         return 0
     # Each line needs a sync, so only tokens are worth more lines than there would be requests.
     if answers and load is not None:
         return _TOKEN_PACE_SECONDS - idle if load >= _BUSY else 0
-    # An entry waits for the whole period only if the last batch shows that others will join it.
-    return _PACE_SECONDS if was_shared and idle < 2 * _PACE_SECONDS else _PACE_SECONDS - idle
+    return max(pace - idle, linger if was_shared and idle < _RECENT_SECONDS else 0)
 
 
 def verdict_of(failure: Failure | None) -> Literal["too_large", "outage", "no_route"]:

@@ -34,6 +34,10 @@ may double it.
 """
 _LINE_WEIGHT = 1 / 8
 """The part of a request as which a line of a live batch counts among those."""
+_PACE_SECONDS = 0.012
+"""Longest wait of an entry for others. A request costs more processor time than ten events do."""
+_LINGER_SECONDS = 0.003
+"""Enough for the tokens of other answers, which a model server makes in step."""
 _REQUEST_SECONDS = 0.002
 """About the time that a request costs the process, with room for its other work."""
 _REFUSED_SECONDS = 5.0
@@ -161,6 +165,8 @@ class Batcher:
             was_shared=self._was_shared,
             load=self._live.load_at(now),
             round_time=_REQUEST_SECONDS * len(_batchers),
+            pace=_PACE_SECONDS,
+            linger=_LINGER_SECONDS,
         )
 
     def _depart(self) -> None:
