@@ -98,7 +98,7 @@ export abstract class Producer<Message> {
     return false
   }
 
-  /** Takes the content of the next append from the queue, as a new object. */
+  /** Takes the content of the next append from the queue. */
   abstract nextAppend(now: number): Entry
 
   abstract onStored(entry: Entry, result: Result): void
@@ -165,12 +165,12 @@ export abstract class Producer<Message> {
 
   #take(now: number) {
     if (this.isEnded) return undefined
-    if (this.#entry) return this.#entry
-    const entry = this.nextAppend(now)
-    entry.stream = this.incarnation.batch?.name
-    entry.incarnation = this.incarnation.id
-    entry.producer = { id: this.#id, epoch: this.epoch, seq: this.seq }
-    return (this.#entry = entry)
+    return (this.#entry ??= {
+      stream: this.incarnation.batch?.name,
+      incarnation: this.incarnation.id,
+      producer: { id: this.#id, epoch: this.epoch, seq: this.seq },
+      ...this.nextAppend(now),
+    })
   }
 
   #settle(outcome: Outcome) {
