@@ -370,3 +370,17 @@ async fn a_worker_receives_all_its_holds_while_the_budget_is_full() {
     .await;
     assert_eq!(granted, STREAMS);
 }
+
+#[tokio::test]
+async fn workers_that_read_nothing_leave_room_for_a_large_batch() {
+    let mut random = SmallRng::seed_from_u64(rig::seed());
+    let mut site = Site::start(&mut random).await;
+    let address = site.server.address();
+    let mut client = DeafClient::default();
+    for _ in 0..8 {
+        let call = site.call(Kind::Work, &mut random);
+        assert_eq!(client.send_http2(address, call).await, Some(200));
+    }
+    let batch = site.call(Kind::Batch, &mut random);
+    assert_eq!(client.send_http1(address, Call { patience: DEADLINE, ..batch }).await, Some(200));
+}

@@ -383,7 +383,7 @@ impl From<WriterError> for Failure {
 /// The input cannot continue the job of --producer.
 fn other_job(why: &str) -> Failure {
     Failure::new(Code::Conflict, format!("--producer: {why}"))
-        .then("Nothing was written, but a job that was running under this name has to start again")
+        .then("Nothing was written")
         .then("To append new input, choose a new name, or omit --producer")
 }
 

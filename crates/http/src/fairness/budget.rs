@@ -136,6 +136,12 @@ impl Budget {
         permit.await.map_err(|_| BudgetExhausted)
     }
 
+    /// Whether there is room for data that only saves its client a request. Such data takes at most
+    /// half of the memory, so clients that do not read it cannot block others.
+    pub(crate) fn has_plenty(&self) -> bool {
+        self.memory.reserved() < self.memory.free()
+    }
+
     /// Whether responses should omit what is optional.
     pub(crate) fn is_full(&self) -> bool {
         self.memory.free() == 0

@@ -1,5 +1,5 @@
 //! Reads the batches that a response to `work` carries. A batch only saves the worker a read, so it
-//! is omitted whenever it is not at hand, or the memory for responses is used up.
+//! is omitted whenever it is not at hand, or the memory for responses is scarce.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +58,7 @@ pub(crate) async fn add_batches(
     let mut found = Vec::new();
     let mut bytes = 0;
     let mut permit = api.budget.count(bytes);
-    while bytes < MAX_BYTES && !api.budget.is_full() {
+    while bytes < MAX_BYTES && api.budget.has_plenty() {
         let deadline = end.min(Instant::now() + PATIENCE);
         let Ok(Some(read)) = timeout_at(deadline, reads.next()).await else { break };
         bytes += read.as_ref().map_or(0, |(_, (batch, _))| encoded_bytes(&batch.body));

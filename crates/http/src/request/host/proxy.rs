@@ -81,6 +81,14 @@ pub struct FromNode;
 pub fn refuse_proxied(request: &Parts, grant: &str) -> Result<(), Problem> {
     match sign_of_proxy(request) {
         Some(sign) if request.extensions.get::<FromNode>().is_none() => {
+            if matches!(request.extensions.get(), Some(Stranger::Closed)) {
+                // Nobody reads the response.
+                tracing::warn!(
+                    "refused a request whose client had already closed its connection, because its \
+                     user is then unknown. Let the client wait for the response, or start the \
+                     server with --keys or --anonymous"
+                );
+            }
             Err(Problem::proxy_not_allowed(&sign, grant))
         }
         _ => Ok(()),
