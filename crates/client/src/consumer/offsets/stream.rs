@@ -18,6 +18,7 @@ const RETAINED: u64 = 10;
 /// A stream that this store creates retains only its latest offsets, if the server supports
 /// retention. An existing stream is used as it is. If all its offsets were trimmed, loading fails
 /// until you delete the stream, so that the consumer does not take the loss for its first start.
+/// A missing stream means a first start, so no TTL or `delete_after` may apply to it.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
