@@ -29,7 +29,7 @@ installPackage(example)
 
 /** The documented block for a framework. A chat whose id ends with `queue` has the SDK's queue. */
 const linesOf = (name) =>
-  blockOf(`"@ai-sdk/${name}"`, name === "react" ? "devices" : "reference")
+  blockOf(`"@ai-sdk/${name}"`, name === "react" ? "devices" : "connections")
     .replace("{ id, transport }", '{ id, transport, experimental_queue: id.endsWith("queue") }')
     .replace(/(useAnswers\(.*)\)/, '$1, { queue: id.endsWith("queue") })')
 const EXPOSE = "globalThis.controls = { chat, stop: transport.stop }"

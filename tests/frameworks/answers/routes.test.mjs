@@ -30,7 +30,7 @@ Object.assign(process.env, {
 const client = new (installed("pg").Client)(process.env.DATABASE_URL)
 await client.connect()
 const inPostgres = async (statement, ...values) => (await client.query(statement, values)).rows
-await inPostgres(blockOf("create table", "reference"))
+await inPostgres(blockOf("create table", "postgres"))
 
 function inSqlite(statement, ...values) {
   const db = new (installed("libsql"))(process.env.DATABASE)
@@ -76,7 +76,7 @@ const aiSdk = (edits) => serveRoutes(copy(join(root, "examples/answers-aisdk"), 
 const fastApi = (edits) => serveFastApi(copy(join(root, "examples/answers-fastapi"), edits))
 const started = {
   "AI SDK with SQLite": aiSdk(),
-  "AI SDK with Postgres": aiSdk({ "history.js": () => blockOf("// history.js", "reference") }),
+  "AI SDK with Postgres": aiSdk({ "history.js": () => blockOf("// history.js", "postgres") }),
   "AI SDK with Streamkeeper": aiSdk({ "chat.js": (text) => text.replace("{ history, ", "{ ") }),
   "FastAPI with SQLite": fastApi(),
   "FastAPI with Streamkeeper": fastApi({ "app.py": (text) => text.replace("history=history, ", "") }),
