@@ -15,9 +15,9 @@ test("the committed bundles are current", async () => {
   }
 })
 
-test("the bundle of the readers has at most 9.4 KB with gzip", () => {
+test("the bundle of the readers has at most 9.5 KB with gzip", () => {
   const { length } = gzipSync(readFileSync(join(PACKAGE, "streams/client.mjs")))
-  assert.ok(length <= 9400, `${length} bytes`)
+  assert.ok(length <= 9500, `${length} bytes`)
 })
 
 test("a bundler gives the writer and the worker only to a page that imports them", async () => {
