@@ -77,7 +77,10 @@ async fn an_ack_that_is_not_done_keeps_the_claim_and_a_release_gives_it_to_the_n
     assert_eq!(subscription.cursor("a").await, Some(first_tail), "nothing was acked");
     let stale = subscription.post("release", token(&claimed), release).await.expect(409);
     assert_eq!(body(&stale), json!({"error": {"code": "FENCED"}}));
-    eventually("another wake event", async || subscription.wakes().await.len() == 2).await;
+    // The first wake has no event if the claim has arrived together with the append's report.
+    let is_later = |wake: &Value| wake["generation"].as_u64() > claimed["generation"].as_u64();
+    eventually("the next wake event", async || subscription.wakes().await.iter().any(is_later))
+        .await;
     let next = body(&subscription.claim("two").await.expect(200));
     assert!(next["generation"].as_u64() > claimed["generation"].as_u64());
     assert_ne!(next["wake_id"], claimed["wake_id"]);
