@@ -49,7 +49,7 @@ impl<'a> BacklogView<'a> {
         Backlog {
             streams: waits.len(),
             bytes: waits.bytes(),
-            running: held + self.wake_streams.count_in_lease(self.ledger),
+            running: state.holds.len() + self.wake_streams.count_in_lease(self.ledger),
             runnable: if is_backing_off { 0 } else { held + self.sharing.ready() },
             failing: if is_webhook_failing { waits.len() } else { self.sharing.failing(state) },
             workers: self.sharing.living_workers() + usize::from(state.has_lease()),

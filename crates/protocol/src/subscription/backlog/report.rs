@@ -20,7 +20,8 @@ pub struct Backlog {
     pub streams: usize,
     /// The bytes behind the cursors of these streams.
     pub bytes: u64,
-    /// The number of those that workers hold, or that the current claim or webhook call covers.
+    /// The number of streams that workers hold, or that the current claim or webhook call covers.
+    /// It includes deleted streams whose batch or notice is held, so it can exceed `streams`.
     pub running: usize,
     /// The number of streams that run, or could run now. It omits those that pause after a failure
     /// or are deferred.

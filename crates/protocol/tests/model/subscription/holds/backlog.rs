@@ -69,7 +69,8 @@ impl Server {
         let held = pending.iter().filter(|it| state.holds.contains_key(&it.path)).count();
         let most = held + pending.iter().filter(is_ready).count();
         assert!((held..=most).contains(&backlog.runnable));
-        assert_eq!(backlog.running, pending.iter().filter(|it| it.is_running).count());
+        let listed = pending.iter().filter(|it| it.is_running).count();
+        assert_eq!(backlog.running, listed + state.holds.len() - held);
         assert!(pending.iter().all(|it| !it.is_deferred || it.waited.is_zero()));
         assert_eq!(backlog.oldest, pending.first().map_or(Duration::ZERO, |it| it.waited));
         assert!(pending.is_sorted_by(|older, newer| older.waited >= newer.waited));

@@ -270,7 +270,7 @@ fn a_notice_that_fails_pauses_and_never_counts_as_pending_data() {
     let mut server = with(&["e/a"]);
     server.delete("e/a");
     let notice = server.take("w", 1).remove(0);
-    assert_eq!((server.backlog().running, server.backlog().runnable), (0, 0));
+    assert_eq!((server.backlog().running, server.backlog().runnable), (1, 0));
     server.finish("w", &notice, Failed("no".to_owned()));
     server.pass(999);
     assert_eq!(server.take("w", 1), []);
