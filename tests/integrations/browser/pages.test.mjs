@@ -315,7 +315,7 @@ test("a visitor with a key signs in", async () => {
   await page.getByText("read:secret").waitFor()
   await page.goto(`${shared}&ds-key=a&ds-expires=1&ds-signature=b#filter=z`)
   await page.getByLabel("API key or token").waitFor()
-  assert.equal(await page.getByRole("alert").count(), 0)
+  assert.match(await page.getByRole("alert").textContent(), /This link has expired/)
   await page.getByLabel("API key or token").fill("sk_wrong")
   await page.getByRole("button", { name: "Sign in" }).click()
   await page.getByText("The server has refused your key or token").waitFor()
