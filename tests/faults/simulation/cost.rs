@@ -83,7 +83,7 @@ impl Costs {
             let line = format!("{what}: at most {peak} at first, {median} after a year");
             eprintln!("seed {}: {line}", sim.plan.seed);
             if median * 4 > peak * 5 {
-                grown.push(line);
+                grown.push(format!("{line}. By day: {samples:?}"));
             }
         }
         assert!(grown.is_empty(), "costs keep growing: {grown:#?}");
