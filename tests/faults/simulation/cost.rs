@@ -24,6 +24,12 @@ const LAST_MONTH: u32 = YEAR - 30;
 /// rewritten when half of it is garbage, and a fork's model counts its inherited messages again.
 const DISK_FACTOR: u64 = 3;
 
+const READ_AT_START: &str = "bytes read at a start";
+
+/// The stored size of the producers that a stream always keeps. They accumulate for most of the
+/// first months, so only later does a segment that waits for a merge have a second copy of all.
+const KEPT_PRODUCERS_BYTES: u64 = 48 << 10;
+
 /// The samples of each cost, with their days.
 #[derive(Default)]
 pub(super) struct Costs(BTreeMap<&'static str, Vec<(u32, u64)>>);
@@ -54,7 +60,7 @@ impl Costs {
         allocation_counter::opt_out(|| read_at_start = bytes_read_at_start(sim));
         let costs = [
             ("bytes on the disk", disk),
-            ("bytes read at a start", read_at_start),
+            (READ_AT_START, read_at_start),
             ("stored streams", stored),
             ("ended streams that retention watches", watched_in_vain),
             ("actors", actors as u64),
@@ -82,7 +88,9 @@ impl Costs {
             let median = *late.get(late.len() / 2).expect("a late sample");
             let line = format!("{what}: at most {peak} at first, {median} after a year");
             eprintln!("seed {}: {line}", sim.plan.seed);
-            if median * 4 > peak * 5 {
+            let has_copy = *what == READ_AT_START && sim.plan.has(Feature::Cron);
+            let fixed = if has_copy { KEPT_PRODUCERS_BYTES } else { 0 };
+            if median > (peak * 5 / 4).max(peak + fixed) {
                 grown.push(format!("{line}. By day: {samples:?}"));
             }
         }
