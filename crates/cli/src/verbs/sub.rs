@@ -33,7 +33,7 @@ enum Action {
     ///
     /// PENDING is the number of streams with unacknowledged data, and SIZE that data. OLDEST is the
     /// longest time that one of them has waited without an acknowledgement. RUNNABLE, RUNNING
-    /// and FAILING count pending streams, too. One that is not runnable is deferred, or pauses
+    /// and FAILING count streams, too. A pending stream that is not runnable is deferred, or pauses
     /// after a failure.
     ///
     /// With --output json each line is the object of one subscription.
