@@ -6,7 +6,7 @@ import { model } from "./model.js"
 
 // Reads STREAM_URL and STREAM_AUTH. With `onEnd`, even an empty one, a stop waits until the answer is saved.
 const answers = (waitUntil) => createAnswers({ history, format: "ai-sdk-tools", runAhead: true, waitUntil, onEnd() {} })
-const name = (id, user = "guest") => ["users", user, id]
+const name = (id, user) => ["users", user, id]
 // The prompt's budget is in characters. Raise it to fit your model's context.
 const measure = ({ parts }) => parts.reduce((sum, part) => sum + (part.type === "file" ? 4000 : JSON.stringify(part).length), 0)
 

@@ -12,8 +12,14 @@ const upsert = db.prepare(`insert into messages values (?, ?, ?, ?, ?)
 const removeOthers = db.prepare(`delete from messages
   where owner = ? and chat = ? and id not in (select value from json_each(?))`)
 
-export function load([, owner, chat]) {
-  return select.all(owner, chat).map((row) => JSON.parse(row.message))
+/** With a name of another shape, different users could share their rows. */
+function keyOf(name) {
+  if (!Array.isArray(name) || name.length !== 3) throw new Error("This history needs names like [prefix, owner, chat].")
+  return name.slice(1)
+}
+
+export function load(name) {
+  return select.all(...keyOf(name)).map((row) => JSON.parse(row.message))
 }
 
 // A connection runs one transaction at a time, so each waits for the previous one.
@@ -36,7 +42,8 @@ async function inTransaction(name, change) {
   }
 }
 
-function write([, owner, chat], messages) {
+function write(name, messages) {
+  const [owner, chat] = keyOf(name)
   removeOthers.run(owner, chat, JSON.stringify(messages.map(({ id }) => id)))
   for (const [place, message] of messages.entries()) upsert.run(owner, chat, message.id, place, JSON.stringify(message))
 }

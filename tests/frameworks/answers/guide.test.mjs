@@ -73,7 +73,7 @@ test("the chat of the guide answers in an empty folder, also during a deploy", a
   assert.deepEqual(await chat.history(worker), ["Hello", text])
   // This page has loaded its history just before the end.
   assert.deepEqual(await chat.resume(worker).result(), [end, text])
-  assert.equal((await routes.load("a")).headers.get("cache-control"), "no-store")
+  assert.equal((await routes.load("a", "ada")).headers.get("cache-control"), "no-store")
 })
 
 test("its page continues after a reload, and shows a stop", async () => {
@@ -94,7 +94,7 @@ test("a question that the browser sends twice calls the model once", async () =>
   calls.length = 0
   const messages = [{ id: "1", role: "user", parts: [{ type: "text", text: "Hello" }] }]
   const init = { method: "POST", body: JSON.stringify({ id: "twice", messages, key: "k" }) }
-  const ask = async () => (await routes.send(new Request("http://localhost", init))).text()
+  const ask = async () => (await routes.send(new Request("http://localhost", init), "ada")).text()
   await ask()
   await ask()
   assert.equal(calls.length, 1)
@@ -162,10 +162,10 @@ test("the fallback recipe continues the history of the example, and saves each t
   writeFileSync(join(folder, "fallback.js"), code + recipe)
   const { send } = await import(join(folder, "fallback.js"))
   const { load } = await import(join(folder, "history.js"))
-  const roles = () => load(["users", "guest", "outage"]).map(({ role }) => role)
+  const roles = () => load(["users", "ada", "outage"]).map(({ role }) => role)
   for (const count of [2, 4]) {
     const body = JSON.stringify({ id: "outage", trigger: "submit-message", messages: [question("Hello")] })
-    await (await send(new Request("http://localhost", { method: "POST", body }))).text()
+    await (await send(new Request("http://localhost", { method: "POST", body }), "ada")).text()
     await eventually("the saved answer", () => roles().length === count)
   }
   assert.deepEqual(roles(), ["user", "assistant", "user", "assistant"])
@@ -204,7 +204,7 @@ for (const [tool, state, count] of [
     const tab = await openTab(routes, tool)
     const asked = tab.sendMessage({ text: tool })
     await eventually(state, () => calls.length === count && tab.lastMessage.parts.some((part) => part.state === state))
-    await routes.stop(tool)
+    await routes.stop(tool, "ada")
     await Promise.race([asked, eventually("the end", () => calls.length > count)])
     assert.equal(calls.length, count)
     await tab.sendMessage({ text: "Hello" })

@@ -201,6 +201,19 @@ for (const [name, refuse] of Object.entries(REFUSALS)) {
 const historyOf = async (name) => import(join((await started[name]).folder, "history.js"))
 const ROUNDS = 20
 
+for (const setup of ["AI SDK with SQLite", "AI SDK with Postgres"]) {
+  test(`${setup}: the history refuses a name of another shape`, async () => {
+    const { load, update } = await historyOf(setup)
+    for (const name of ["users/ada/1", "abc", ["chats", "1"], ["orgs", "acme", "users", "ada", "1"]]) {
+      await assert.rejects(async () => load(name), /needs names like/)
+      await assert.rejects(
+        update(name, async () => [short("a")]),
+        /needs names like/,
+      )
+    }
+  })
+}
+
 test("Postgres loses no simultaneous update, also in a new chat", async () => {
   const { load, update } = await historyOf("AI SDK with Postgres")
   const name = ["users", "ada", "simultaneous"]
@@ -228,7 +241,7 @@ test("a connection to Postgres that breaks during an update fails only that upda
 test("an update that cannot get the lock of Postgres fails", async () => {
   const { update } = await historyOf("AI SDK with Postgres")
   const name = ["users", "ada", "locked"]
-  await inPostgres("select pg_advisory_lock(hashtext($1))", name.join("/"))
+  await inPostgres("select pg_advisory_lock(hashtext($1))", "ada/locked")
   await assert.rejects(
     update(name, async () => []),
     /statement timeout/,
@@ -269,28 +282,31 @@ test("routes without `originalMessages` log the option", async (context) => {
 
 test("with the three calls of the guide, an existing route survives its client, and stops", async () => {
   const folder = newFolder(scratch)
-  writeFileSync(join(folder, "routes.js"), blockOf("// routes.js", "typescript"))
+  for (const file of ["routes.js", "your-route.js"])
+    writeFileSync(join(folder, file), blockOf(`// ${file}`, "typescript"))
   writeFileSync(
-    join(folder, "your-route.js"),
+    join(folder, "your-app.js"),
     `
-    import { convertToModelMessages, createUIMessageStreamResponse, streamText, toUIMessageStream } from "ai"
-    import { model } from "./model.js"
-
-    export const saved = []
-    export async function yourRoute({ messages }, user, abortSignal) {
-      const { stream } = streamText({ model, messages: await convertToModelMessages(messages), abortSignal })
-      const onEnd = (end) => saved.push(user, end.messages.at(-1).parts.at(-1).text)
-      return createUIMessageStreamResponse({ stream: toUIMessageStream({ stream, onEnd }) })
-    }`,
+    export { model } from "./model.js"
+    export const saved = new Map()
+    export const overLimit = new Set()
+    export const isOverLimit = async (user) => overLimit.has(user)
+    export const save = async (user, id, messages) => saved.set(user, messages.map(({ parts }) => parts.at(-1).text))`,
   )
   const app = await serveRoutes(folder, "routes.js")
+  const { saved, overLimit } = await import(join(folder, "your-app.js"))
   const chat = new Chat()
-  await (await chat.ask(app, "s 9 20 pause=5:600000").has(1)).leave()
+  const asked = "s 9 20 pause=5:600000"
+  await (await chat.ask(app, asked).has(1)).leave()
+  assert.deepEqual(saved.get("ada"), [asked])
   const reloaded = await chat.resume(app).has(5)
   assert.deepEqual(await new Chat("bob", chat.id).resume(app).result(), ["none", ""])
   await chat.stop(app)
   assert.deepEqual(await reloaded.result(), ["stopped", words("s", 5)])
-  const { saved } = await import(join(folder, "your-route.js"))
-  await eventually("the route's own save", () => saved.length)
-  assert.deepEqual(saved, ["ada", words("s", 5)])
+  await eventually("the route's own save", () => saved.get("ada").length === 2)
+
+  // A reloaded page would resume the previous answer under a saved question.
+  overLimit.add("ada")
+  await post(chat, app, { messages: [short("refused")] })
+  assert.deepEqual(saved.get("ada"), [asked, words("s", 5)])
 })

@@ -33,8 +33,8 @@ export const model = new MockLanguageModelV4({
 /** A page that sends the results of tools by itself. */
 export async function openTab({ load, resume, send }, id, options) {
   const fetch = (url, init) =>
-    init.body ? send(new Request(url, init)) : resume(id, undefined, new Request(url, init))
+    init.body ? send(new Request(url, init), "ada") : resume(id, "ada", new Request(url, init))
   const transport = new ai.DefaultChatTransport({ api: "http://localhost/api/chat", fetch })
   const sendAutomaticallyWhen = ai.lastAssistantMessageIsCompleteWithToolCalls
-  return new Chat({ id, messages: await (await load(id)).json(), transport, sendAutomaticallyWhen, ...options })
+  return new Chat({ id, messages: await (await load(id, "ada")).json(), transport, sendAutomaticallyWhen, ...options })
 }
