@@ -289,6 +289,10 @@ impl Client {
 
     async fn request(&self, call: &Call) -> Result<http::Request<Bytes>, RequestError> {
         let invalid = |reason: String| RequestError::Invalid { context: call.context(), reason };
+        // Parsing removes such a segment, so a part of a name could lead to another user's stream.
+        if call.url.split('/').any(|segment| matches!(segment, "." | "..")) {
+            return Err(invalid("a name must have no segment `.` or `..`".to_owned()));
+        }
         // The function of a computed value may ask a service, which can have an outage too.
         let unavailable = |reason| Failed::network(call, TransportError::not_sent(reason)).error;
         let mut parameters: Vec<(String, String)> = call

@@ -71,7 +71,8 @@ pub struct Stream {
 impl Client {
     /// Returns a handle for the stream at `path`, relative to the base URL. Sends nothing.
     ///
-    /// Slashes separate segments. All characters except unreserved ones are percent-encoded.
+    /// Slashes separate segments. All characters except unreserved ones are percent-encoded. If a
+    /// segment is `.` or `..`, each request fails with [`Invalid`](crate::RequestError::Invalid).
     pub fn stream(&self, path: &str) -> Stream {
         Stream::new(self.clone(), path)
     }

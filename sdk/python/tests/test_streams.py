@@ -187,6 +187,18 @@ def test_a_url_with_a_fragment_is_refused_because_it_would_name_another_stream(u
             function(url + fragment)
 
 
+@pytest.mark.parametrize("function", [follow, follow_many, open_writer])
+def test_a_url_with_a_dot_segment_is_refused_because_it_would_name_another_stream(url, function):
+    for name in ("../a", "./a", "a/..", "a/.?b=c"):
+        with pytest.raises(ValueError, match="no segment"):
+            function(f"{url}/{name}")
+
+
+def test_other_dots_are_part_of_a_name(url):
+    for name in (".../a", "..a/a..", ".a/a.", "a?b=/../"):
+        open_writer(f"{url}/{name}").detach()
+
+
 def test_a_writer_refuses_a_question_mark_that_begins_no_parameter(url):
     for name in ("?", "?1", "? And how?"):
         with pytest.raises(ValueError, match="%3F"):

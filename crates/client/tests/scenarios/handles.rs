@@ -40,6 +40,23 @@ async fn a_content_type_that_a_handle_has_only_learned_is_not_used_for_the_next_
 }
 
 #[tokio::test]
+async fn a_dot_segment_leads_to_no_other_stream() {
+    let bench = Bench::start().await;
+    let other = bench.stream("a/c", JSON).await;
+    for path in ["a/b/../c", "a/./c", "./a/c", "a/c/d/.."] {
+        let stream = bench.client.stream(path).with_content_type(JSON);
+        let errors = [
+            stream.append("1").await.unwrap_err().to_string(),
+            stream.read_all("-1").await.unwrap_err().to_string(),
+            stream.delete().await.unwrap_err().to_string(),
+        ];
+        assert!(errors.iter().all(|error| error.contains("no segment")), "{errors:?}");
+    }
+    assert_eq!(other.read_json::<u32>("-1").await.unwrap().items, [0; 0]);
+    assert!(bench.client.stream("a/.../..c.").create().await.unwrap().created);
+}
+
+#[tokio::test]
 async fn a_typed_handle_confirms_only_a_stream_of_its_type() {
     let bench = Bench::start().await;
     let bytes = bench.stream("bytes", BYTES).await.with_content_type(JSON);

@@ -33,6 +33,11 @@ export interface Stream extends Credentials, Policy {
 
 type GivenHeaders = Record<string, string> | Headers | undefined
 
+/** Parsing removes such a segment, so a part of a name could lead to another user's stream. */
+const DOT_SEGMENT = /^[^?]*\/(\.|%2e){1,2}(\/|\?|$)/i
+/** A relative URL may begin with them. */
+const LEADING_DOTS = /^[./]+/
+
 /** Returns the absolute form of a URL, or throws a `TypeError`. */
 export function parseUrl(url: string | URL) {
   // A page would take "undefined" or "[object Promise]" for a relative URL.
@@ -41,6 +46,8 @@ export function parseUrl(url: string | URL) {
   // The fragment is never sent, so different names would reach the same stream.
   if (parsed && parsed.href.includes("#"))
     throw new TypeError("`url` must have no fragment. In a name, write `#` as `%23`")
+  if (DOT_SEGMENT.test(`${url}`.replace(LEADING_DOTS, "")))
+    throw new TypeError("`url` must have no segment `.` or `..`")
   if (parsed && /^https?:$/.test(parsed.protocol) && !parsed.username && !parsed.password)
     return parsed.href
   throw new TypeError("`url` must be an HTTP or HTTPS URL without a user name or password")

@@ -169,6 +169,24 @@ test("a URL with a fragment is refused, because it would name another stream", a
   }
 })
 
+test("a URL with a dot segment is refused, because it would name another stream", async () => {
+  const base = `${server.url}/v1/stream/dots`
+  for (const name of ["../a", "./a", "a/..", "a/.?b=c", "%2e%2E/a", ".%2e/a"]) {
+    for (const open of [follow, followMany, openWriter])
+      await assert.rejects(async () => open(`${base}/${name}`), /TypeError.*no segment/)
+  }
+  for (const name of [".../a", "..a/a..", ".a/a.", "a?b=/../"])
+    await (await openWriter(`${base}/${name}`)).detach()
+})
+
+test("a relative URL of a page may begin with dot segments", async (context) => {
+  globalThis.location = { href: `${server.url}/a/b/page` }
+  context.after(() => delete globalThis.location)
+  await (await openWriter("../../v1/stream/dots/relative")).detach()
+  assert.equal((await fetch(`${server.url}/v1/stream/dots/relative`)).status, 200)
+  await assert.rejects(async () => openWriter("../../v1/stream/dots/../a"), /no segment/)
+})
+
 test("a writer refuses a question mark that begins no parameter", async () => {
   const { url } = await newStream()
   for (const name of ["?", "?1", "? And how?"])

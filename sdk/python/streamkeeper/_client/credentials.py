@@ -50,6 +50,9 @@ def parse_url(url: Any) -> str:
     # The fragment is never sent, so different names would reach the same stream.
     if "#" in str(url):
         raise ValueError("`url` must have no fragment. In a name, write `#` as `%23`")
+    # Parsing removes such a segment, so a part of a name could lead to another user's stream.
+    if {".", ".."} & set(str(url).partition("?")[0].split("/")):
+        raise ValueError("`url` must have no segment `.` or `..`")
     return str(parsed)
 
 
