@@ -158,7 +158,7 @@ impl Erase {
         if self.connection.output == Format::Json {
             return print_object(&result, Format::Json);
         }
-        note(format!("erased: all that was deleted below {}/{prefix}", client.url()));
+        note(format!("erased: all that was deleted below {}", client.stream(prefix).url()));
         Ok(())
     }
 }

@@ -292,8 +292,11 @@ fn the_name_of_a_folder_erases_all_that_is_deleted_in_it() {
     }
     server.does(&["erase", "--deleted", "users/ad/"]);
     server.does(&["delete", "copy"]);
-    let said = server.takes(&["erase", "--deleted", "users/ada/"], b"");
-    assert!(said.starts_with("erased: all that was deleted below http://"), "{said}");
+    for (folder, encoded) in [("users/ada/", "users/ada/"), ("users/a%2E/", "users/a%252E/")] {
+        let said = server.takes(&["erase", "--deleted", folder], b"");
+        assert!(said.starts_with("erased: all that was deleted below http://"), "{said}");
+        assert!(said.trim_end().ends_with(&format!("/v1/stream/{encoded}")), "{said}");
+    }
 }
 
 #[test]
