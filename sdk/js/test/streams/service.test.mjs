@@ -46,26 +46,27 @@ const runUntil = (run, isDone) => eventually("the retry", () => run().then(isDon
 test("the guide's own test passes", () => node("service.test.mjs"))
 
 test("no id leads to the streams of another tenant", () => {
-  for (const id of ["..", ".", "a/b", "a%2Fb", "?#", "é"]) {
-    const path = decodeURIComponent(new URL(urlOf(folderOf({ tenant: id, customer: id }))).pathname)
-    const segments = path.split("/").slice(3).map(decodeURIComponent)
-    assert.deepEqual(segments, ["t", id, "customers", id])
+  // Grants and erasures name a stream with the plain id.
+  for (const id of ["a.b@c", "...", "a%2Fb", "?#", "é"]) {
+    const { pathname } = new URL(urlOf(folderOf({ tenant: id, customer: id })))
+    assert.deepEqual(pathname.split("/").slice(3).map(decodeURIComponent), ["t", id, "customers", id])
   }
-  assert.throws(() => folderOf({ tenant: "a" }), TypeError)
+  for (const customer of ["..", ".", "", "a/b", undefined])
+    assert.throws(() => folderOf({ tenant: "a", customer }), TypeError)
 })
 
 test("the page shows one answer after a rate limit, a failure and a newer mail", async () => {
   const traceparent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`
-  const folder = folderOf(mailOf("first", "a/.."))
+  const folder = folderOf(mailOf("first", "a.b%2F"))
   let calls = 0
   async function* model(_, { id }, { signal }) {
     yield `${id} `
     if (++calls === 1) throw Object.assign(new Error("busy"), { status: 429 })
     if (calls === 2) throw new Error("down")
     if (id === "second") return yield "answer"
-    await Promise.all([once(signal, "abort"), store(mailOf("second", "a/.."), traceparent)])
+    await Promise.all([once(signal, "abort"), store(mailOf("second", "a.b%2F"), traceparent)])
   }
-  await store(mailOf("first", "a/.."))
+  await store(mailOf("first", "a.b%2F"))
   await runAgent(model, IDLE)
   const [{ path, deferred, acked_offset }] = (await read("__ds/subscriptions/agent/backlog"))
     .streams

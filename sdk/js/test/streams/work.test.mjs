@@ -203,7 +203,7 @@ test("the guide's worker prints new messages, and ends at SIGTERM", async (conte
 test("the guide's agent outlasts an outage of its model, and marks an unfinished answer", async () => {
   const guide = readFileSync(join(ROOT, "docs/guides/subscriptions.md"), "utf8")
   const [, code] = /```js\n(async function answer\(.*?)```/s.exec(guide)
-  const read = () => fetch(`${base}/agents/%231/output`).then((page) => page.json())
+  const read = () => fetch(`${base}/agents/%231/inbox/output`).then((page) => page.json())
   let calls = 0
   async function* model(question) {
     if (++calls < 7) throw new Error("an outage")
