@@ -49,7 +49,12 @@ test("no id leads to the streams of another tenant", () => {
   // Grants and erasures name a stream with the plain id.
   for (const id of ["a.b@c", "...", "a%2Fb", "?#", "é"]) {
     const { pathname } = new URL(urlOf(folderOf({ tenant: id, customer: id })))
-    assert.deepEqual(pathname.split("/").slice(3).map(decodeURIComponent), ["t", id, "customers", id])
+    assert.deepEqual(pathname.split("/").slice(3).map(decodeURIComponent), [
+      "t",
+      id,
+      "customers",
+      id,
+    ])
   }
   for (const customer of ["..", ".", "", "a/b", undefined])
     assert.throws(() => folderOf({ tenant: "a", customer }), TypeError)
