@@ -13,7 +13,9 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 use streamkeeper::Streamkeeper;
 use streamkeeper_client::subscriptions::{WorkItem, WorkerExit};
-use streamkeeper_client::{Client, DataBatch, Live, SubscriptionSpec, shutdown_signal};
+use streamkeeper_client::{
+    Client, DataBatch, Live, RetryPolicy, SubscriptionSpec, shutdown_signal,
+};
 use streamkeeper_http::{HttpConfig, StreamService};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -21,7 +23,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let remote = Client::new("http://localhost:4437/v1/stream")?;
-    if remote.subscription("agents").get().await.is_ok() {
+    if remote.with_retry(RetryPolicy::never())?.subscription("agents").get().await.is_ok() {
         return work(&remote, shutdown_signal()).await;
     }
     let (_keeper, client) = embedded().await?;

@@ -95,9 +95,22 @@ def test_an_output_needs_either_its_count_or_a_replay(jobs, form, is_both):
         with pytest.raises(TypeError):
             await wait(output.append(1))
 
-    [error] = run_once(form, jobs.url, handle)
-    assert "read `count`" in str(error) and "`replay=True`" in str(error)
-    assert (jobs.pending(), stored(f"{jobs.base}/a.out")[0]) == (jobs.names, [])
+    with pytest.raises(TypeError, match=r"read `count`.*`replay=True`"):
+        run_once(form, jobs.url, handle, count=3)
+    assert stored(f"{jobs.base}/a.out")[0] == []
+
+    # That counts no attempt, so a handler that gives up after some attempts loses nothing.
+    attempts = []
+    work(jobs.url, lambda _, batch: attempts.append(batch.attempt), until_idle=True)
+    assert attempts == [1, 1]
+
+
+def test_a_stopped_worker_logs_that_the_server_refuses_its_batches(server, jobs, caplog):
+    stop = threading.Event()
+    refusal = {"status": 400, "code": "invalid_request", "detail": 'there is no member "begun"'}
+    with Gateway(server.url, lambda it: refusal if b"begun" in it.body else None) as gateway:
+        work(jobs.url.replace(server.url, gateway.url), lambda *_: stop.set(), stop=stop)
+    assert "end of its lease" in caplog.text and "too old for this worker" in caplog.text
 
 
 def test_a_second_async_block_on_an_output_works(jobs):

@@ -122,7 +122,8 @@ pub enum WorkerExit {
     /// With [`until_idle`](Worker::until_idle): no stream was ready or running.
     #[error("no stream is ready or running")]
     Idle,
-    /// With [`until_idle`](Worker::until_idle): the first failure of a batch.
+    /// A handler has returned [`CountOrReplay`](crate::WriterError::CountOrReplay), which counts no
+    /// attempt. With [`until_idle`](Worker::until_idle), any failure of a batch ends the worker.
     #[error("a batch of {path} has failed: {error}")]
     #[non_exhaustive]
     Failed {

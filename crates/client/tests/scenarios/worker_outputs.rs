@@ -4,7 +4,7 @@ use std::assert_matches;
 use std::sync::atomic::Ordering;
 
 use futures::future::pending;
-use streamkeeper_client::subscriptions::WorkItem;
+use streamkeeper_client::subscriptions::{WorkItem, WorkerExit};
 use streamkeeper_client::{DataBatch, WriterError};
 use streamkeeper_testkit::Log;
 use tokio::time::sleep;
@@ -123,6 +123,24 @@ async fn a_replay_skips_what_earlier_attempts_at_its_message_have_stored() {
     queue.worker.clone().single_request().run_until(handle, sleep(20 * SECOND)).await;
     assert_eq!(output(&queue).await, ["a1", "a2", "a3", "b1", "b2", "b3"]);
     assert!(queue.is_acknowledged("jobs/a").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_use_of_an_output_ends_the_worker_and_counts_no_attempt() {
+    let queue = Queue::new().await;
+    queue.add("jobs/a").await;
+    let mut attempts = Vec::new();
+    for _ in 0..2 {
+        let handle = async |item: &WorkItem, _: &_| {
+            attempts.push(item.attempt);
+            Ok(item.writer("out").await?.append_json("neither").await?)
+        };
+        let worker = queue.worker.clone().single_request();
+        let exit = worker.run_until(handle, sleep(20 * SECOND)).await;
+        assert_matches!(exit, WorkerExit::Failed { error, .. } if error.is::<WriterError>());
+    }
+    assert_eq!(attempts, [1, 1]);
+    assert!(!queue.is_acknowledged("jobs/a").await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -81,13 +81,36 @@ test("an output needs either `count` or `replay`, even if nobody awaits its `app
         const out = await openWriter(name, { replay })
         void out.append(readsCount ? out.count : 0)
       }
-      const errors = await run(await subscribe(), handle)
+      const subscription = await subscribe()
       const isRight = readsCount !== replay
-      assert.deepEqual(await messagesOf(name), isRight ? [0] : [])
-      assert.equal(errors.length, isRight ? 0 : 1)
-      if (!isRight) assert.match(errors[0].message, /`count`.*`replay: true`/)
+      if (!isRight) {
+        const running = work(subscription.url, handle, { single: true })
+        await assert.rejects(running, { name: "TypeError", message: /`count`.*`replay: true`/ })
+        assert.deepEqual(await messagesOf(name), [])
+      }
+      // A wrong use counts no attempt, so a handler that gives up after some attempts loses nothing.
+      const attempts = []
+      const next = (stream, batch, context) => {
+        attempts.push(batch.attempt)
+        return isRight && handle(stream, batch, context)
+      }
+      assert.deepEqual(await run(subscription, next), [])
+      assert.deepEqual([attempts, await messagesOf(name)], [[1], isRight ? [0] : []])
     }
   }
+})
+
+test("a stopped worker logs that the server refuses its batches", async (context) => {
+  const warn = context.mock.method(console, "warn", () => {})
+  const stop = new AbortController()
+  const refusal = { code: "invalid_request", detail: 'there is no member "begun"' }
+  const headers = { "content-type": "application/problem+json" }
+  const oldServer = async (url, init) =>
+    init.body?.includes("begun")
+      ? Response.json(refusal, { status: 400, headers })
+      : fetch(url, init)
+  await work((await subscribe()).url, () => stop.abort(), { signal: stop.signal, fetch: oldServer })
+  assert.match(warn.mock.calls.at(-1).arguments[0], /end of its lease.*too old for this worker/)
 })
 
 test("attempts that fail between any two tokens break no character", async () => {

@@ -1,6 +1,8 @@
 //! The loop of a worker: starts a step for each hold, and tells the server how it has ended.
 
+use std::error::Error;
 use std::future::{pending, ready};
+use std::iter::successors;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use super::wire::{Grant, HoldResult};
 use super::{Worker, WorkerEvent, WorkerExit};
 use crate::subscriptions::WorkItem;
 use crate::transport::{BoxError, chain};
-use crate::{DataBatch, RetryPolicy, StreamOffset};
+use crate::{DataBatch, RetryPolicy, StreamOffset, WriterError};
 
 /// The server's longest pause of a failing stream, unless the first pause is longer.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -85,6 +87,12 @@ async fn until(deadline: Option<Instant>) {
         Some(deadline) => sleep_until(deadline).await,
         None => pending().await,
     }
+}
+
+/// Whether a handler has used its output in a way that every attempt would repeat.
+fn is_wrong_use(error: &(dyn Error + 'static)) -> bool {
+    successors(Some(error), |&error| error.source())
+        .any(|error| matches!(error.downcast_ref(), Some(WriterError::CountOrReplay { .. })))
 }
 
 /// The state of a running worker, apart from its handlers.
@@ -256,6 +264,12 @@ impl WorkerLoop {
                 // With its own offset, the stream rests, and no failure is counted.
                 self.holds.finish(HoldResult::acknowledged(fence, &grant.offset));
                 self.report_outage(error.into());
+            }
+            // A failure would count, and a handler that gives up after some attempts would drop
+            // each message.
+            Ending::Failed(error) if is_wrong_use(&*error) => {
+                self.holds.finish(HoldResult::unfinished(fence));
+                self.stop_with(WorkerExit::Failed { path: grant.stream, error });
             }
             Ending::Failed(error) => self.fail(grant, error),
             Ending::NotBegun => self.holds.finish(HoldResult::returned(fence)),

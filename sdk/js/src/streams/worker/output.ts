@@ -16,8 +16,8 @@ export interface Attempt {
   /** Whether the handler has returned without an error. */
   readonly hasReturned: boolean
   readonly hasEnded: boolean
-  /** Ends its writers, and so the attempt, even if the handler ignores the error. */
-  end(reason: unknown): void
+  /** Ends its writers, and then the worker, even if the handler ignores the error. */
+  refuse(mistake: TypeError): void
 }
 
 export class Output implements OutputWriter {
@@ -45,7 +45,7 @@ export class Output implements OutputWriter {
 
   append(message: unknown, options?: WaitOptions) {
     if (this.#hasReadCount === this.#isReplay)
-      this.#attempt.end(new TypeError(this.#isReplay ? BOTH : NEITHER))
+      this.#attempt.refuse(new TypeError(this.#isReplay ? BOTH : NEITHER))
     if (this.#attempt.hasReturned) this.#warnOfLateAppend()
     const queued = this.#writer.append(message, options)
     return queued === DONE ? DONE : this.#harmless(queued)

@@ -11,6 +11,8 @@ import type { OutputOptions } from "./types.ts"
 
 export class Outputs implements Attempt {
   hasReturned = false
+  /** A wrong use of a writer, which every attempt would repeat. */
+  mistake: TypeError | undefined
   #settings
   #producer
   #fence
@@ -63,6 +65,11 @@ export class Outputs implements Attempt {
     const flush = async (output: Promise<Output>) => (await output).flush()
     await Promise.all(Array.from(this.#writers.values(), flush))
     this.#ended.signal.throwIfAborted()
+  }
+
+  refuse(mistake: TypeError) {
+    if (!this.hasEnded) this.mistake = mistake
+    this.end(mistake)
   }
 
   /** Drops the messages that wait. All later calls of the writers throw the reason. */

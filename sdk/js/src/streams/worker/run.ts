@@ -79,8 +79,8 @@ export class Run {
     this.#id = newId(settings.name)
     this.#leaseMs = settings.lease ?? LEASE_MS.usual
     this.#holds = new Holds(settings.concurrency)
-    const onFailure = (error: unknown) => settings.untilIdle && this.#stopWith(error)
-    const worker = { settings, subscription, untilAnswered: this.#untilAnswered, onFailure }
+    const stopWith = (error: unknown) => this.#stopWith(error)
+    const worker = { settings, subscription, untilAnswered: this.#untilAnswered, stopWith }
     this.#steps = new Steps(this.#holds, worker, () => this.#onChange())
   }
 
@@ -203,6 +203,8 @@ export class Run {
     if (isControlFlow(failure.cause)) throw failure.cause
     const usualMs = this.#retries.after(failure)
     const hasNothingToReturn = signal.aborted && this.#hasNoWork
+    if (usualMs === undefined && signal.aborted && !hasNothingToReturn)
+      console.warn(`The stopped worker's batches wait for the end of its lease. ${failure.message}`)
     if (usualMs === undefined || hasNothingToReturn || this.#ended.signal.aborted) throw failure
     this.#settings.report(failure)
     const isInHurry = !this.#holds.isEmpty && failure.status !== 429

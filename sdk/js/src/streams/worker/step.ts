@@ -30,8 +30,8 @@ export interface Worker {
   untilAnswered(signal: AbortSignal): Promise<void>
   /** Aborts a step, and watches that its handler ends. */
   abort(step: Step, reason: unknown): void
-  /** Receives the error of each failed batch. */
-  onFailure(error: unknown): void
+  /** Stops the worker, whose `work` then throws this error. */
+  stopWith(error: unknown): void
 }
 
 export class Step {
@@ -81,6 +81,11 @@ export class Step {
     clearTimeout(this.#timer)
     this.#appends.end()
     this.#outputs?.end(endOfAttempt())
+    // A failure would count, and a handler that gives up after some attempts would drop each message.
+    if (this.#outputs?.mistake) {
+      this.#worker.stopWith(this.#outputs.mistake)
+      return { fence, begun: true }
+    }
     const timedOut = this.reportTimeout()
     if (timedOut) return timedOut
     // After an abort, a return proves nothing: handlers leave their loops, and the SDKs of models end
@@ -195,10 +200,10 @@ export class Step {
   /** Reports a failure, and returns its result. */
   #fail(error: unknown): Result {
     const { fence, stream, attempt } = this.#grant
-    const { onEvent, retryPause } = this.#worker.settings
+    const { onEvent, retryPause, untilIdle } = this.#worker.settings
     const pause = pauseAfter(attempt, retryPause)
     onEvent({ type: "failed", stream, error, failures: attempt, pause })
-    this.#worker.onFailure(error)
+    if (untilIdle) this.#worker.stopWith(error)
     return { fence, error: shortened(textOf(error), MAX_ERROR_BYTES) }
   }
 }

@@ -28,7 +28,8 @@ export interface OutputOptions extends Omit<WriterOptions, "name" | "signal" | "
 
 /**
  * The writer of a handler's output. Before the first `append`, either read `count`, or pass `replay`.
- * With neither or both, `append` throws a `TypeError`, and the attempt fails.
+ * With neither or both, `append` throws a `TypeError`. The worker then returns the batch and stops, and
+ * `work` rejects with that error.
  *
  * After the attempt has ended, its calls reject, but one that nobody awaits does not end the process.
  */

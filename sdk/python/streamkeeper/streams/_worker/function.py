@@ -177,6 +177,7 @@ def work(
         StreamError: If the server refuses the worker, for example with `not_found` if the
             subscription does not exist or is deleted. All other failures are retried without a
             limit.
+        TypeError: If a handler appends to its output with neither `count` nor `replay`, or both.
         ValueError: At once, if an argument is invalid. A wrong type causes a `TypeError`, and so
             does a handler that is a generator, or returns one or a coroutine.
     """

@@ -38,6 +38,8 @@ _LONGEST_LIMIT_SECONDS = 30.0
 
 _LEAST_BLOCK_SECONDS = 0.5
 
+_NOT_RETURNED = "The stopped worker's batches wait for the end of its lease. %s"
+
 _STUCK = (
     "The handler of %r still runs %g s after its abort, and occupies a slot. Give each of its "
     "calls a time limit"
@@ -308,6 +310,8 @@ class Run:
     def _note_failure(self, request: _Request, failure: Failure, now: float) -> None:
         holds = self.holds
         pause = self._retries.after(failure)
+        if request.is_stopping and pause is None and request.has_results:
+            logger.warning(_NOT_RETURNED, stream_error(failure))
         if request.is_stopping and (pause is None or (holds.is_empty and not failure.is_stale)):
             return self._give_up(None)
         if pause is None:

@@ -125,7 +125,11 @@ class Steps:
             step.end()
             # In this order, an abort by the time limit is never taken for another one.
             is_aborted = self._run.is_aborted(step)
-            if step.timeout_error:
+            if step.writers and (mistake := step.writers.mistake):
+                # A failure would count, and a handler that gives up after some attempts would drop
+                # each message.
+                self._run.stop(mistake)
+            elif step.timeout_error:
                 # The traceback shows where the handler was waiting.
                 traceback = error.__traceback__ if error is not None else None
                 self._fail(step, step.timeout_error.with_traceback(traceback))

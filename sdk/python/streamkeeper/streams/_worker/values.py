@@ -80,8 +80,9 @@ class WorkBatch(Batch):
         Before the first `append`, choose how another attempt continues. Either read `count`, the
         number of messages that earlier attempts have stored, and continue after them. Or pass
         `replay=True`, which skips that many calls without comparing them. With neither or both,
-        `append` raises a `TypeError`, and the attempt fails. Once another worker has opened the
-        output for this stream, this writer can store nothing more.
+        `append` raises a `TypeError`. The worker then returns the batch and stops, and `work`
+        raises that error. Once another worker has opened the output for this stream, this writer
+        can store nothing more.
 
         Its `append` only queues. The worker flushes the writer before it acknowledges the batch,
         and so does the end of a `with` block. Neither closes the output. If the attempt fails or is

@@ -69,6 +69,11 @@ class FencedWriters:
             writer.abandon()
         return writer._open_unless_async()
 
+    @property
+    def mistake(self) -> TypeError | None:
+        """A wrong use of a writer, which every attempt would repeat."""
+        return next((it.mistake for it in list(self._writers.values()) if it.mistake), None)
+
     async def detach(self) -> None:
         """Flushes and ends all writers. Raises the error of one that has failed at any time."""
         for writer in list(self._writers.values()):
@@ -87,7 +92,7 @@ class _FencedWriter(Writer):
         self._worker_loop = loop
         self._async_form: AsyncWriter | None = None
         self._has_read_count = False
-        self._mistake: TypeError | None = None
+        self.mistake: TypeError | None = None
 
     @property
     def count(self) -> int | None:
@@ -104,8 +109,8 @@ class _FencedWriter(Writer):
 
     def _add(self, sender: Sender, data: bytes, timeout: float | None) -> int:
         if self._has_read_count == bool(self._settings.replay) and not sender.has_failed:
-            self._mistake = TypeError(_BOTH if self._has_read_count else _NEITHER)
-            raise self._mistake
+            self.mistake = TypeError(_BOTH if self._has_read_count else _NEITHER)
+            raise self.mistake
         return sender.add(data)
 
     async def _open_async(self) -> AsyncWriter:
@@ -117,9 +122,6 @@ class _FencedWriter(Writer):
         self._abort(_ENDED)
 
     async def detach_if_open(self) -> None:
-        # The handler may have caught it.
-        if self._mistake:
-            raise self._mistake
         if self._opened:
             await AsyncWriter(self, self._opened).detach()
 
