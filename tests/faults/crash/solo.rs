@@ -1,6 +1,7 @@
 //! Streams with one owner each. The owner sends one request at a time, so at most one outcome is
 //! unknown. The test lists the few possible states, and the server must be in one of them.
 
+use std::io;
 use std::time::Duration;
 
 use streamkeeper_testkit::{Client, Request, Response};
@@ -145,20 +146,24 @@ impl Ledger {
     ) -> Result<Response, Stop> {
         match client.send(request).await {
             Ok(answer) if answer.status != 503 || !self.is_ending() => Ok(answer),
-            outcome => {
-                self.solo(name, json, |solo| {
-                    solo.lines.push(format!("outcome unknown: {:.200?}", outcome.as_ref().err()));
-                    if let Some(expiry) = &mut solo.expiry {
-                        expiry.maybe_used();
-                    }
-                });
-                match outcome {
-                    Err(error) => self.broken(name, &error),
-                    Ok(_) => count(&self.counts.unknown),
-                }
-                Err(Stop)
-            }
+            outcome => Err(self.outcome_unknown(name, json, outcome.err())),
         }
+    }
+
+    /// Records a request that has failed, or was refused by an ending server. Even a read may have
+    /// renewed the TTL.
+    fn outcome_unknown(&self, name: &str, json: bool, error: Option<io::Error>) -> Stop {
+        self.solo(name, json, |solo| {
+            solo.lines.push(format!("outcome unknown: {error:.200?}"));
+            if let Some(expiry) = &mut solo.expiry {
+                expiry.maybe_used();
+            }
+        });
+        match error {
+            Some(error) => self.broken(name, &error),
+            None => count(&self.counts.unknown),
+        }
+        Stop
     }
 
     /// Reads a stream and compares it with the possible states. The state found becomes the only
@@ -168,11 +173,7 @@ impl Ledger {
         let began = Instant::now();
         let fetched = match fetch(client, name, json, 0).await {
             Ok(fetched) if fetched.status != 503 || !self.is_ending() => fetched,
-            Ok(_) => return Err(Stop),
-            Err(error) => {
-                self.broken(name, &error);
-                return Err(Stop);
-            }
+            outcome => return Err(self.outcome_unknown(name, json, outcome.err())),
         };
         count(&self.counts.probes);
         self.solo(name, json, |solo| {
