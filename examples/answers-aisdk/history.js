@@ -14,8 +14,8 @@ const removeOthers = db.prepare(`delete from messages
 
 /** With a name of another shape, different users could share their rows. */
 function keyOf(name) {
-  if (!Array.isArray(name) || name.length !== 3) throw new Error("This history needs names like [prefix, owner, chat].")
-  return name.slice(1)
+  if (name.length === 3 && name[0] === "users") return name.slice(1)
+  throw new Error('This history needs names like ["users", owner, chat].')
 }
 
 export function load(name) {

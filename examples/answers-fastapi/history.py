@@ -41,13 +41,21 @@ def connect() -> sqlite3.Connection:
     return db
 
 
+def key_of(name: list[str]) -> tuple[str, str]:
+    """With a name of another shape, different users could share their rows."""
+    match name:
+        case ["users", owner, chat]:
+            return owner, chat
+    raise ValueError('This history needs names like ["users", owner, chat].')
+
+
 def read(db: sqlite3.Connection, name: list[str]) -> Messages:
-    _, owner, chat = name
+    owner, chat = key_of(name)
     return [json.loads(message) for (message,) in db.execute(SELECT, (owner, chat))]
 
 
 def write(db: sqlite3.Connection, name: list[str], messages: Messages) -> None:
-    _, owner, chat = name
+    owner, chat = key_of(name)
     db.execute(REMOVE_OTHERS, (owner, chat, json.dumps([message["id"] for message in messages])))
     for place, message in enumerate(messages):
         db.execute(UPSERT, (owner, chat, message["id"], place, json.dumps(message)))

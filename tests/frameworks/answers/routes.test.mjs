@@ -204,7 +204,7 @@ const ROUNDS = 20
 for (const setup of ["AI SDK with SQLite", "AI SDK with Postgres"]) {
   test(`${setup}: the history refuses a name of another shape`, async () => {
     const { load, update } = await historyOf(setup)
-    for (const name of ["users/ada/1", "abc", ["chats", "1"], ["orgs", "acme", "users", "ada", "1"]]) {
+    for (const name of ["users/ada/1", "abc", ["chats", "1"], ["acme", "ada", "1"], ["orgs", "acme", "users", "ada", "1"]]) {
       await assert.rejects(async () => load(name), /needs names like/)
       await assert.rejects(
         update(name, async () => [short("a")]),
@@ -291,14 +291,16 @@ test("with the three calls of the guide, an existing route survives its client, 
     export const saved = new Map()
     export const overLimit = new Set()
     export const isOverLimit = async (user) => overLimit.has(user)
-    export const save = async (user, id, messages) => saved.set(user, messages.map(({ parts }) => parts.at(-1).text))`,
+    export const load = async (user) => saved.get(user) ?? []
+    export const save = async (user, id, messages) => saved.set(user, messages)`,
   )
   const app = await serveRoutes(folder, "routes.js")
   const { saved, overLimit } = await import(join(folder, "your-app.js"))
+  const texts = () => saved.get("ada").map(({ parts }) => parts.at(-1).text)
   const chat = new Chat()
   const asked = "s 9 20 pause=5:600000"
   await (await chat.ask(app, asked).has(1)).leave()
-  assert.deepEqual(saved.get("ada"), [asked])
+  assert.deepEqual(texts(), [asked])
   const reloaded = await chat.resume(app).has(5)
   assert.deepEqual(await new Chat("bob", chat.id).resume(app).result(), ["none", ""])
   await chat.stop(app)
@@ -306,7 +308,8 @@ test("with the three calls of the guide, an existing route survives its client, 
   await eventually("the route's own save", () => saved.get("ada").length === 2)
 
   // A reloaded page would resume the previous answer under a saved question.
+  assert.equal(await post(chat, app, { messages: [{ ...short("throws"), role: "unknown" }] }), 500)
   overLimit.add("ada")
-  await post(chat, app, { messages: [short("refused")] })
-  assert.deepEqual(saved.get("ada"), [asked, words("s", 5)])
+  assert.equal(await post(chat, app, { messages: [short("refused")] }), 429)
+  assert.deepEqual(texts(), [asked, words("s", 5)])
 })

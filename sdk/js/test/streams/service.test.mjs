@@ -56,7 +56,7 @@ test("no id leads to the streams of another tenant", () => {
       id,
     ])
   }
-  for (const customer of ["..", ".", "", "a/b", undefined])
+  for (const customer of ["..", ".", "", "a/b", "a*", undefined])
     assert.throws(() => folderOf({ tenant: "a", customer }), TypeError)
 })
 
