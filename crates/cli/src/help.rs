@@ -16,7 +16,7 @@ const EXAMPLES: &[(&str, [&str; 2])] = &[
     ("head", ["head orders", "head orders --output json | jq -r .nextOffset"]),
     ("list", ["list", "list orders/"]),
     ("trim", ["trim orders --before now-1000", "trim orders --before @2026-06-01T00:00:00Z"]),
-    ("erase", ["erase chat --where user=ada", "erase chat now-1 message:12"]),
+    ("erase", [r#"erase chat --where 'user="ada"'"#, "erase chat now-1 message:12"]),
     ("close", ["close orders", r#"append orders --close '{"last": true}'"#]),
     ("delete", ["delete room", "delete --prefix test/"]),
     ("fork", ["fork orders test/orders", "fork orders first-100 --at message:100"]),

@@ -95,7 +95,7 @@ def test_an_output_needs_either_its_count_or_a_replay(jobs, form, is_both):
         with pytest.raises(TypeError):
             await wait(output.append(1))
 
-    with pytest.raises(TypeError, match=r"read `count`.*`replay=True`"):
+    with pytest.raises(TypeError, match=r"(?s)read `count`.*`replay=True`.*input was"):
         run_once(form, jobs.url, handle, count=3)
     assert stored(f"{jobs.base}/a.out")[0] == []
 

@@ -43,7 +43,7 @@ pub(crate) struct Erase {
     #[arg(value_name = "MESSAGE")]
     messages: Vec<String>,
 
-    /// Erase the JSON messages that meet these conditions, such as 'user=ada'
+    /// Erase the JSON messages that meet these conditions, such as 'user="ada"'
     #[arg(long = "where", value_name = "CONDITIONS")]
     conditions: Option<Conditions>,
 
@@ -102,7 +102,7 @@ impl Erase {
         };
         if self.messages.is_empty() && self.conditions.is_none() && !self.all && !self.deleted {
             return Err(Failure::usage(
-                "name the messages to erase, such as now-1 or message:7, or give --where 'user=ada', --all or --deleted",
+                "name the messages to erase, such as now-1 or message:7, or give --where 'user=\"ada\"', --all or --deleted",
             ));
         }
         let (client, path) = self.connection.locate(name)?;

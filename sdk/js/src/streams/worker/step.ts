@@ -82,8 +82,10 @@ export class Step {
     this.#appends.end()
     this.#outputs?.end(endOfAttempt())
     // A failure would count, and a handler that gives up after some attempts would drop each message.
-    if (this.#outputs?.mistake) {
-      this.#worker.stopWith(this.#outputs.mistake)
+    const cause = this.#outputs?.mistake
+    if (cause) {
+      const message = `The handler of ${this.stream} is wrong: ${cause.message}`
+      this.#worker.stopWith(new TypeError(message, { cause }))
       return { fence, begun: true }
     }
     const timedOut = this.reportTimeout()

@@ -128,6 +128,7 @@ class Steps:
             if step.writers and (mistake := step.writers.mistake):
                 # A failure would count, and a handler that gives up after some attempts would drop
                 # each message.
+                mistake.add_note(f"The handler's input was {step.grant.stream!r}.")
                 self._run.stop(mistake)
             elif step.timeout_error:
                 # The traceback shows where the handler was waiting.
