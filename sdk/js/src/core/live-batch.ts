@@ -93,7 +93,9 @@ export class LiveBatch {
     if (!this.#unanswered.size) this.#request.socket?.ref()
     this.#unanswered.set(id, { sentAt, settle })
     if (!this.#silenceTimer) this.#watchSilence()
-    this.#request.write(`{"id":${id},"entries":${entries}}\n`)
+    const line = `{"id":${id},"entries":${entries}}\n`
+    // `request.write` would pass this chunk to the socket in four pieces, and in a later tick.
+    this.#request.socket?.write(`${Buffer.byteLength(line).toString(16)}\r\n${line}\r\n`)
   }
 
   #receive(response: IncomingMessage) {
