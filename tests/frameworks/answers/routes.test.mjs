@@ -204,7 +204,13 @@ const ROUNDS = 20
 for (const setup of ["AI SDK with SQLite", "AI SDK with Postgres"]) {
   test(`${setup}: the history refuses a name of another shape`, async () => {
     const { load, update } = await historyOf(setup)
-    for (const name of ["users/ada/1", "abc", ["chats", "1"], ["acme", "ada", "1"], ["orgs", "acme", "users", "ada", "1"]]) {
+    for (const name of [
+      "users/ada/1",
+      "abc",
+      ["chats", "1"],
+      ["acme", "ada", "1"],
+      ["orgs", "acme", "users", "ada", "1"],
+    ]) {
       await assert.rejects(async () => load(name), /needs names like/)
       await assert.rejects(
         update(name, async () => [short("a")]),

@@ -85,7 +85,10 @@ test("an output needs either `count` or `replay`, even if nobody awaits its `app
       const isRight = readsCount !== replay
       if (!isRight) {
         const running = work(subscription.url, handle, { single: true })
-        await assert.rejects(running, { name: "TypeError", message: /handler of .*`count`.*`replay: true`/ })
+        await assert.rejects(running, {
+          name: "TypeError",
+          message: /handler of .*`count`.*`replay: true`/,
+        })
         assert.deepEqual(await messagesOf(name), [])
       }
       // A wrong use counts no attempt, so a handler that gives up after some attempts loses nothing.

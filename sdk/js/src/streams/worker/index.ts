@@ -42,7 +42,8 @@ import type { WorkHandler, WorkOptions } from "./types.ts"
  * The promise resolves once `signal` or `untilIdle` has stopped the worker. It rejects with a
  * `StreamError` if the server refuses the worker, for example with `not_found` if the subscription does
  * not exist, or is deleted later. It also rejects after a wrong use of an `OutputWriter`, and
- * with `untilIdle`, with the error of the first failed batch. All other failures are retried without a limit.
+ * with `untilIdle`, with the error of the first failed batch. All other failures are retried without a
+ * limit.
  *
  * A handler that outlives its abort by a lease is logged with `console.warn`. If such handlers fill all
  * slots, or are all that a stopped worker waits for, the promise rejects with an `Error`. Let that end
