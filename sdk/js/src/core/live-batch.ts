@@ -94,8 +94,9 @@ export class LiveBatch {
     this.#unanswered.set(id, { sentAt, settle })
     if (!this.#silenceTimer) this.#watchSilence()
     const line = `{"id":${id},"entries":${entries}}\n`
+    const size = globalThis.Buffer.byteLength(line).toString(16)
     // `request.write` would pass this chunk to the socket in four pieces, and in a later tick.
-    this.#request.socket?.write(`${Buffer.byteLength(line).toString(16)}\r\n${line}\r\n`)
+    this.#request.socket?.write(`${size}\r\n${line}\r\n`)
   }
 
   #receive(response: IncomingMessage) {
